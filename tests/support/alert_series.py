@@ -158,6 +158,8 @@ def healthy() -> dict[str, str]:
             replica("is_stopped", number): always(0),
             replica("has_diverged", number): always(0),
             replica("lag_bytes", number): always(100),
+            replica("save_is_failing", number): always(0),
+            gateway("save_is_failing", number): always(0),
             member("replica_behind_seconds", service="risk", replica=number): always(0),
             gateway("state", number, state="active"): always(number == "0"),
             gateway("lag_bytes", number): always(100),

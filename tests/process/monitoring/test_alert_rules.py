@@ -246,6 +246,18 @@ CASES: list[tuple[str, Changes, dict[str, str], str]] = [
         "Replica 1 of trading/web is 2MiB behind the log.",
     ),
     (
+        "SequencerSaveFails",
+        {replica("save_is_failing", "1"): always(1)},
+        {"namespace": "trading", "service": "risk", "replica": "1"},
+        "Replica 1 of trading/risk cannot save its state.",
+    ),
+    (
+        "SequencerSaveFails",
+        {gateway("save_is_failing", "1"): always(1)},
+        {"namespace": "trading", "service": "web", "replica": "1"},
+        "Replica 1 of trading/web cannot save its state.",
+    ),
+    (
         "SequencerReplicaDown",
         changed("Ready", "ImagePullFailed", 0, *RISK),
         SERVICE,

@@ -6,6 +6,7 @@ Input: parts of a log, as a subscription delivers them. Directories, stores and 
 import asyncio
 import contextlib
 import os
+from types import SimpleNamespace
 from unittest.mock import ANY
 
 import msgspec
@@ -13,14 +14,17 @@ import pytest
 from sequencer._native import encode_record
 from sequencer.backup import SnapshotStore
 from sequencer.client import Batch, Restore
+from sequencer.environment import Environment
 from sequencer.gateway import Gateway, GatewayHost, GatewaySettings
 from sequencer.gateway._evidence import state_digest
 from sequencer.gateway._role import RoleView
 from sequencer.gateway._settings import group_id
 from sequencer.gateway._snapshots import GatewaySnapshots
+from sequencer.hosting.failed_saves import PAUSE_S_MIN
 from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.monitoring.frame_filter import FrameFilter, Kind
 from sequencer.object_store import ObjectStore
+from sequencer.state_machine import MisuseError
 from sequencer.types import FrameKind
 from support.logs.builder import LogBuilder
 from support.machines.gateways import WORD, Word
@@ -202,6 +206,38 @@ def test_after_a_failed_copy_the_gateway_takes_the_snapshot_itself(group, caplog
     parent = os.getpid()
     asyncio.run(story())
     assert "a copy of the process has failed" in caplog.messages
+
+
+@pytest.mark.parametrize("forks", [True, False])
+@pytest.mark.parametrize("cause", ["disk", "code"])
+def test_a_gateway_that_cannot_save_goes_on_and_tries_again(tmp_path, cause, forks):
+    class Fragile(Counter):
+        def snapshot(self):
+            if cause == "code" and blocked.exists():
+                raise MisuseError("it cannot be saved", path="Fragile.count")
+            return super().snapshot()
+
+    async def story(directory):
+        settings = GatewaySettings(
+            cluster="c", addresses=("a:1",), group="doors", name="east", snapshot_bytes=64
+        )
+        clock = SimpleNamespace(monotonic=lambda: now_s)
+        keeper = GatewaySnapshots(
+            settings, Fragile(), directory, environment=Environment(clock=clock, forks=forks)
+        )
+        now_s = 0.0
+        await keeper.save(4096, RoleView(1))
+        assert (bool(keeper.failures.why), keeper.position) == (True, 0)
+        assert not keeper.is_due(8192, is_busy=False)
+        now_s = PAUSE_S_MIN
+        assert keeper.is_due(4096, is_busy=True)
+        blocked.rmdir()
+        await keeper.save(4096, RoleView(1))
+        assert (keeper.failures.why, directory.positions()) == ("", [4096])
+
+    with SnapshotDirectory(tmp_path) as directory:
+        (blocked := tmp_path / ("new-snapshot-4096" if cause == "disk" else "sign")).mkdir()
+        asyncio.run(story(directory))
 
 
 def test_gateways_and_subscribers_see_a_restore(group):

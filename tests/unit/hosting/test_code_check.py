@@ -7,7 +7,9 @@ wrong code ends without a trace in the log, and a snapshot that is old enough is
 from pathlib import Path
 
 import pytest
+from sequencer.environment import SYSTEM
 from sequencer.hosting.code_check import CodeCheck
+from sequencer.hosting.failed_saves import FailedSaves
 from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
 from sequencer.service import Mode
 from sequencer.service._divergence import DivergenceError
@@ -105,16 +107,15 @@ def test_a_snapshot_far_enough_before_the_last_one_is_retained(tmp_path: Path) -
 
 
 def test_code_is_recorded_when_it_is_accepted(tmp_path: Path) -> None:
-    assert not CodeCheck(tmp_path, "").is_new
-    code = CodeCheck(tmp_path, "a")
+    def check(identity):
+        return CodeCheck(tmp_path, identity, FailedSaves(SYSTEM.clock))
+
+    assert not check("").is_new
+    code = check("a")
     assert code.is_new
-    assert CodeCheck(tmp_path, "a").is_new
+    assert check("a").is_new
     code.accept()
-    assert (code.is_new, CodeCheck(tmp_path, "a").is_new, CodeCheck(tmp_path, "b").is_new) == (
-        False,
-        False,
-        True,
-    )
+    assert (code.is_new, check("a").is_new, check("b").is_new) == (False, False, True)
 
 
 def test_corrected_code_does_not_answer_a_skipped_message_while_a_copy_computes_its_digest(tmp_path):

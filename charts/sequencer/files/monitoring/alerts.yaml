@@ -265,6 +265,20 @@ groups:
             {{ $value | humanize1024 }}B behind the log.
           runbook_url: docs/guides/alerts.md#sequencerreplicalags
 
+      - alert: SequencerSaveFails
+        expr: |
+          max by (namespace, service, replica) (
+            sequencer_service_save_is_failing
+            or label_replace(label_replace(
+              sequencer_gateway_save_is_failing, "service", "$1", "group", "(.+)"), "replica", "$1", "name", "(.+)"
+            )
+          ) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Replica {{ $labels.replica }} of {{ $labels.namespace }}/{{ $labels.service }} cannot save its state.
+          runbook_url: docs/guides/alerts.md#sequencersavefails
+
       - alert: SequencerReplicaDown
         expr: |
           max by (namespace, service) (label_replace(

@@ -158,11 +158,18 @@ class Service:
         stores: Sequence[str] = (),
         on_progress: Callable[[ServiceSnapshot], None] = ignore,
     ) -> ServiceSnapshot:
-        """Have every replica save a snapshot of the same position, and wait for its digest.
+        """Have every replica save a snapshot of the same position, and wait until they report it on their disks.
 
         Args:
-            wait_s: Longest wait for the digest, and then for the stores; 0 returns once the request is in the log.
+            wait_s: Longest wait for the digest, and then for disks and stores; 0 only appends the request.
             stores: URLs of object stores in which the snapshot must arrive. The replicas must upload to them.
+
+        Returns:
+            The snapshot. Its `saved_by` is None if the replicas' release, or this connection, cannot tell.
+
+        Raises:
+            FailedError: The replicas cannot save it.
+            UnavailableError: None has saved it in time, or a store lacks it.
         """
         return take_snapshot(self._log, wait_s=wait_s, stores=stores, on_progress=on_progress)
 

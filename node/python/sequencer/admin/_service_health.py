@@ -11,7 +11,9 @@ from typing import Final, Literal, NamedTuple
 import msgspec
 
 from sequencer._native import decode_version, successor_number
+from sequencer._problems import Problem
 from sequencer._switch_records import SWITCH_CLUSTER_VERSION, SwitchKind, SwitchMethod, VoidReason
+from sequencer.admin._saves import find_save_problem
 from sequencer.node.service_view import ServiceView, SwitchEntry, SwitchOutcome
 from sequencer.node.status import ConnectedReplica, NodeStatus, ServiceStatus
 from sequencer.verdict.service_facts import (
@@ -48,6 +50,7 @@ class ServiceHealth(msgspec.Struct, frozen=True, kw_only=True):
         pending: The switch that is in the log and has not taken effect, as a sentence; empty for none.
         last_void: Why the newest switch did not happen, as a sentence; empty if it did, or if there is none.
         runs_ahead: Number of the replica that gets frames before they are committed; None if none does.
+        unsaved: Which replicas cannot save their state, and why; None if no replica reports that.
     """
 
     name: str
@@ -61,6 +64,7 @@ class ServiceHealth(msgspec.Struct, frozen=True, kw_only=True):
     pending: str = ""
     last_void: str = ""
     runs_ahead: int | None = None
+    unsaved: Problem | None = None
 
     def lines(self) -> list[str]:
         """Return the problem and its remedies as lines of text; none if there is no problem."""
@@ -126,6 +130,7 @@ def judge_service(service: ServiceStatus, options: str = "") -> ServiceHealth:
         pending=_describe_pending(service),
         last_void=_describe_last_void(service),
         runs_ahead=next((one.replica for one in active if one.runs_ahead), None),
+        unsaved=find_save_problem(service),
     )
 
 

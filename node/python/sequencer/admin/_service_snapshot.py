@@ -1,16 +1,22 @@
-"""Requests a snapshot from all replicas of a service, and waits for its digest and its stored copies."""
+"""Requests a snapshot from all replicas of a service, and waits for its digest, its files and its stored copies."""
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import partial
+from typing import Final
 
 from sequencer._bodies import wanted_body
 from sequencer._native import decode_body
+from sequencer._problems import Problem, ProblemError, Step
 from sequencer.admin._log import Appended
+from sequencer.admin._saves import REMOVE_CAUSE, Saves, describe_failures, read_saves
 from sequencer.admin._service_log import ServiceLog
+from sequencer.admin._service_routes import ServiceRoutes
 from sequencer.admin._waiting import wait_for
-from sequencer.errors import UnavailableError
+from sequencer.errors import FailedError, RefusedError, UnavailableError
 from sequencer.types import FrameKind, Position
+
+_REPORTS_EVERY_S: Final = 0.05
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -24,6 +30,10 @@ class ServiceSnapshot:
         epoch: Epoch of the state; None without a digest.
         outputs: Number of outputs in that epoch up to the position; None without a digest.
         stores: Object stores in which the snapshot was found.
+        saved_by: Active replicas that report this snapshot or a later one on their disks; never empty. None until they
+            do, and if that cannot be known.
+        unsaved: The other active replicas, each with the reason why it is not among them.
+        why_unknown: Why it cannot be known whether any replica has saved the snapshot; empty if it can.
     """
 
     request: Appended
@@ -32,6 +42,9 @@ class ServiceSnapshot:
     epoch: int | None = None
     outputs: int | None = None
     stores: tuple[str, ...] = ()
+    saved_by: tuple[int, ...] | None = None
+    unsaved: Mapping[int, str] = field(default_factory=dict, hash=False)
+    why_unknown: str = ""
 
 
 def take_snapshot(
@@ -60,6 +73,7 @@ def take_snapshot(
         return snapshot
     clock = log.admin.environment.clock
     deadline_s = clock.monotonic() + wait_s
+    on_progress(snapshot := _await_saves(log, snapshot, wait_s))
     for location, has in opened.items():
         left_s = deadline_s - clock.monotonic()
         if not wait_for(partial(has, marker.end), clock=clock, timeout_s=left_s, every_s=0.2):
@@ -71,6 +85,53 @@ def take_snapshot(
     if opened:
         on_progress(snapshot := replace(snapshot, stores=tuple(opened)))
     return snapshot
+
+
+def _await_saves(log: ServiceLog, snapshot: ServiceSnapshot, wait_s: float) -> ServiceSnapshot:
+    """Wait until each active replica has saved the snapshot or has failed.
+
+    Invariant: if any active replica reports its snapshots, this returns only once one has saved. If none does, or the
+    caller cannot read the reports, the result says so: callers of earlier releases need no more than the log.
+    """
+    routes = ServiceRoutes(log)
+    try:
+        if need := routes.why_unusable():
+            return replace(snapshot, why_unknown=f"The reports of replicas need {need}.")
+        saves = read_saves(routes.view(), snapshot.position)
+    except (UnavailableError, RefusedError, FailedError) as error:
+        return replace(snapshot, why_unknown=f"The reports of replicas cannot be read. {error}")
+
+    def is_decided() -> bool:
+        nonlocal saves
+        if saves.pending or not any(saves):
+            saves = read_saves(routes.view(), snapshot.position)
+        # A new leader knows no replicas at first.
+        return any(saves) and not saves.pending
+
+    wait_for(is_decided, clock=log.admin.environment.clock, timeout_s=wait_s, every_s=_REPORTS_EVERY_S)
+    unsaved = (
+        saves.failed
+        | dict.fromkeys(saves.pending, f"It has not saved the snapshot within {wait_s:g} s.")
+        | dict.fromkeys(saves.unknown, "Its release does not report snapshots.")
+    )
+    if saves.saved:
+        return replace(snapshot, saved_by=tuple(saves.saved), unsaved=unsaved)
+    if saves.unknown and not (saves.failed or saves.pending):
+        return replace(snapshot, unsaved=unsaved, why_unknown="Replicas report that from release 0.4.0 on.")
+    raise _unsaved_error(log, snapshot.position, saves, describe_failures(unsaved))
+
+
+def _unsaved_error(log: ServiceLog, position: Position, saves: Saves, reasons: str) -> Exception:
+    text = f"No replica of {log.name} has saved the snapshot of position {position}. {reasons}".rstrip()
+    facts = {"service": log.name, "position": position, "failed": sorted(saves.failed)}
+    if saves.failed and not saves.pending:
+        again = Step("To check that", "service snapshot", (log.name,))
+        return ProblemError(Problem("snapshot_not_saved", text, facts, (REMOVE_CAUSE, again)))
+    steps = (
+        Step("To see whether replicas of the active version run", "service status", (log.name,)),
+        Step("A large state takes longer: see --wait."),
+    )
+    return UnavailableError(Problem("snapshot_not_reported", text, facts, steps).render(), retry_after_s=1.0)
 
 
 def _open_stores(log: ServiceLog, urls: Sequence[str]) -> dict[str, Callable[[Position], bool]]:

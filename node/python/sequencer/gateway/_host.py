@@ -156,6 +156,11 @@ class GatewayHost:
         return self._snapshots.uploads
 
     @property
+    def save_failure(self) -> str:
+        """Why a file of the state directory cannot be saved; empty if all can. May be read in any thread."""
+        return self._snapshots.failures.why
+
+    @property
     def may_speak(self) -> bool:
         """Whether the gateway is active at this moment."""
         return self.member.may_speak
@@ -252,7 +257,7 @@ class GatewayHost:
             FencedError: Another process has opened the session's name.
             RejectedError: The cluster refuses the session, or the credentials.
             SubscriptionEndedError: The log no longer contains the part that this gateway needs.
-            StorageError: A snapshot cannot be written.
+            MisuseError: The code does not reproduce the state in its snapshot.
         """
         self.gateway.link = self
         self.gateway.metric_labels = {"group": self.settings.group, "name": self.settings.name}
@@ -510,7 +515,7 @@ async def run_gateway(
 
     Raises:
         ConfigError: A setting is out of bounds, or the state directory belongs to another group.
-        StorageError: Another process uses the state directory, or it cannot be written.
+        StorageError: Another process uses the state directory, or it cannot be opened.
         SequencerError: As `GatewayHost.run`.
     """
     settings.check()

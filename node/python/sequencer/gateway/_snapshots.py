@@ -7,7 +7,8 @@ A new version with `check_code` starts from an older snapshot, or from the begin
 then its *reference*: on its way there, it must compute the same state.
 
 All work on the disk happens on one executor, so that a slow disk never blocks the event loop. A state that takes long
-to encode is encoded and written in a copy of the process, so that clients do not wait for it.
+to encode is encoded and written in a copy of the process, so that clients do not wait for it. A failed snapshot is
+repeated after a pause; see `hosting.failed_saves`.
 """
 
 import asyncio
@@ -28,6 +29,7 @@ from sequencer.gateway._gateway import Gateway, typed_state
 from sequencer.gateway._role import Grant, RoleView
 from sequencer.gateway._settings import GatewaySettings, group_id
 from sequencer.gateway._versions import RELEASED, Versions, code_of
+from sequencer.hosting.failed_saves import SNAPSHOT, FailedSaves, reason_of
 from sequencer.hosting.process_copies import CopyOutcome, ProcessCopies
 from sequencer.hosting.saved_state import SavedState, StateOwner
 from sequencer.hosting.snapshots import Snapshot, SnapshotDirectory, SnapshotHead
@@ -88,6 +90,7 @@ class GatewaySnapshots:
 
     Attributes:
         position: Position of the newest snapshot.
+        failures: Files of the directory that could not be saved.
 
     Raises:
         ConfigError: A URL names no store.
@@ -109,6 +112,7 @@ class GatewaySnapshots:
         if directory is not None:
             owner = StateOwner(group_id(settings.group), settings.group, gateway.state_version)
             self._saved = SavedState(settings, owner, directory, [type(gateway)], environment=environment)
+        self.failures = FailedSaves(environment.clock) if self._saved is None else self._saved.failures
         self._executor = environment.executor("snapshots", 1)
         self._listings = environment.executor("listings", 1)
         self._writing = asyncio.Lock()
@@ -203,6 +207,8 @@ class GatewaySnapshots:
         """Return whether a new snapshot is due. An active gateway waits longer, because even a fork delays it."""
         if self._saved is None or self._writing.locked() or self._before_copy is not None:
             return False
+        if SNAPSHOT in self.failures:
+            return self.failures.is_due(SNAPSHOT)
         if self._is_required:
             return True
         return position - self.position >= self._settings.snapshot_bytes * (_ACTIVE_FACTOR if is_busy else 1)
@@ -223,12 +229,9 @@ class GatewaySnapshots:
         Args:
             anchor: Last frame that the state includes.
             is_last: Whether the gateway is about to end, and serves no clients.
-
-        Raises:
-            StorageError: The snapshot cannot be written.
         """
         if (saved := self._saved) is None or position <= self.position:
-            return self._write(None)
+            return self._write(None, self.position)
 
         def encode() -> tuple[SnapshotHead, bytes] | None:
             if (state := self._gateway.snapshot()) is None:
@@ -256,11 +259,15 @@ class GatewaySnapshots:
         if self._forks and self._copies.is_worth_it and not is_last and self._copies.run(position, work):
             self._before_copy, self.position = self.position, position
             return self._await_copy(saved, position, is_required=is_required)
-        with self._copies.measuring():
-            encoded = encode()
+        before, encoded = self.position, None
+        try:
+            with self._copies.measuring():
+                encoded = encode()
+        except Exception as error:  # noqa: BLE001  # the application's own `snapshot` may raise anything
+            self._note_failed(reason_of(error), before, is_required=is_required)
         if encoded is not None:
             self.position = position
-        return self._write(encoded, is_required=is_required)
+        return self._write(encoded, before, is_required=is_required)
 
     def end_copy(self) -> None:
         """Give up the snapshot that a copy of the process is taking, if there is one."""
@@ -313,20 +320,22 @@ class GatewaySnapshots:
             if (before := self._before_copy) is None:
                 return
             (outcome,), self._before_copy = outcomes, None
-            if outcome.unwritable:
-                raise StorageError(outcome.unwritable)
             if outcome.bytes > 0:
+                self.failures.clear(SNAPSHOT)
                 path = saved.directory.marked_path(position)
                 await self._on_executor(partial(self._upload, path, position, is_required=is_required))
-            elif why := outcome.error or outcome.refused:
-                _LOG.error(
-                    "a copy of the process has failed", extra={"facts": {"position": position, "why": why}}
-                )
-                # The gateway encodes the next state itself, and gets the error.
+            elif outcome.error:
+                facts = {"position": position, "why": outcome.error}
+                _LOG.error("a copy of the process has failed", extra={"facts": facts})
+                # The gateway encodes the next state itself, at once.
                 self._copies.note(0.0)
                 self.position, self._is_required = before, self._is_required or is_required
+            elif outcome.failure:
+                self._note_failed(outcome.failure, before, is_required=is_required)
 
-    async def _write(self, encoded: tuple[SnapshotHead, bytes] | None, *, is_required: bool = False) -> None:
+    async def _write(
+        self, encoded: tuple[SnapshotHead, bytes] | None, before: Position, *, is_required: bool = False
+    ) -> None:
         def write(directory: SnapshotDirectory, head: SnapshotHead, data: bytes) -> None:
             directory.save(head, data)
             position = Position(head.position)
@@ -335,8 +344,18 @@ class GatewaySnapshots:
 
         # Without data, this still waits for the snapshot before.
         async with self._writing:
-            if self._saved is not None and encoded is not None:
+            if self._saved is None or encoded is None:
+                return
+            try:
                 await self._on_executor(partial(write, self._saved.directory, *encoded))
+            except (StorageError, MemoryError) as error:
+                self._note_failed(reason_of(error), before, is_required=is_required)
+            else:
+                self.failures.clear(SNAPSHOT)
+
+    def _note_failed(self, why: str, before: Position, *, is_required: bool) -> None:
+        self.position, self._is_required = before, self._is_required or is_required
+        self.failures.note(SNAPSHOT, why)
 
     def _upload(self, path: Path, position: Position, *, is_required: bool) -> None:
         if (uploads := self.uploads) is not None:

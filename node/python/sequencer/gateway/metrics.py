@@ -73,6 +73,11 @@ class GatewayCollector(Collector):
             "Remaining time of the lease; negative after it has expired.",
             max(-1.0, host.member.lease_s),
         )
+        yield self._gauge(
+            "save_is_failing",
+            "Whether the last attempt to save a snapshot, or another file of the state directory, has failed.",
+            bool(host.save_failure),
+        )
         state = GaugeMetricFamily(
             "sequencer_gateway_state",
             "1 for the current state of the gateway, 0 for the others.",
@@ -141,5 +146,5 @@ def serve_metrics(host: GatewayHost, address: str, *, check_port: int = 0) -> WS
             {**facts, "waits_for": host.waits_for, "port_trouble": port_trouble() or start_trouble()}
         )
 
-    pages = {"/role": role, "/uploads": lambda _: uploads_page(host.uploads)}
+    pages = {"/role": role, "/uploads": lambda _: uploads_page(host.uploads, host.save_failure)}
     return serve_probes(registry, probes, address, pages, tls=host.settings.tls)

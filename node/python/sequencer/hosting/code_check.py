@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from sequencer.errors import StorageError
+from sequencer.hosting.failed_saves import FailedSaves
 
 _FILE: Final = "code"
 
@@ -54,12 +55,14 @@ class CodeCheck:
     Args:
         directory: State directory of the replica or gateway.
         identity: Identity of the running code; empty if changed code is not checked.
+        failures: Repeats a failed write of the record.
 
     Attributes:
         is_new: Whether the code has changed, and was not accepted yet.
     """
 
-    def __init__(self, directory: Path, identity: str) -> None:
+    def __init__(self, directory: Path, identity: str, failures: FailedSaves) -> None:
+        self._failures = failures
         self._path = directory / _FILE
         self._identity = identity
         self._recorded = self._read()
@@ -73,17 +76,19 @@ class CodeCheck:
     def accept(self) -> None:
         """Record the code, once it has computed the whole log without a difference.
 
-        Raises:
-            StorageError: The directory cannot be written.
+        It is accepted even if the record cannot be written yet. A restart then only checks it again.
         """
         if self.is_new:
-            temporary = self._path.with_suffix(".new")
-            try:
-                temporary.write_text(self._identity)
-                temporary.replace(self._path)
-            except OSError as error:
-                raise StorageError(f"{self._path} cannot be written: {error.strerror}.") from error
             self.is_new = False
+            self._failures.write("record of the code", self._write)
+
+    def _write(self) -> None:
+        temporary = self._path.with_suffix(".new")
+        try:
+            temporary.write_text(self._identity)
+            temporary.replace(self._path)
+        except OSError as error:
+            raise StorageError(f"{self._path} cannot be written: {error.strerror}.") from error
 
     def _read(self) -> str:
         try:

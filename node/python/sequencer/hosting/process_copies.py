@@ -74,6 +74,11 @@ class CopyOutcome(msgspec.Struct, kw_only=True):
     cpu_s: float = 0.0
     result: str = ""
 
+    @property
+    def failure(self) -> str:
+        """Reason why the work has failed, in one line; empty if it has not."""
+        return self.refused or self.unwritable or self.error.strip().rpartition("\n")[2]
+
 
 class _Copy:
     """Running copy of the process."""

@@ -9,6 +9,7 @@ from sequencer.backup import SnapshotStore, StoredSnapshot
 from sequencer.environment import SYSTEM, Environment
 from sequencer.hosting.code_check import CodeCheck, code_identity
 from sequencer.hosting.downloads import Downloads
+from sequencer.hosting.failed_saves import FailedSaves
 from sequencer.hosting.snapshots import Snapshot, SnapshotDirectory, SnapshotHead, check_belongs
 from sequencer.hosting.uploads import Uploads
 from sequencer.object_store import ObjectStore
@@ -54,6 +55,7 @@ class SavedState:
     Attributes:
         stores: Object stores that the settings name.
         code: Record of the code that has computed the snapshots in the directory.
+        failures: Files of the directory that could not be saved.
         downloads: Source of stored snapshots.
         uploads: Snapshots on their way to the stores; None without stores.
 
@@ -81,7 +83,9 @@ class SavedState:
             for store in self.stores
         ]
         self._folders = stores
-        self.code = CodeCheck(directory.path, code_identity(classes) if settings.check_code else "")
+        self.failures = FailedSaves(environment.clock)
+        identity = code_identity(classes) if settings.check_code else ""
+        self.code = CodeCheck(directory.path, identity, self.failures)
         if settings.check_code:
             # Changed code needs an older snapshot, from which it computes a part of the log again.
             directory.distance = settings.snapshot_bytes

@@ -161,6 +161,9 @@ class SnapshotDirectory:
                 if old not in (at_marker, needed) and position_of(old) != distant:
                     old.unlink(missing_ok=True)
         except OSError as error:
+            # The incomplete file would keep the disk full.
+            with contextlib.suppress(OSError):
+                temporary.unlink()
             text = f"The snapshot at {head.position} cannot be written to {path}: {error.strerror}."
             raise StorageError(text) from error
         return len(data)

@@ -8,6 +8,7 @@
    only the newest one follows.
 """
 
+import contextlib
 import logging
 import os
 import re
@@ -56,7 +57,9 @@ class _Upload:
 
     def delete_link(self) -> None:
         if _LINK.fullmatch(self.path.name):
-            self.path.unlink(missing_ok=True)
+            # The next process finds a link that a failing disk keeps, and deletes it.
+            with contextlib.suppress(OSError):
+                self.path.unlink()
 
 
 class Uploads:
@@ -250,9 +253,15 @@ class Uploads:
         return facts.position
 
 
-def uploads_page(uploads: Uploads | None) -> bytes:
-    """Return the answer to `GET /uploads`, from which the operator makes a condition."""
+def uploads_page(uploads: Uploads | None, save_failure: str = "") -> bytes:
+    """Return the answer to `GET /uploads`, from which the operator makes a condition.
+
+    Args:
+        save_failure: Why the host cannot save its state. Then no store gets a snapshot from it.
+    """
     failures = {} if uploads is None else uploads.failures
+    if uploads is not None and save_failure:
+        failures = dict.fromkeys(uploads.positions, save_failure) | dict(failures)
     return msgspec.json.encode({"failures": [{"store": url, "why": why} for url, why in failures.items()]})
 
 

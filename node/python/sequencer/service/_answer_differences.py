@@ -12,18 +12,19 @@ from pathlib import Path
 import msgspec
 
 from sequencer.errors import StorageError
+from sequencer.hosting.failed_saves import FailedSaves
 from sequencer.service._epoch_remainder import EpochRemainder
 from sequencer.state_machine import Record
 
 
-def write_differences(remainder: EpochRemainder, directory: Path) -> Path | None:
+def write_differences(remainder: EpochRemainder, directory: Path, failures: FailedSaves) -> Path | None:
     """Write the differences into a file beside the snapshots; it replaces an earlier file of the same epoch.
+
+    Args:
+        failures: Repeats a failed write.
 
     Returns:
         Path of the file; None if there are no differences.
-
-    Raises:
-        StorageError: The file cannot be written.
     """
     if not remainder.differences:
         return None
@@ -34,10 +35,14 @@ def write_differences(remainder: EpochRemainder, directory: Path) -> Path | None
         )
         for one in remainder.differences
     ]
-    try:
-        path.write_bytes(b"\n".join(lines) + b"\n")
-    except OSError as error:
-        raise StorageError(f"The differences cannot be written to {path}: {error.strerror}.") from error
+
+    def write() -> None:
+        try:
+            path.write_bytes(b"\n".join(lines) + b"\n")
+        except OSError as error:
+            raise StorageError(f"The differences cannot be written to {path}: {error.strerror}.") from error
+
+    failures.write(f"list of differences in epoch {remainder.epoch}", write)
     return path
 
 

@@ -246,7 +246,7 @@ class EpochTakeover:
                 self.restart = Restart(Position(remainder.since - 1))
                 return self.restart
             remainder.is_reported = True
-            path = write_differences(remainder, self._settings.state)
+            path = write_differences(remainder, self._settings.state, self._snapshots.failures)
             facts = {
                 "epoch": remainder.epoch,
                 "in_log": remainder.answered,

@@ -204,7 +204,7 @@ class Host(ReplicaView):
             DivergenceError: This replica differs from the log, or it is unknown which replica is correct.
             RejectedError: The cluster refuses the service, one of its schemas, or an output permanently.
             SubscriptionEndedError: The log no longer contains frames that this replica needs.
-            StorageError: A snapshot cannot be written.
+            MisuseError: The code does not reproduce the state in a snapshot.
             NotAuthorizedError: The nodes reject the credentials.
         """
         self.begin()

@@ -1,4 +1,4 @@
-"""Tells the leader what a replica is and has found, outside of the log. The verdict on a switch is made from this."""
+"""Tells the leader what a replica is, has found and has saved, outside the log. Verdicts on switches use this."""
 
 import math
 from typing import TYPE_CHECKING, Final
@@ -44,7 +44,7 @@ class ReplicaReports:
         """Send a report if one is due; the replica has made an offer for this version."""
         host = self._host
         canary = None if host.canary is None else host.canary.report
-        news = mode, host.kernel.epoch, offered
+        news = mode, host.kernel.epoch, offered, host.snapshots.saved, host.snapshots.failed_at
         if now_s < self._due_s and news == self._news and canary is self._canary:
             return
         self._due_s, self._news, self._canary = now_s + _EVERY_S, news, canary
@@ -83,6 +83,9 @@ class ReplicaReports:
             problem=(host.problem if halt is None else str(halt))[:_TEXT_MAX],
             p99_us=self._p99_us(now_s),
             canary=canary,
+            saved_at=host.snapshots.saved,
+            unsaved_at=host.snapshots.failed_at,
+            save_failure=host.snapshots.failures.why[:_TEXT_MAX],
         )
 
     def _p99_us(self, now_s: float) -> float | None:

@@ -50,7 +50,7 @@ def run_service(
 
     Raises:
         ConfigError: A setting is out of bounds, the state belongs to another service, or a URL names no store.
-        StorageError: Another process uses the state directory, or it cannot be written.
+        StorageError: Another process uses the state directory, or it cannot be opened.
         SequencerError: As for `Host.run`.
     """
     with open_replica(

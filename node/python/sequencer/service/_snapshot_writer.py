@@ -2,6 +2,8 @@
 
 A copy of the process encodes and writes a large state; see `hosting.process_copies`. A small state is encoded here, and
 the executor writes it, because the disk may be slow. In an environment without forks, every state counts as small.
+
+No failure leaves this module as an error: see `hosting.failed_saves`.
 """
 
 import logging
@@ -12,10 +14,11 @@ import msgspec
 
 from sequencer.environment import Environment
 from sequencer.errors import StorageError
+from sequencer.hosting.failed_saves import SNAPSHOT, FailedSaves, reason_of
 from sequencer.hosting.process_copies import CopyOutcome, ProcessCopies
 from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
 from sequencer.service._native_kernel import NativeKernel
-from sequencer.state_machine import Kernel, MisuseError, Progress
+from sequencer.state_machine import Kernel, Progress
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
@@ -28,8 +31,6 @@ class _CopyTask(NamedTuple):
 
     is_marker: bool
     has_snapshot: bool
-    before: Position
-    """Position of the snapshot before this one."""
 
 
 class SnapshotWriter:
@@ -37,22 +38,23 @@ class SnapshotWriter:
 
     Attributes:
         position: Position of the newest snapshot, also while it is being written; 0 for none.
+        saved: Position of the newest snapshot that is complete on the disk; 0 for none.
         bytes: Size of the newest snapshot that was written or loaded.
         taken: Number of snapshots written so far.
-        failed_at: Position of the last snapshot that could not be taken.
+        failed_at: Position of the last snapshot that could not be taken; 0 once a later one is saved.
     """
 
-    def __init__(self, directory: SnapshotDirectory, environment: Environment) -> None:
+    def __init__(self, directory: SnapshotDirectory, failures: FailedSaves, environment: Environment) -> None:
+        self._failures = failures
         self._directory = directory
         self._forks = environment.forks
         self._executor = environment.executor("snapshots", 1)
-        self._writing: Future[int] | None = None
+        self._writing: tuple[Position, Future[int]] | None = None
         self._copies = ProcessCopies()
         self._tasks: dict[int, _CopyTask] = {}
         """Tasks of the running copies, by position."""
         self._can_copy = False
-        self._refusal = ""
-        self.position = Position(0)
+        self.position = self.saved = Position(0)
         self.bytes = 0
         self.taken = 0
         self.failed_at = Position(0)
@@ -61,6 +63,8 @@ class SnapshotWriter:
         """Continue with a kernel that has just started, given the position and size of the newest snapshot."""
         self._can_copy = self._forks and kernel.copy_with(self._copies)
         self.position, self.bytes = newest, size
+        self.saved = min(self.saved, newest) if self.is_busy else newest
+        self.failed_at = min(self.failed_at, kernel.position)
 
     @property
     def is_busy(self) -> bool:
@@ -81,33 +85,26 @@ class SnapshotWriter:
 
         Returns:
             Progress at markers whose digest was computed in a copy.
-
-        Raises:
-            StorageError: A snapshot could not be written.
         """
         marks = [
             found for outcome in self._copies.turn() if (found := self._take(outcome, kernel)) is not None
         ]
-        if self._writing is not None and self._writing.done():
+        if self._writing is not None and self._writing[1].done():
             self._finish_writing()
         return marks
 
     def save(self, kernel: Kernel | NativeKernel, head: SnapshotHead, *, may_copy: bool = True) -> None:
-        """Take a snapshot. If the state cannot be encoded, log an error, and continue.
-
-        Raises:
-            StorageError: The previous snapshot could not be written.
-        """
+        """Take a snapshot."""
         self._finish_writing()
         if may_copy and self._is_worth_a_copy and self._copy(kernel, head, is_marker=False):
             return
         try:
             with self._copies.measuring():
                 data = kernel.snapshot()
-        except MisuseError as error:
-            self._refuse(str(error), kernel.position)
+        except Exception as error:  # noqa: BLE001  # the application's own `snapshot` may raise anything
+            self._note_failed(kernel.position, reason_of(error))
             return
-        self._writing = self._executor.submit(self._directory.save, head, data)
+        self._writing = kernel.position, self._executor.submit(self._directory.save, head, data)
         self.position = kernel.position
 
     def mark_in_copy(self, kernel: Kernel | NativeKernel, head: SnapshotHead | None) -> bool:
@@ -129,11 +126,7 @@ class SnapshotWriter:
             return kernel.mark()
 
     def finish(self) -> None:
-        """Wait until all current snapshots are written.
-
-        Raises:
-            StorageError: One of them could not be written.
-        """
+        """Wait until all current snapshots are written, or have failed."""
         self._finish_writing()
         for outcome in self._copies.wait():
             self._take(outcome, None)
@@ -163,7 +156,7 @@ class SnapshotWriter:
 
         if not self._copies.run(kernel.position, work):
             return False
-        self._tasks[kernel.position] = _CopyTask(is_marker, head is not None, self.position)
+        self._tasks[kernel.position] = _CopyTask(is_marker, head is not None)
         if head is not None:
             self.position = kernel.position
         return True
@@ -183,27 +176,30 @@ class SnapshotWriter:
         if outcome.bytes > 0:
             self._note_saved(Position(outcome.position), outcome.bytes)
         elif task.has_snapshot:
-            if self.position == outcome.position:
-                self.position = task.before
-            self.failed_at = Position(outcome.position)
-            if outcome.refused:
-                self._refuse(outcome.refused, self.failed_at)
-            if outcome.unwritable:
-                raise StorageError(outcome.unwritable)
+            self._note_failed(Position(outcome.position), outcome.failure)
         return found if task.is_marker else None
 
-    def _refuse(self, why: str, position: Position) -> None:
-        if why != self._refusal:
-            self._refusal = why
-            _LOG.error("no snapshot can be taken", extra={"facts": {"why": why}})
-        self.failed_at = position
-
     def _finish_writing(self) -> None:
-        writing, self._writing = self._writing, None
-        if writing is not None:
-            self._note_saved(self.position, writing.result())
+        if self._writing is None:
+            return
+        (position, written), self._writing = self._writing, None
+        try:
+            self._note_saved(position, written.result())
+        except (StorageError, MemoryError) as error:
+            self._note_failed(position, reason_of(error))
+
+    def _note_failed(self, position: Position, why: str) -> None:
+        if self.position == position:
+            self.position = self.saved
+        # Copies may end in any order, and a later snapshot makes up for this one.
+        if position > self.saved:
+            self.failed_at = max(self.failed_at, position)
+            self._failures.note(SNAPSHOT, why)
 
     def _note_saved(self, position: Position, size: int) -> None:
-        self.bytes = size
+        self.bytes, self.saved = size, max(self.saved, position)
         self.taken += 1
+        if position >= self.failed_at:
+            self.failed_at = Position(0)
+            self._failures.clear(SNAPSHOT)
         _LOG.info("snapshot saved", extra={"facts": {"position": position, "bytes": size}})

@@ -1,8 +1,8 @@
 """The snapshots of a replica: when it takes one, and which ones it stores.
 
 A replica takes a snapshot after a certain amount of log, at each marker in the log, and before it ends. It does so
-between two parts of the log. `_snapshot_loader` chooses the snapshot from which it starts, `_snapshot_writer` encodes
-and writes them, and `_marker_uploads` passes those at markers on to the object stores.
+between two parts of the log, and repeats a failed one after a pause. `_snapshot_loader` chooses the snapshot from which
+it starts, `_snapshot_writer` encodes and writes them, and `_marker_uploads` passes those at markers on to the stores.
 
 Behind each switch, the active replicas request a marker. So the new state is compared, and stored.
 """
@@ -22,6 +22,7 @@ from sequencer._bodies import SchemaOwner
 from sequencer._starts import ServiceStart
 from sequencer._switch_records import Base
 from sequencer.environment import SYSTEM, Environment
+from sequencer.hosting.failed_saves import SNAPSHOT
 from sequencer.hosting.saved_state import SavedState, StateOwner
 from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
 from sequencer.hosting.uploads import Uploads
@@ -56,6 +57,7 @@ class ReplicaSnapshots:
         chores: Changes files in the directory, so that the replica need not wait for the disk.
         stores: Object stores that the settings name.
         code: Record of the code that has computed the state.
+        failures: Files of the directory that could not be saved.
         schemas: Owners of schemas, according to the log read so far; each snapshot contains them.
         inherited: Position up to which another version has computed the state; 0 if there is none.
         applying: The last frames that the kernel was given, and their position.
@@ -85,7 +87,7 @@ class ReplicaSnapshots:
             settings, owner, directory, machines, earlier_versions=previous.keys(), environment=environment
         )
         self._loader = SnapshotLoader(settings, machines, previous, self._saved)
-        self._writer = SnapshotWriter(directory, environment)
+        self._writer = SnapshotWriter(directory, self._saved.failures, environment)
         self._markers = MarkerSchedule(0, directory.last_marker(), replica=settings.replica)
         self.chores = FileChores(environment)
         self._marker_age = MarkerAge(directory, self.chores)
@@ -94,12 +96,13 @@ class ReplicaSnapshots:
         self._began_at = Position(0)
         self._marked_epoch, self._secured_epoch = 0, directory.secured_epoch()
         """Newest epochs with a marker that this kernel has passed, and with a snapshot there that is safe."""
-        self._is_marker_demanded = False
+        self._is_marker_demanded = self._has_failed = False
         self.directory = directory
         self.previous = previous
         self.unreported: deque[Progress] = deque(maxlen=_UNREPORTED_MAX)
         self.stores = self._saved.stores
         self.code = self._saved.code
+        self.failures = self._saved.failures
         self.schemas: dict[int, SchemaOwner] = {}
         self.inherited = Position(0)
         self.applying = b"", Position(0)
@@ -114,6 +117,16 @@ class ReplicaSnapshots:
     def position(self) -> Position:
         """Position of the newest snapshot, also while it is being written; 0 for none."""
         return self._writer.position
+
+    @property
+    def saved(self) -> Position:
+        """Position of the newest snapshot that is complete on the disk; 0 for none."""
+        return self._writer.saved
+
+    @property
+    def failed_at(self) -> Position:
+        """Position of a later snapshot that has failed; 0 for none."""
+        return self._writer.failed_at
 
     @property
     def anchor(self) -> Anchor | None:
@@ -175,7 +188,7 @@ class ReplicaSnapshots:
 
         Raises:
             ConfigError: The snapshot belongs to another service or another cluster.
-            StorageError: A snapshot that was still being written has failed.
+            MisuseError: The code does not reproduce the state in the snapshot.
         """
         self.finish()
         if upto is None and self.code.is_new and self._has_begun and self._kernel.stopped is not None:
@@ -201,6 +214,7 @@ class ReplicaSnapshots:
 
     def release(self) -> Kernel | NativeKernel:
         """Continue without a state, and return a blank kernel."""
+        self.failures.clear(SNAPSHOT)
         self._use(
             self._loader.kernel(None, frozenset()), Position(0), newest=self.position, size=self.size_bytes
         )
@@ -279,7 +293,7 @@ class ReplicaSnapshots:
         needs a marker requests another one.
 
         Raises:
-            As for `save` and `Kernel.mark`.
+            As for `Kernel.mark`.
         """
         kernel = self._kernel
         facts = {"position": kernel.position}
@@ -308,23 +322,24 @@ class ReplicaSnapshots:
 
         Args:
             reported_at: Newest position whose digest entered the log by a report of this replica.
-
-        Raises:
-            StorageError: A snapshot could not be written.
         """
         kernel, writer = self._kernel, self._writer
         for found in writer.turn(kernel):
             self._on_marked(found)
-        is_due = (
-            kernel.position - max(writer.position, writer.failed_at, self._began_at)
-            >= self._settings.snapshot_bytes
-        )
+        self.failures.turn()
+        had_failed, self._has_failed = self._has_failed, SNAPSHOT in self.failures
+        if self._has_failed:
+            is_due = self.failures.is_due(SNAPSHOT)
+        else:
+            is_due = kernel.position - max(writer.position, self._began_at) >= self._settings.snapshot_bytes
+            # Only snapshots at markers reach the stores, and the failed ones may have been such.
+            self._is_marker_demanded |= had_failed and self._storing is not None
         if is_due and not writer.is_busy and (head := self._head()) is not None:
             writer.save(kernel, head)
         if self._storing is not None:
             self._storing.turn(reported_at=reported_at, is_writing=writer.is_busy)
             self._secure(self._storing.epoch)
-        elif self._marked_epoch > max(1, self._secured_epoch) and not writer.is_busy:
+        elif self._marked_epoch > max(1, self._secured_epoch) and not (writer.is_busy or self._has_failed):
             self._secure(self._marked_epoch)
 
     def _secure(self, epoch: int) -> None:
@@ -388,28 +403,17 @@ class ReplicaSnapshots:
     def save(self) -> None:
         """Take a last snapshot in this process, if there is something new that may be saved.
 
-        If the state cannot be encoded, an error is logged, and the next start uses the previous snapshot.
-
-        Raises:
-            StorageError: An earlier snapshot could not be written.
+        If that fails, an error is logged, and the next start uses the previous snapshot.
         """
         self.finish()
         if (head := self._head()) is not None:
             self._writer.save(self._kernel, head, may_copy=False)
 
     def finish(self) -> None:
-        """Wait until all current snapshots are on disk.
-
-        Raises:
-            StorageError: One of them could not be written.
-        """
+        """Wait until all current snapshots are on disk, or have failed."""
         self._writer.finish()
 
     def close(self) -> None:
-        """Finish, and stop the writer and the chores. Uploads are not awaited: they continue after the next start.
-
-        Raises:
-            StorageError: The last snapshot could not be written.
-        """
+        """Finish, and stop the writer and the chores. Uploads are not awaited: they continue after the next start."""
         with contextlib.closing(self.chores):
             self._writer.close()

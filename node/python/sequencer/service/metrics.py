@@ -91,6 +91,11 @@ class ServiceCollector(Collector):
             "snapshot_position_bytes", "Position of the newest local snapshot.", host.snapshots.position
         )
         yield self._gauge("snapshot_bytes", "Size of the newest local snapshot.", host.snapshots.size_bytes)
+        yield self._gauge(
+            "save_is_failing",
+            "Whether the last attempt to save a snapshot, or another file of the state directory, has failed.",
+            bool(host.snapshots.failures.why),
+        )
         yield self._gauge("queries_waiting", "Pending unsequenced queries.", len(host.queries))
         yield self._counter("inputs", "Applied inputs.", host.inputs)
         yield self._counter("outputs_sent", "Sent outputs, including repeated ones.", host.outputs)
@@ -201,7 +206,7 @@ def serve_metrics(host: Host, address: str) -> WSGIServer:
     pages = {
         "/canary": canary,
         "/schemas": schemas,
-        "/uploads": lambda _: uploads_page(host.snapshots.uploads),
+        "/uploads": lambda _: uploads_page(host.snapshots.uploads, host.snapshots.failures.why),
     }
     server = serve_probes(registry, probes, address, pages, tls=host.settings.tls)
     host.metrics_port = server.server_port

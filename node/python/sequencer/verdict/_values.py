@@ -50,6 +50,10 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
         halted_at: Position of an input that it cannot process; None for none.
         problem: Error at that input, or why it can take part in no switch; empty for none.
         canary: Results of its comparisons and rehearsals; None if it makes none.
+        saved_at: Position of its newest snapshot that is complete on its disk; 0 for none, and None before release
+            0.4.0, which does not report it.
+        unsaved_at: Position of a later snapshot that has failed; 0 for none.
+        save_failure: Why it cannot save that snapshot, or another file of its state directory; empty if it can.
     """
 
     version: int
@@ -69,6 +73,9 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
     halted_at: int | None = None
     problem: str = ""
     canary: CanaryReport | None = None
+    saved_at: int | None = None
+    unsaved_at: int = 0
+    save_failure: str = ""
 
 
 class Terms(msgspec.Struct, frozen=True, kw_only=True):

@@ -180,7 +180,7 @@ def snapshot(
         typer.Option(
             "--wait",
             metavar="SECONDS",
-            help="Longest wait for the digest of the snapshot, and then for the stores; 0 returns at once.",
+            help="Longest wait for the digest of the snapshot, and then for disks and stores; 0 returns at once.",
             min=0,
         ),
     ] = 30.0,
@@ -190,8 +190,9 @@ def snapshot(
     """Have every replica of a service save a snapshot of the same position.
 
     Each replica saves it in its own state directory, until the next snapshot of this kind. The fastest replica writes
-    the digest to the log, and a replica with another digest halts. With --store, the command also waits until the
-    snapshot is in these object stores; the replicas must have been started with the same ones.
+    the digest to the log, and a replica with another digest halts. The command names the replicas that have saved
+    it, and fails if none has. With --store, it also waits until the snapshot is in these object stores; the replicas
+    must have been started with the same ones.
 
     Example: sequencer service snapshot ledger
     """
@@ -200,12 +201,19 @@ def snapshot(
 
     def as_json(found: "ServiceSnapshot") -> object:
         digest = None if found.digest is None else f"{found.digest:#018x}"
-        fields = {"snapshot": found.position, "epoch": found.epoch, "k": found.outputs, "digest": digest}
+        fields: dict[str, object] = {"snapshot": found.position, "epoch": found.epoch}
+        fields |= {"k": found.outputs, "digest": digest}
+        fields |= {"saved_by": found.saved_by, "unsaved": found.unsaved, "why_unknown": found.why_unknown}
         return found.request.as_json() | fields | ({"stores": found.stores} if found.stores else {})
 
     def as_text(found: "ServiceSnapshot") -> list[str]:
         if found.stores:
             return [f"It is stored in {', '.join(found.stores)}."]
+        if found.why_unknown:
+            return [f"It is unknown whether a replica has saved it. {found.why_unknown}"]
+        if found.saved_by:
+            others = (f"Do not count on replica {number}. {why}" for number, why in found.unsaved.items())
+            return [f"These replicas have saved it: {', '.join(map(str, found.saved_by))}.", *others]
         if found.digest is not None:
             return [
                 f"Its digest is {found.digest:#018x}, after {found.outputs} outputs in epoch {found.epoch}."

@@ -57,6 +57,7 @@ def print_health(services: list[ServiceHealth]) -> None:
     for one in services:
         for line in (
             *one.lines(),
+            *([] if one.unsaved is None else [one.unsaved.render()]),
             *(f"Service {one.name}: {news}" for news in (one.pending, one.last_void) if news),
         ):
             print_text(line)

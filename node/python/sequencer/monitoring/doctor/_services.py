@@ -42,6 +42,8 @@ def judge_service_health(seen: Observations) -> Iterator[Finding]:
                 else (Verdict.FAILED, f"service_{one.state}")
             )
             yield Finding(verdict, code, text, "\n".join(line.strip() for line in remedies))
+    for problem in filter(None, (one.unsaved for one in services)):
+        yield Finding(Verdict.WARNING, problem.code, problem.text, problem.advice())
     if up := {one.name for one in services if one.state == "up"}:
         yield from _pace(seen, up, verdicts)
 
