@@ -9,11 +9,15 @@ import sys
 import msgspec
 import pytest
 from sequencer._anchors import OTHER_HISTORY
+from sequencer._bodies import encode_body
 from sequencer.client import Batch
 from sequencer.client.continuity import ContinuousSubscription
-from sequencer.gateway import Gateway, GatewayHost, GatewaySettings
-from sequencer.gateway._decoding import Decoder
+from sequencer.gateway import Gateway, GatewayHost, GatewaySettings, Notice
+from sequencer.gateway._decoding import Decoder, HaltError
+from sequencer.gateway._role import Sign, encode_sign
+from sequencer.gateway._settings import group_id
 from sequencer.gateway._snapshots import GatewaySnapshots
+from sequencer.state_machine.notices import TimerNotice
 from sequencer.types import FrameKind
 from support.logs.builder import LogBuilder
 from support.machines.bank import Bank, Deposit
@@ -169,3 +173,50 @@ def test_native_messages_equal_those_of_the_general_decoder_and_end_before_a_cha
     assert repr(gateway.read) == repr(list(Decoder(gateway.messages).messages(batch)))
     assert [one.value for one in gateway.read] == [Word("somebody", 1)] * 2 + [None] * 2
     assert gateway.ends == [2, 4]
+
+
+class Attentive(Teller):
+    messages = (*Teller.messages, Notice)
+
+
+@pytest.mark.parametrize("gateway_class", [Teller, Attentive])
+def test_only_a_gateway_that_lists_notices_gets_them_and_nothing_else_changes(gateway_class):
+    log, gateway, notice = LogBuilder(), gateway_class(), Notice("skipped", WORD, 1)
+    word = msgspec.msgpack.encode(Word("somebody", 1))
+    granted = encode_body(FrameKind.ROLE_GRANTED, group=group_id("doors"), session_epoch=1)
+    log.add(FrameKind.ROLE_GRANTED, granted, source=5, epoch=2)
+    log.add(FrameKind.MESSAGE, word, source=5, epoch=2, schema=(WORD, 1))
+    log.add(FrameKind.MESSAGE, encode_sign(Sign(1, 1, "door://west", "code")), source=5, epoch=2)
+    log.add(FrameKind.MESSAGE, msgspec.msgpack.encode(notice), source=7, epoch=1)
+    for output in (TimerNotice(3), {"type": "query_failed", "method": "m", "error": "e"}, notice):
+        log.add(FrameKind.OUTPUT, msgspec.msgpack.encode(output), source=6, epoch=1, cause=72)
+    log.add(FrameKind.MESSAGE, word, source=5, epoch=2, schema=(WORD, 1))
+    batch, host = Batch(0, 0, log.end, log.data), host_of(gateway)
+    host._on_batch(batch)
+    notices = [(6, 72, notice)] * (gateway_class is Attentive)
+    assert [(one.source_id, one.cause, one.value) for one in gateway.read[1:-1]] == notices
+    assert gateway.read == list(Decoder(gateway.messages).messages(batch))
+    assert (gateway.ends, host._count_messages()) == ([1, len(gateway.read)], len(gateway.read))
+    assert host.active_address == "door://west"
+
+
+def test_from_cluster_version_5_on_no_output_is_passed_without_being_decoded():
+    log, gateway = LogBuilder(), Teller()
+    log.add(FrameKind.OUTPUT, b"\xc1", source=6, epoch=1, schema=(WORD, 1))
+    log.add(FrameKind.CLUSTER_VERSION, b"", epoch=5)
+    log.add(FrameKind.MESSAGE, b"\xc1", source=7, epoch=1, schema=(WORD, 1))
+    position = log.end
+    log.add(FrameKind.OUTPUT, b"\xc1", source=6, epoch=1, schema=(WORD, 1))
+    log.add(
+        FrameKind.OUTPUT, msgspec.msgpack.encode(Word("somebody", 1)), source=6, epoch=1, schema=(WORD, 1)
+    )
+    host = host_of(gateway)
+    for _ in range(2):
+        with pytest.raises(HaltError) as raised:
+            host._on_batch(Batch(0, 0, log.end, log.data))
+    assert raised.value.problem.facts == {"position": position, "schema_id": WORD}
+    assert ([one.value for one in gateway.read], host.position, host._may_save()) == (
+        [None] * 2,
+        position,
+        False,
+    )

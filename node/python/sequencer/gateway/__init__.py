@@ -10,6 +10,7 @@ from sequencer.gateway._host import GatewayHost, run_gateway
 from sequencer.gateway._settings import GatewaySettings
 from sequencer.gateway._states import DemoteReason, GatewayState
 from sequencer.gateway._typed_state import State
+from sequencer.state_machine.notices import Notice
 
 __all__ = [
     "DemoteReason",
@@ -20,6 +21,7 @@ __all__ = [
     "Link",
     "LogMessage",
     "Note",
+    "Notice",
     "State",
     "run_gateway",
 ]

@@ -138,8 +138,8 @@ class Canary:
 
     async def compare_with(self, reference: Reference) -> None:
         """Compare the state with a snapshot of other code. The gateway must have read the log up to its position."""
-        messages, own = self._messages(), await state_digests(self._gateway.snapshot() or b"")
-        difference = state_difference(own, await state_digests(reference.state), reference.position)
+        messages, own = self._messages(), await self._digests(self._gateway.snapshot() or b"")
+        difference = state_difference(own, await self._digests(reference.state), reference.position)
         finding = Finding(self._group, self._code, reference.code, difference)
         if difference:
             self._failure = finding
@@ -241,7 +241,7 @@ class Canary:
     async def _complete(self, evidence: Evidence, state: bytes | None, messages: int, began_s: float) -> None:
         """Add the digests of the state to the evidence; keep it as a canary, or publish it as the holder."""
         if state is not None:
-            evidence = msgspec.structs.replace(evidence, state=await state_digests(state))
+            evidence = msgspec.structs.replace(evidence, state=await self._digests(state))
         now_s = self._clock()
         self._is_busy, self._rest_until_s = False, now_s + _REST_FACTOR * (now_s - began_s)
         self._ask_at_s = max(self._ask_at_s, self._rest_until_s)
@@ -249,6 +249,10 @@ class Canary:
             _keep(self._own, evidence.position, (evidence, messages))
         else:
             self._member.announce(encode_check(evidence))
+
+    async def _digests(self, state: bytes) -> dict[str, int]:
+        skipped = {f"state.{name}" for name in self._gateway._uncompared}
+        return {name: digest for name, digest in (await state_digests(state)).items() if name not in skipped}
 
     def _error(self, difference: str) -> ChangedStateError:
         return ChangedStateError(

@@ -1,7 +1,7 @@
 """Selects and decodes the messages of the log that a gateway needs."""
 
 import logging
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from functools import partial
 from typing import Final
 
@@ -9,6 +9,7 @@ import msgspec
 
 from sequencer import _native
 from sequencer._bodies import NO_SERVICE
+from sequencer._problems import Problem, ProblemError, Step
 from sequencer.client import Batch
 from sequencer.client.messages import decode_message, encode_message
 from sequencer.errors import RejectedError
@@ -26,9 +27,25 @@ from sequencer.state_machine.inputs import (
     SOURCE_ID,
     TIMESTAMP_NS,
 )
+from sequencer.state_machine.notices import Notice, read_notice
 from sequencer.types import FrameKind, Position
 
 _LOG = logging.getLogger(__name__)
+
+
+class HaltError(ProblemError):
+    """A gateway must not go past a message that its code cannot decode. Its host halts there."""
+
+    def __init__(self, position: int, schema_id: int, why: str) -> None:
+        steps = (
+            Step("Deploy a gateway whose classes decode each version in the log; it continues here."),
+            Step("If no gateway of the group is active to prove that version, accept it with --accept-code."),
+            Step("To see the class of the sender", "schema show", (str(schema_id),)),
+        )
+        text = f"The gateway cannot decode the message of schema {schema_id} at position {position}: {why}."
+        super().__init__(
+            Problem("gateway_halted", text, {"position": position, "schema_id": schema_id}, steps)
+        )
 
 
 def _note_prefix(group: int) -> bytes:
@@ -47,8 +64,10 @@ class Decoder:
         messages: Message classes of the gateway.
         group: Id of its group.
         holders: Ids of the sessions that have held the group's role. Notes of other sessions are skipped.
+        is_strict: Returns whether an undecodable output halts the gateway at this point of the log.
 
     Attributes:
+        reads_notices: Whether the gateway lists `Notice`.
         current: Version and decoding function of each class, by schema id. The native reader uses them without any
             Python code, together with `make` and `kinds`. It passes all other payloads to `message`.
         prefix: Beginning of all heartbeats, announcements and checks. The reader skips other messages without a schema.
@@ -63,12 +82,17 @@ class Decoder:
     prefix: Final = b"seqgw"
 
     def __init__(
-        self, messages: Iterable[type[msgspec.Struct]], group: int = 0, holders: Container[int] = ()
+        self,
+        messages: Iterable[type[msgspec.Struct]],
+        group: int = 0,
+        holders: Container[int] = (),
+        is_strict: Callable[[], bool] = lambda: True,
     ) -> None:
         classes = list(messages)
-        schemas = {one: schema_of(one, one.__qualname__) for one in classes if one is not Note}
+        schemas = {one: schema_of(one, one.__qualname__) for one in classes if one not in (Note, Notice)}
         self.note_prefix = _note_prefix(group) if Note in classes else None
-        self._holders = holders
+        self.reads_notices = Notice in classes
+        self._holders, self._is_strict = holders, is_strict
         self._explained: set[tuple[type, int]] = set()
         self._classes = {schema.schema_id: one for one, schema in schemas.items()}
         self.current = {
@@ -77,33 +101,49 @@ class Decoder:
         }
 
     def messages(self, batch: Batch) -> Iterator[LogMessage]:
-        """Return the messages and outputs of the gateway's classes."""
+        """Return the messages and outputs of the gateway's classes, in log that it has passed already."""
+        has_bare = self.note_prefix or self.reads_notices
         inputs, _ = _native.decode_inputs(
             batch.bytes,
             at=batch.position,
             previous_term=batch.previous_term,
             kinds=1 << FrameKind.MESSAGE,
-            schemas=frozenset([*self._classes, 0] if self.note_prefix else self._classes),
+            schemas=frozenset([*self._classes, 0] if has_bare else self._classes),
             service=NO_SERVICE,
         )
-        return filter(None, map(self.message, inputs))
+        return filter(None, (self.message(found, may_halt=False) for found in inputs))
 
-    def message(self, found: Input) -> LogMessage | None:
-        """Decode a message. Return None if its class is not one of the gateway's."""
+    def message(self, found: Input, *, may_halt: bool = True) -> LogMessage | None:
+        """Decode a message. Return None if its class is not one of the gateway's.
+
+        Invariant: in strict log, a gateway never passes an output of one of its classes that it has not decoded.
+
+        Raises:
+            HaltError: It is such an output, or an upcaster has failed.
+        """
         schema_id, kind = found[SCHEMA_ID], found[KIND]
         value: msgspec.Struct | None
         if schema_id == 0 and kind == FrameKind.MESSAGE and (prefix := self.note_prefix):
             if not (found[PAYLOAD].startswith(prefix) and found[SOURCE_ID] in self._holders):
                 return None
             value = Note(found[PAYLOAD][len(prefix) :])
+        elif schema_id == 0 and kind == FrameKind.OUTPUT and self.reads_notices:
+            # The notice of a timer concerns no message, although its cause may be one.
+            if not isinstance(value := read_notice(0, found[SCHEMA_VERSION], found[PAYLOAD]), Notice):
+                return None
         elif (struct := self._classes.get(schema_id)) is None or kind not in self.kinds:
             return None
         else:
             try:
                 value = decode_message(struct, schema_id, found[SCHEMA_VERSION], found[PAYLOAD])
             except RejectedError as error:
-                value = None
-                self._explain(struct, found, error)
+                value, why = None, self._why(struct, found, error)
+                if may_halt and kind == FrameKind.OUTPUT and self._is_strict():
+                    raise HaltError(found[AT], schema_id, why) from error
+                self._explain(struct, found, why)
+            except Exception as error:
+                why = f"the @upcast of {struct.__qualname__} from version {found[SCHEMA_VERSION]} has raised {error!r}"
+                raise HaltError(found[AT], schema_id, why) from error
         return LogMessage(
             Position(found[AT]),
             found[TIMESTAMP_NS],
@@ -116,17 +156,19 @@ class Decoder:
             value,
         )
 
-    def _explain(self, struct: type[msgspec.Struct], found: Input, error: RejectedError) -> None:
+    def _why(self, struct: type[msgspec.Struct], found: Input, error: RejectedError) -> str:
+        name, version, own = struct.__qualname__, found[SCHEMA_VERSION], self.current[found[SCHEMA_ID]][0]
+        if error.__cause__ is not None:
+            return f"{error.__cause__}. Give a new field a default, or raise the version and add an @upcast"
+        if version > own:
+            return f"this gateway has version {own}. Deploy the newer class, with an @upcast for each earlier version"
+        return f"this gateway has version {own}. Add `@upcast({name}, from_version={version})`"
+
+    def _explain(self, struct: type[msgspec.Struct], found: Input, why: str) -> None:
         """Log why the first message of a class and version cannot be decoded."""
         name, version = struct.__qualname__, found[SCHEMA_VERSION]
-        if (struct, version) in self._explained:
-            return
-        self._explained.add((struct, version))
-        own = self.current[found[SCHEMA_ID]][0]
-        if error.__cause__ is not None:
-            why = f"{error.__cause__}. Give a new field a default, or raise the version and add an @upcast"
-        elif version > own:
-            why = f"this gateway has version {own}. Deploy the newer class, with an @upcast for each earlier version"
-        else:
-            why = f"this gateway has version {own}. Add `@upcast({name}, from_version={version})`"
-        _LOG.warning("%s of version %d at position %d cannot be decoded: %s.", name, version, found[AT], why)
+        if (struct, version) not in self._explained:
+            self._explained.add((struct, version))
+            _LOG.warning(
+                "%s of version %d at position %d cannot be decoded: %s.", name, version, found[AT], why
+            )

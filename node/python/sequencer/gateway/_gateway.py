@@ -17,6 +17,8 @@ from sequencer.types import FrameKind, Position
 if TYPE_CHECKING:
     from prometheus_client.core import Metric
 
+    from sequencer.gateway._services import Services
+
 _TYPED_STATE = "_sequencer_typed_state"
 
 
@@ -45,7 +47,8 @@ class LogMessage(NamedTuple):
     """Position of the frame that this one answers; 0 for none."""
     schema_id: int
     value: msgspec.Struct | None
-    """Decoded payload; None if it cannot be decoded with its schema."""
+    """Decoded payload; None for a client's message that cannot be decoded. At such an output the gateway halts, unless
+    it lies in front of the finalization of cluster version 5."""
 
     @property
     def time_ns(self) -> int:
@@ -55,6 +58,10 @@ class LogMessage(NamedTuple):
 
 class Link(Protocol):
     """Interface of a gateway to the log and its group. Use it only in the thread of the event loop."""
+
+    @property
+    def _services(self) -> "Services":
+        """Answers of the leader about services, for the protocols of this package."""
 
     @property
     def state(self) -> GatewayState:
@@ -189,7 +196,9 @@ class Gateway:
     them in `__init__`. Snapshots then save them like the state of a state machine. Or define `snapshot` and `restore`.
 
     Class attributes:
-        messages: Classes of the messages and outputs to receive, each with its schema.
+        messages: Classes of the messages and outputs to receive, each with its schema. With `Notice`, the gateway also
+            receives the notices of all services: `source_id` is the service, and `cause` the message that it has not
+            handled.
         state_version: Version of the declared state, or of what `snapshot` returns. Snapshots of other versions are
             skipped, and the log is read from the beginning. A canary compares its state only with one of the same
             version.
@@ -206,6 +215,8 @@ class Gateway:
     state_version: ClassVar[int] = 1
     config_type: ClassVar[type[msgspec.Struct] | None] = None
     request_kind: ClassVar[str] = ""
+    _uncompared: ClassVar[tuple[str, ...]] = ()
+    """Fields of the snapshot that a canary does not compare, because gateways of earlier releases lack them."""
 
     link: Link
     config_path: Path | None = None

@@ -29,14 +29,16 @@ from sequencer.client.declaring import declare
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import StartError, SubscriptionEndedError
 from sequencer.gateway._canary import Canary
-from sequencer.gateway._decoding import Decoder
+from sequencer.gateway._decoding import Decoder, HaltError
 from sequencer.gateway._gateway import Gateway, LogMessage
 from sequencer.gateway._hours import Hours
 from sequencer.gateway._lifeline import Lifeline
 from sequencer.gateway._member import SIGNS_PER_TIMEOUT, Member, RoleSession
+from sequencer.gateway._notices import NoticeSorter
 from sequencer.gateway._relay import Relay
 from sequencer.gateway._requests import Requests
 from sequencer.gateway._role import RoleView
+from sequencer.gateway._services import LeaderServices
 from sequencer.gateway._settings import GatewaySettings, group_id
 from sequencer.gateway._snapshots import GatewaySnapshots, Reference
 from sequencer.gateway._states import GatewayState
@@ -49,9 +51,10 @@ from sequencer.state_machine.sent_messages import check_declared
 from sequencer.types import FrameKind, Position
 
 _LOG = logging.getLogger(__name__)
-_NOT_IN_LINE: Final = (GatewayState.STARTING, GatewayState.CANARY)
+_NOT_IN_LINE: Final = (GatewayState.STARTING, GatewayState.CANARY, GatewayState.HALTED)
 _STARTING_TURN_S: Final = 0.1
 _RECORDS_RESTORES: Final = 4
+_STRICT: Final = 5
 now_s: Final = partial(time.clock_gettime, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 """Returns seconds, which also advance while the process is stopped or the host sleeps.
 
@@ -83,9 +86,16 @@ class GatewayHost:
         self.gateway = gateway
         self._snapshots = keeper
         self._role = RoleView(group_id(settings.group))
-        self._decoder = Decoder(gateway.messages, group_id(settings.group), self._role.holders)
-        self._reader = reader = GatewayReader(
-            gateway, self._decoder, on_frame=self._on_frame, on_hour=self._on_hour, hour_ns=AFTER_CHANGE_NS
+        self._decoder = decoder = Decoder(
+            gateway.messages,
+            group_id(settings.group),
+            self._role.holders,
+            lambda: self._role.cluster_version >= _STRICT,
+        )
+        self._sorter = sorter = NoticeSorter(gateway, decoder, self._on_frame, self._look)
+        target = (sorter, sorter) if decoder.reads_notices else (gateway, decoder)
+        self._reader = GatewayReader(
+            *target, on_frame=self._on_frame, on_hour=self._on_hour, hour_ns=AFTER_CHANGE_NS
         )
         self._hours = Hours()
         self._is_live = False
@@ -103,6 +113,7 @@ class GatewayHost:
             stores=settings.stores,
             tls=settings.tls,
         )
+        self._services = LeaderServices(self._client)
         self.member = Member(
             settings, gateway, self._role, open_session=self._open_session, spawn=self.spawn, clock=now_s
         )
@@ -114,7 +125,7 @@ class GatewayHost:
             gateway,
             self._role,
             self.member,
-            messages=lambda: reader.messages,
+            messages=self._count_messages,
             spawn=self.spawn,
             clock=now_s,
         )
@@ -281,7 +292,7 @@ class GatewayHost:
             ) from error
         try:
             work = [
-                self.spawn(self._follow(reference)),
+                self.spawn(self._follow_until_halt(reference)),
                 self.spawn(self._keep_time()),
                 self.spawn(self._lifeline.keep()),
                 self.spawn(self._snapshots.keep_uploading()),
@@ -378,6 +389,16 @@ class GatewayHost:
         if self.state is GatewayState.CANARY:
             self.member.stand_in_line()
 
+    async def _follow_until_halt(self, reference: Reference | None) -> None:
+        try:
+            await self._follow(reference)
+        except HaltError as error:
+            # Invariant: the process stays, reads nothing more and saves no snapshot. So its successor misses nothing.
+            self.gateway.on_batch_end()
+            if self._proving is not None:
+                self._proving.cancel()
+            await self.member.halt(error.problem)
+
     async def _follow(self, reference: Reference | None) -> None:
         await self._catch_up(reference)
         self._is_live = True
@@ -421,6 +442,9 @@ class GatewayHost:
     def _read(self, batch: Batch, *, end: Position | None = None) -> None:
         self._reader.read(batch.bytes, at=batch.position, commit=batch.commit, end=end)
 
+    def _count_messages(self) -> int:
+        return self._reader.messages - self._sorter.others
+
     def _look(self) -> None:
         self.member.look()
         self.relay.look()
@@ -446,7 +470,7 @@ class GatewayHost:
 
     def _on_hour(self, time_ns: int) -> None:
         """Take a snapshot for the stores in front of a frame, if one is due. The hours of old log get none."""
-        if self._is_live and self._hours.take_due(time_ns, self._reader.messages):
+        if self._is_live and self._hours.take_due(time_ns, self._count_messages()):
             self._snapshots.require()
             self._save_if_due()
 

@@ -23,6 +23,7 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
+from sequencer._problems import Problem
 from sequencer.errors import (
     ConfigError,
     FencedError,
@@ -89,6 +90,7 @@ class Member:
 
     Attributes:
         state: State of the gateway.
+        problem: Why the gateway has halted; None if it has not.
         code: Version of the gateway.
         role_epoch: Epoch of the role while this gateway holds it, otherwise 0.
         on_active: Is called with that epoch when the gateway becomes active.
@@ -125,6 +127,7 @@ class Member:
         self._open_at_s: float | None = None
         self._signs_heard = 0
         self.state = GatewayState.STARTING
+        self.problem: Problem | None = None
         self.code = code_of(type(gateway))
         self.role_epoch = 0
         self.on_active: Callable[[int], None] = lambda _: None
@@ -205,6 +208,8 @@ class Member:
         one opened the session at once, the role would not be granted again for a whole timeout from then on. So the
         first time, the gateway waits for a heartbeat of a holder with another name, or until the role has ended.
         """
+        if self.problem is not None:
+            return
         self._to(GatewayState.WARM)
         if self._role.grant is not None and not self._session_id:
             self._open_at_s = self._clock() + 2 * self._settings.timeout_s
@@ -233,6 +238,12 @@ class Member:
                 session.abandon()
         if not is_final:
             self.stand_in_line()
+
+    async def halt(self, problem: Problem) -> None:
+        """Leave the group for good, because the gateway cannot read on. Another one may get the role at once."""
+        _LOG.error("%s", problem.render(), extra={"facts": dict(problem.facts)})
+        self.problem = problem
+        await self.leave(is_final=True)
 
     def cease(self) -> None:
         """Demote the gateway if it is active, because it is leaving."""
@@ -309,7 +320,7 @@ class Member:
         if session is not None and session.end is not None:
             self._on_session_end(session.end)
             session = None
-        if self.state is GatewayState.LEAVING:
+        if self.state is GatewayState.LEAVING or self.problem is not None:
             return
         if self._open_at_s is not None and (self._role.grant is None or now_s >= self._open_at_s):
             self._open_at_s = None
@@ -391,6 +402,7 @@ class Member:
         self._unusable_since_s = None
 
     def _to(self, state: GatewayState) -> None:
+        state = state if self.problem is None else GatewayState.HALTED
         if state is not self.state:
             facts = {"before": self.state, "role_epoch": self.role_epoch}
             self.state = state

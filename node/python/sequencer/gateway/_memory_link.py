@@ -8,10 +8,12 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
+from sequencer.catalogue.declaring import service_part
 from sequencer.errors import NotActiveError
 from sequencer.gateway._decoding import Decoder, encode_for_group
 from sequencer.gateway._gateway import Gateway, LogMessage, Note, typed_state
 from sequencer.gateway._listening import ChosenConnections, Port
+from sequencer.gateway._services import Traffic, traffic_of
 from sequencer.gateway._states import GatewayState
 from sequencer.state_machine.inputs import AT, END
 from sequencer.testing import MemoryLog
@@ -41,6 +43,24 @@ def append(log: MemoryLog, message: msgspec.Struct, cause: int) -> Position:
     return log.publish(message, session=SESSION, cause=cause)
 
 
+class _MemoryServices:
+    """The `Services` of a log in memory."""
+
+    def __init__(self, log: MemoryLog) -> None:
+        self._log = log
+
+    async def traffic(self) -> dict[int, Traffic]:
+        parts = {one.service: service_part("", one.machines) for one in self._log._services}
+        return {
+            number: traffic_of([(one.schema, one.uses) for one in part.entries])
+            for number, part in parts.items()
+        }
+
+    async def has_halted(self, service: int) -> bool:
+        kernels = [one.kernels[0] for one in self._log._services if one.service == service]
+        return any(kernel.stopped is not None for kernel in kernels)
+
+
 class MemoryLink:
     """Connects one gateway with an in-memory log; `Link` documents the members.
 
@@ -54,6 +74,7 @@ class MemoryLink:
 
     def __init__(self, group: Group, gateway: Gateway) -> None:
         self._group, self._gateway = group, gateway
+        self._services = _MemoryServices(group.log)
         typed_state(gateway)
         self._decoder = Decoder(gateway.messages, holders=(SESSION,))
         self.directory: Path | None = None
@@ -108,7 +129,10 @@ class MemoryLink:
 
     async def read_log(self, begin: Position, end: Position) -> AsyncGenerator[LogMessage, None]:
         for frame in self._group.log.inputs[: self.read]:
-            if begin <= frame[AT] < end and (message := self._decoder.message(frame)) is not None:
+            if (
+                begin <= frame[AT] < end
+                and (message := self._decoder.message(frame, may_halt=False)) is not None
+            ):
                 yield message
 
     def record_route(self, recipient: int | str, number: int = 0, content: object = None) -> None:

@@ -143,7 +143,13 @@ class Relay:
             return
         grant, own = self._role.grant, self._member.role_epoch
         found = None
-        if grant is not None and self.is_open and not own and self._role.relay:
+        if (
+            grant is not None
+            and self.is_open
+            and not own
+            and self._role.relay
+            and self._member.problem is None
+        ):
             found = _Active(grant.role_epoch, grant.session, self._role.relay, self._role.key)
         if found != self._found:
             self._found, self._until_s = found, float("-inf")
@@ -194,7 +200,7 @@ class Relay:
         if self._settings.relay_host:
             return
         member, now_s = self._member, self._clock()
-        if member.state is GatewayState.LEAVING or member.other_acts:
+        if member.state in (GatewayState.LEAVING, GatewayState.HALTED) or member.other_acts:
             self._listens_until_s = float("-inf")
         elif member.state is GatewayState.GRANTED or member.may_speak:
             self._listens_until_s = now_s + 2 * self._settings.timeout_s

@@ -20,6 +20,8 @@ class GatewayState(StrEnum):
     """The gateway still holds the role according to the log, but its lease has expired, so it sends nothing."""
     LEAVING = "leaving"
     """The gateway hands over its role, or stops."""
+    HALTED = "halted"
+    """The gateway has left its group, and waits in front of an output that its code cannot decode."""
 
 
 class DemoteReason(StrEnum):

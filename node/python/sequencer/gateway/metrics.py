@@ -10,7 +10,9 @@ the metrics of the protocol. Each request reads the metrics in a separate thread
 | `/readyz` | while clients may be routed here: the gateway holds the role, or relays clients to the one that does |
 | `/role` | always: whether this gateway is the active one, its version, and what a canary waits for, as JSON |
 
-With `--check-port`, a gateway whose server is open fails `/startedz` and `/readyz` until it listens on that port.
+A gateway that has halted fails `/startedz` and `/readyz`, whose text says why. It passes `/healthz`, because the same
+code would halt again. With `--check-port`, a gateway whose server is open fails `/startedz` and `/readyz`
+until it listens on that port.
 """
 
 from collections.abc import Iterable
@@ -122,7 +124,9 @@ def serve_metrics(host: GatewayHost, address: str, *, check_port: int = 0) -> WS
 
     port = PortCheck(check_port)
 
-    def port_trouble() -> str:
+    def unreachable() -> str:
+        if (problem := host.member.problem) is not None:
+            return problem.render().removesuffix(".")
         # Without a relay, a class may open its port only when it becomes active.
         return port.trouble() if host.relay.is_open or host.state is GatewayState.ACTIVE else ""
 
@@ -131,7 +135,7 @@ def serve_metrics(host: GatewayHost, address: str, *, check_port: int = 0) -> WS
         return "" if host.state is GatewayState.STARTING else host.gateway.start_trouble()
 
     def routed(is_good: bool, trouble: str = "") -> ProbeAnswer:  # the answer, and no mode
-        trouble = trouble or port_trouble()
+        trouble = unreachable() if host.state is GatewayState.HALTED else trouble or unreachable()
         return ProbeAnswer(is_good and not trouble, trouble or str(host.state))
 
     probes = {
@@ -143,7 +147,7 @@ def serve_metrics(host: GatewayHost, address: str, *, check_port: int = 0) -> WS
     def role(_: str) -> bytes:
         facts = {"is_active": host.state in _IN_ROLE, "state": host.state, "code": host.member.code}
         return msgspec.json.encode(
-            {**facts, "waits_for": host.waits_for, "port_trouble": port_trouble() or start_trouble()}
+            {**facts, "waits_for": host.waits_for, "port_trouble": unreachable() or start_trouble()}
         )
 
     pages = {"/role": role, "/uploads": lambda _: uploads_page(host.uploads, host.save_failure)}
