@@ -160,7 +160,7 @@ def _transfer(accounts: int, stores: ExportStores, path: Path) -> dict[str, floa
     exported_s = time.monotonic()
     path.write_bytes(data)
     record = Exported(request=1, replica=0, epoch=1, position=1, k=0, size=len(data), hash=hash_of([data]))
-    stores.save(path, record, is_lasting=True)
+    stores.save(path, record, is_lasting=True).wait(600)
     loaded = stores.load(record)
     loaded_s = time.monotonic()
     continued = Kernel.continue_from(loaded, [Bank], epoch=2, service=1, version=2)

@@ -72,7 +72,7 @@ class Program(Runner):
         return client
 
     def _new_executor(self, _name: str, _count: int) -> SteppedExecutor:
-        self.executors.append(SteppedExecutor())
+        self.executors.append(SteppedExecutor(self.scheduler))
         return self.executors[-1]
 
 
@@ -107,6 +107,9 @@ class _Transport(Transport):
         node = self._program.scheduler.node
         native = node.connect(cluster, addresses, identity=identity, secret=secret, role=role)
         return cast(_native.Client, self._program.add_client(native))
+
+    def open_store(self, url: str) -> Any:
+        return self._program.scheduler.stores.get(url)
 
     def nearest(self, read_at: str, addresses: Sequence[str]) -> str:
         return "any" if read_at.startswith("near") else read_at

@@ -30,6 +30,10 @@ class ProgramFailedError(AssertionError):
     """The turn of a program has raised an exception, which is the cause of this one."""
 
 
+class Hang(BaseException):
+    """Raised in a background task: the task never ends, and its executor runs no other one."""
+
+
 class Runner:
     """The part of a program that the scheduler runs.
 
@@ -64,6 +68,7 @@ class Scheduler:
     Attributes:
         is_node_paused: Whether the node stands still. Requests then wait in its connections.
         running_name: Name of the program whose turn or task is running.
+        stores: Stand-ins for object stores that all programs reach, by URL.
     """
 
     def __init__(self, node: _native.SteppedNode, seed: int) -> None:
@@ -72,6 +77,7 @@ class Scheduler:
         self.runners: list[Runner] = []
         self.is_node_paused = False
         self.running_name = ""
+        self.stores: dict[str, Any] = {}
         self._wake_ns = 0
         self._may_yield = False
         self._failure: ProgramFailedError | None = None
@@ -157,7 +163,9 @@ class Scheduler:
 class SteppedExecutor(Executor):
     """Runs its tasks one by one, in order: in the scheduler's rounds, or when somebody waits for a result."""
 
-    def __init__(self) -> None:
+    def __init__(self, scheduler: Scheduler | None = None) -> None:
+        self.scheduler = scheduler
+        self.hangs = False
         self.pending: deque[tuple[Future[Any], Callable[[], Any]]] = deque()
         self.is_running = False
         self._is_shut_down = False
@@ -175,7 +183,7 @@ class SteppedExecutor(Executor):
         self._is_shut_down = True
         for future, _ in self.pending if cancel_futures else ():
             future.cancel()
-        while wait and self.pending:
+        while wait and self.pending and not self.hangs:
             self.run_next()
 
     def run_next(self) -> None:
@@ -188,8 +196,10 @@ class SteppedExecutor(Executor):
             future.set_result(task())
         except Exception as error:  # noqa: BLE001  # the future raises it
             future.set_exception(error)
+        except Hang:
+            self.hangs = True
         finally:
-            self.is_running = False
+            self.is_running = self.hangs
 
 
 class _SteppedFuture(Future[Any]):
@@ -198,14 +208,20 @@ class _SteppedFuture(Future[Any]):
         self._executor = executor
 
     def result(self, timeout: float | None = None) -> Any:
-        self._finish()
+        self._finish(timeout)
         return super().result(0)
 
     def exception(self, timeout: float | None = None) -> BaseException | None:
-        self._finish()
+        self._finish(timeout)
         return super().exception(0)
 
-    def _finish(self) -> None:
-        assert not self.running(), "the task waits further down in this thread, so nobody can wait for it"
-        while not self.done():
-            self._executor.run_next()
+    def _finish(self, timeout_s: float | None) -> None:
+        executor = self._executor
+        assert executor.hangs or not self.running(), "the task waits further down in this thread"
+        while not (self.done() or executor.hangs):
+            executor.run_next()
+        if self.done():
+            return
+        if timeout_s is None or executor.scheduler is None:
+            raise Hang
+        executor.scheduler.wait(timeout_s)

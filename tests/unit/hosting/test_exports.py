@@ -1,12 +1,15 @@
 """Exports come back from the log and from stores only if they are whole. The stores are real directories."""
 
+import threading
+
 import pytest
 from sequencer._switch_records import LOG_EXPORT_BYTES_MAX, Exported, ExportPart, ExportPlace
 from sequencer.backup import hash_of
 from sequencer.errors import ConfigError, CorruptionError, SequencerError, StorageError
 from sequencer.hosting.exports import SMALL_BYTES_MAX, ExportReader, ExportStores, place_for
 from sequencer.object_store import ObjectStore
-from support.environment import outage
+from support.environment import ManualClock, immediate, outage
+from support.fakes.memory_store import MemoryStore
 
 DATA = b"the whole state"
 
@@ -22,12 +25,17 @@ def assemble(*parts):
     return found.load()
 
 
+def save(stores, directory, record, *, is_lasting=True):
+    return stores.save(directory / "export", record, is_lasting=is_lasting)
+
+
 @pytest.fixture
 def stores(tmp_path):
     (tmp_path / "export").write_bytes(DATA)
     for name in "ab":
         (tmp_path / name).mkdir()
-    return ExportStores([ObjectStore(str(tmp_path / name)) for name in "ab"], cluster="c", service=9)
+    places = [ObjectStore(str(tmp_path / name)) for name in "ab"]
+    return ExportStores(places, cluster="c", service=9, environment=immediate(ManualClock()))
 
 
 def test_the_first_part_of_a_second_sender_replaces_the_parts_before():
@@ -51,15 +59,15 @@ def test_the_place_follows_from_the_size():
 def test_one_store_that_works_is_enough(stores, tmp_path):
     record = exported(ExportPlace.STORE)
     with outage(tmp_path / "a"):
-        with outage(tmp_path / "b"), pytest.raises(SequencerError):
-            stores.save(tmp_path / "export", record, is_lasting=True)
-        stores.save(tmp_path / "export", record, is_lasting=True)
+        with outage(tmp_path / "b"):
+            assert isinstance(save(stores, tmp_path, record).error, SequencerError)
+        assert save(stores, tmp_path, record).is_stored
     assert stores.load(record) == DATA
 
 
 def test_a_damaged_copy_is_never_returned(stores, tmp_path):
     record = exported(ExportPlace.STORE)
-    stores.save(tmp_path / "export", record, is_lasting=True)
+    save(stores, tmp_path, record)
     next((tmp_path / "a").rglob("*.data")).write_bytes(DATA.upper())
     assert stores.load(record) == DATA
     next((tmp_path / "b").rglob("*.data")).write_bytes(DATA.upper())
@@ -73,7 +81,7 @@ def test_a_small_export_is_read_whole_and_a_cut_copy_is_skipped(
 ):
     record, download, names = exported(ExportPlace.STORE), ObjectStore.download, []
     monkeypatch.setattr("sequencer.hosting.exports._WHOLE_BYTES_MAX", limit)
-    stores.save(tmp_path / "export", record, is_lasting=True)
+    save(stores, tmp_path, record)
     monkeypatch.setattr(ObjectStore, "download", lambda *given: names.append(given[1]) or download(*given))
     assert (stores.load(record), len(names)) == (DATA, downloads)
     next((tmp_path / "a").rglob("*.data")).write_bytes(DATA[:-1])
@@ -86,6 +94,35 @@ def test_a_small_export_is_read_whole_and_a_cut_copy_is_skipped(
 def test_rehearsals_replace_each_other_and_never_the_export_of_a_switch(stores, tmp_path):
     records = [exported(ExportPlace.STORE, request) for request in range(8, 80, 8)]
     for record in records:
-        stores.save(tmp_path / "export", record, is_lasting=record is records[0])
+        save(stores, tmp_path, record, is_lasting=record is records[0])
     assert len(list((tmp_path / "a").rglob("*.data"))) == 4
     assert stores.load(records[0]) == stores.load(records[-1]) == DATA
+
+
+def two_stores(tmp_path):
+    """Return exports in two stores with real threads; the first store answers only once the event is set."""
+    (tmp_path / "export").write_bytes(DATA)
+    slow, quick, answers = MemoryStore(), MemoryStore(), threading.Event()
+    slow.before_request = lambda *_: answers.wait(60)
+    return ExportStores([slow.open("s3://slow"), quick.open()], cluster="c", service=9), slow, answers
+
+
+def test_a_slow_store_delays_nobody_and_still_gets_its_copy(tmp_path):
+    (stores, slow, answers), record = two_stores(tmp_path), exported(ExportPlace.STORE)
+    upload, is_over = save(stores, tmp_path, record), threading.Event()
+    upload.when_over(is_over.set)
+    assert stores.load(record) == DATA
+    assert not slow.objects and not is_over.is_set()
+    answers.set()
+    assert is_over.wait(60)
+    assert [data for data, _ in slow.objects.values()] == [DATA]
+
+
+def test_rehearsals_do_not_pile_up_in_front_of_a_store_that_hangs(tmp_path):
+    stores, slow, answers = two_stores(tmp_path)
+    for request in range(8, 80, 8):
+        upload = save(stores, tmp_path, exported(ExportPlace.STORE, request), is_lasting=False)
+        while not upload.is_stored:
+            upload.wait(60)
+    assert slow.counts.total() == 1
+    answers.set()

@@ -12,13 +12,15 @@ REQUEST is the position of the record that asked for the export, with 20 digits.
 Invariants:
 1. The log names an export in a store only after at least one store has returned it intact.
 2. A reader gets the bytes only if their size and hash are those in the `exported` record.
+3. The first intact copy counts, when saving and when loading. No store waits for another one.
 """
 
 import logging
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import Executor, Future
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from sequencer._switch_records import (
     LOG_EXPORT_BYTES_MAX,
@@ -30,7 +32,9 @@ from sequencer._switch_records import (
     SwitchRecord,
 )
 from sequencer.backup import export_name, hash_of, line_of
+from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import ConfigError, CorruptionError, SequencerError, StorageError
+from sequencer.hosting.store_race import first_answer, wait_for_any
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 
@@ -40,6 +44,8 @@ SMALL_BYTES_MAX: Final = 1 << 20
 """Largest export that crosses in the log although there is a store."""
 _WHOLE_BYTES_MAX: Final = 4 << 20
 """Largest export that is read with one request. A download asks for the size first, and starts threads."""
+_HEAD_START_S: Final = 0.5
+"""Time that a store gets to return an export before the next one is asked as well."""
 _LASTING: Final = "exports"
 _REHEARSALS: Final = "rehearsals"
 _REHEARSALS_KEPT: Final = 3
@@ -65,80 +71,119 @@ def place_for(size: int, *, has_stores: bool) -> ExportPlace:
     return ExportPlace.LOG
 
 
+class _Copy(NamedTuple):
+    """Upload to one store, whose executor runs later tasks behind it."""
+
+    store: ObjectStore
+    executor: Executor
+    future: Future[None]
+
+
+class ExportUpload:
+    """One export on its way to the stores."""
+
+    def __init__(self, name: str, copies: Sequence[_Copy]) -> None:
+        self._name = name
+        self._copies = copies
+
+    @property
+    def is_stored(self) -> bool:
+        """Whether a store has returned the export intact."""
+        return any(one.future.done() and one.future.exception() is None for one in self._copies)
+
+    @property
+    def is_over(self) -> bool:
+        """Whether all stores have finished."""
+        return not self._running
+
+    @property
+    def error(self) -> BaseException | None:
+        """Error of the last store, once all have failed."""
+        return None if self._running or self.is_stored else self._copies[-1].future.exception()
+
+    @property
+    def _running(self) -> list[Future[None]]:
+        return [one.future for one in self._copies if not one.future.done()]
+
+    def wait(self, timeout_s: float) -> None:
+        """Return when the next store has finished, or after about this time."""
+        wait_for_any(self._running, timeout_s)
+
+    def when_over(self, call: Callable[[], object]) -> None:
+        """Call a function once all stores have finished; maybe twice, and in any thread."""
+        for one in self._copies:
+            one.future.add_done_callback(lambda _: call() if self.is_over else None)
+
+    def discard(self) -> None:
+        """Delete the export behind its uploads. A store that forbids deletion, or is down, keeps it."""
+        for one in self._copies:
+            one.executor.submit(_delete, one.store, self._name)
+
+
 class ExportStores:
-    """Exports of one service in object stores. All methods block, and any thread may call them.
+    """Exports of one service in object stores.
 
     Args:
         cluster: UUID of the cluster. A restored cluster also finds the exports of its ancestors.
     """
 
-    def __init__(self, stores: Sequence[ObjectStore], *, cluster: str, service: int) -> None:
+    def __init__(
+        self, stores: Sequence[ObjectStore], *, cluster: str, service: int, environment: Environment = SYSTEM
+    ) -> None:
         self._stores = stores
         self._cluster = cluster
         self._service = service
+        self._environment = environment
+        self._uploads: dict[ObjectStore, Future[None]] = {}
+        self._fastest: ObjectStore | None = None
 
     def __len__(self) -> int:
         return len(self._stores)
 
-    def save(self, path: Path, exported: Exported, *, is_lasting: bool) -> None:
-        """Copy the file of an export to each store, and read it back.
+    def save(self, path: Path, exported: Exported, *, is_lasting: bool) -> ExportUpload:
+        """Begin to copy the file of an export to the stores, and to read it back.
 
         Args:
-            is_lasting: Whether a switch or the base needs it. Otherwise it replaces the exports of older rehearsals.
-
-        Raises:
-            SequencerError: No store has it; this is the error of the last one.
+            is_lasting: Whether a switch or the base needs it. Otherwise it replaces the exports of older rehearsals,
+                and leaves out stores that are still busy, so that uploads do not pile up in front of one that hangs.
         """
         name = export_name(self._cluster, self._service, exported, _LASTING if is_lasting else _REHEARSALS)
-        errors = []
-        for store in self._stores:
-            try:
-                store.upload(name, path)
-                if hash_of(_download(store, name, exported.size)) != exported.hash:
-                    raise StorageError(
-                        f"{store.location} returned other data for {name} than it had received."
-                    )
-            except SequencerError as error:
-                facts = {"store": str(store.location), "why": str(error)}
-                _LOG.warning("an export could not be stored", extra={"facts": facts})
-                errors.append(error)
-            else:
-                if not is_lasting:
-                    _thin(store, name.rpartition("/")[0])
-        if len(errors) == len(self._stores):
-            raise errors[-1]
-
-    def discard(self, exported: Exported) -> None:
-        """Delete the export of a void switch. A store that forbids deletion, or is down, keeps it."""
-        for store in self._stores:
-            try:
-                store.delete([export_name(self._cluster, self._service, exported, _LASTING)])
-            except SequencerError as error:
-                _LOG.info(
-                    "the export of a void switch stays in a store", extra={"facts": {"why": str(error)}}
-                )
+        idle = [one for one in self._stores if one not in self._uploads or self._uploads[one].done()]
+        copies = []
+        for store in self._stores if is_lasting or not idle else idle:
+            executor = self._environment.executor("exports", 1)
+            self._uploads[store] = executor.submit(_upload, store, name, path, exported)
+            copies.append(_Copy(store, executor, self._uploads[store]))
+            if not is_lasting:
+                executor.submit(_thin, store, name.rpartition("/")[0])
+        return ExportUpload(name, copies)
 
     def load(self, exported: Exported) -> bytes:
-        """Fetch an export from the first store that has it intact.
+        """Fetch an export from the first store that returns it intact. This blocks; any thread may call it.
 
         Raises:
             SequencerError: No store returns it. If one of them could not be read, this is its error.
         """
-        trouble: SequencerError | None = None
-        for store in self._stores:
-            try:
-                if (data := self._load_from(store, exported)) is not None:
-                    return data
-            except SequencerError as error:
-                facts = {"store": str(store.location), "why": str(error)}
-                _LOG.warning("an export could not be fetched", extra={"facts": facts})
-                trouble = error
-        named = ", ".join(str(store.location) for store in self._stores)
-        raise trouble or StorageError(
-            f"The state that was exported at {exported.position} is in an object store, but "
-            f"{f'not in {named}' if named else 'none is named'}. Name the store of the replicas that have exported "
-            "it (--store)."
-        )
+
+        def fetch(store: ObjectStore) -> tuple[ObjectStore, bytes] | None:
+            data = self._load_from(store, exported)
+            return None if data is None else (store, data)
+
+        stores = sorted(self._stores, key=lambda one: one is not self._fastest)
+        if (found := first_answer(stores, fetch, self._environment, head_start_s=_HEAD_START_S)) is None:
+            named = ", ".join(str(store.location) for store in self._stores)
+            raise StorageError(
+                f"The state that was exported at {exported.position} is in an object store, but "
+                f"{f'not in {named}' if named else 'none is named'}. Name the store of the replicas that have "
+                "exported it (--store)."
+            )
+        self._fastest, data = found
+        return data
+
+    def is_listed(self, store: ObjectStore, exported: Exported) -> bool:
+        """Return whether a store lists the export of a switch or a base. This blocks, and raises the store's errors."""
+        names = (export_name(one, self._service, exported) for one, _ in line_of(store, self._cluster))
+        return any(one.name == name for name in names for one in store.list(name.rpartition("/")[0]))
 
     def _load_from(self, store: ObjectStore, exported: Exported) -> bytes | None:
         for cluster, _ in line_of(store, self._cluster):
@@ -150,6 +195,24 @@ class ExportStores:
                     continue
                 return _verified(data, exported, str(store.location))
         return None
+
+
+def _upload(store: ObjectStore, name: str, path: Path, exported: Exported) -> None:
+    try:
+        store.upload(name, path)
+        if hash_of(_download(store, name, exported.size)) != exported.hash:
+            raise StorageError(f"{store.location} returned other data for {name} than it had received.")
+    except SequencerError as error:
+        facts = {"store": str(store.location), "why": str(error)}
+        _LOG.warning("an export could not be stored", extra={"facts": facts})
+        raise
+
+
+def _delete(store: ObjectStore, name: str) -> None:
+    try:
+        store.delete([name])
+    except SequencerError as error:
+        _LOG.info("the export of a void switch stays in a store", extra={"facts": {"why": str(error)}})
 
 
 def _download(store: ObjectStore, name: str, size: int) -> Iterable[bytes]:

@@ -3,15 +3,13 @@
 1. Parts follow each other without waiting for answers, up to a window, and `exported` follows the last one.
 2. All replicas of the version try it, and the leader takes the parts of the first. The others begin again if that one
    falls silent. Everybody begins again with a new leader.
-3. If no store takes the export, it crosses in the log if it fits. So an outage of the stores prevents no rollback.
+3. The first store that has the export counts. If all fail, or none has it after a short wait, it crosses in the log if
+   it fits. So stores that are down or hang prevent no rollback.
 """
 
 import contextlib
 import logging
 import math
-from collections.abc import Callable
-from concurrent.futures import Future
-from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -20,7 +18,8 @@ from msgspec.structs import replace
 from sequencer import _native
 from sequencer._switch_records import LOG_EXPORT_BYTES_MAX, PART_BYTES_MAX, Exported, ExportPart, ExportPlace
 from sequencer.environment import Environment
-from sequencer.hosting.exports import ExportStores
+from sequencer.hosting.exports import ExportStores, ExportUpload
+from sequencer.service._file_chores import FileChores
 from sequencer.service._record_sender import VOTE_AGAIN_S, busy_pause_s, read_answer, send_record
 from sequencer.service._settings import ServiceSettings
 
@@ -29,6 +28,9 @@ _WINDOW_PARTS: Final = 20
 """Parts that wait for their answers; a little more than the largest export that always crosses in the log."""
 _OTHER_SENDER_S: Final = 2.0
 """Time for which the leader waits for a sender of parts that is silent."""
+_STORES_S: Final = 2.0
+_STORED_BYTES_PER_S: Final = 10 << 20
+"""The stores get that time, plus what the export takes at this rate; the sum is below a switch's least timeout."""
 
 
 def failed(exported: Exported, problem: str) -> Exported:
@@ -46,6 +48,7 @@ class ExportDelivery:
     Attributes:
         path: As above.
         exported: The record that ends the delivery.
+        is_uploading: Whether the record waits for a store.
         votes: Number of times that the leader has counted the record, and has waited for other replicas.
         is_refused: Whether the leader has refused the export for good.
         due_s: Time from which on `turn` sends; infinite while it waits for an answer, or has finished.
@@ -67,8 +70,8 @@ class ExportDelivery:
         self.path = path
         self._clock = environment.clock
         self._began_s = self._clock.monotonic()
-        self._upload: Future[None] | None = None
-        self._discard: Callable[[], object] = lambda: None
+        self._is_lasting = is_lasting
+        self._upload: ExportUpload | None = None
         self._asked: dict[int, int | None] = {}
         """End of the part that each tag belongs to; None for the `exported` record."""
         self._sent = self._admitted = 0
@@ -80,22 +83,14 @@ class ExportDelivery:
         self.exported = exported
         self.due_s = 0.0
         if exported.place is ExportPlace.STORE:
-            # An executor of its own: an earlier upload that hangs must not delay this one.
-            executor = environment.executor("exports", 1)
-            self._upload = executor.submit(stores.save, path, exported, is_lasting=is_lasting)
-            self._discard = partial(executor.submit, stores.discard, exported)
+            self._upload = stores.save(path, exported, is_lasting=is_lasting)
             self.due_s = math.inf
-
-    @property
-    def is_uploading(self) -> bool:
-        """Whether the executor still works."""
-        return self._upload is not None
+        self.is_uploading = self._upload is not None
 
     def turn(self, now_s: float, *, wait_s: float = 0.0) -> None:
         """Send what is due, after waiting up to `wait_s` for the upload."""
-        if (upload := self._upload) is not None and (wait_s > 0 or upload.done()):
-            with contextlib.suppress(TimeoutError):
-                self._on_uploaded(upload.exception(wait_s))
+        if self._upload is not None:
+            self._follow(self._upload, wait_s)
         if now_s < self.due_s:
             return
         self.due_s = math.inf
@@ -108,14 +103,31 @@ class ExportDelivery:
         if None not in self._asked.values():
             self._asked[send_record(self._native, self._settings, self.exported)] = None
 
-    def _on_uploaded(self, error: BaseException | None) -> None:
-        self._upload, self.due_s, exported = None, 0.0, self.exported
-        seconds_ns = exported.seconds_ns + round((self._clock.monotonic() - self._began_s) * 1e9)
-        self.exported = replace(exported, seconds_ns=seconds_ns)
-        if error is not None and exported.size <= LOG_EXPORT_BYTES_MAX:
-            self.exported = replace(self.exported, place=ExportPlace.LOG)
+    def _follow(self, upload: ExportUpload, wait_s: float) -> None:
+        """Choose the place of an export that is meant for the stores."""
+        exported = self.exported
+        if not self.is_uploading:
+            # If the service needs several equal records, the other replicas may have named the store.
+            if exported.place is ExportPlace.LOG and upload.is_stored:
+                self.exported = replace(exported, place=ExportPlace.STORE)
+                self._begin_again(0, 0.0)
+            return
+        if not upload.is_stored:
+            upload.wait(wait_s)
+        waited_s, error = self._clock.monotonic() - self._began_s, upload.error
+        is_late = waited_s >= _STORES_S + exported.size / _STORED_BYTES_PER_S
+        exported = replace(exported, seconds_ns=exported.seconds_ns + round(waited_s * 1e9))
+        if upload.is_stored:
+            self.exported = exported
+        elif exported.size <= LOG_EXPORT_BYTES_MAX and (error is not None or is_late):
+            facts = {"request": exported.request, "waited_s": round(waited_s, 1)}
+            _LOG.warning("no store has taken an export, so it crosses in the log", extra={"facts": facts})
+            self.exported = replace(exported, place=ExportPlace.LOG)
         elif error is not None:
             self.exported = failed(exported, f"no object store takes the state: {error}")
+        else:
+            return
+        self.is_uploading, self.due_s = False, 0.0
 
     def _send_parts(self) -> bool:
         """Fill the window; return whether all parts are sent."""
@@ -137,7 +149,8 @@ class ExportDelivery:
     def on_part(self, part: ExportPart) -> None:
         """Note a part in the log. Once another replica has sent the last one, the own record may be a missing vote."""
         own = self.exported
-        if part.replica != own.replica and (part.hash, part.offset + len(part.data)) == (own.hash, own.size):
+        is_last = (part.hash, part.offset + len(part.data)) == (own.hash, own.size)
+        if is_last and part.replica != own.replica and not self.is_uploading:
             self._begin_again(0, 0.0)
             self._is_second = True
 
@@ -186,4 +199,16 @@ class ExportDelivery:
 
     def discard(self) -> None:
         """Delete the export from the stores, in the background, once its upload has ended."""
-        self._discard()
+        if self._upload is not None:
+            self._upload.discard()
+
+    def delete_file(self, chores: FileChores) -> None:
+        """Delete the file. Slower stores still get their copy of an export that a switch or the base needs."""
+        if self._upload is not None and self._is_lasting and not self._upload.is_over:
+            self._upload.when_over(self._unlink)
+        else:
+            chores.delete(self.path)
+
+    def _unlink(self) -> None:
+        with contextlib.suppress(OSError):
+            self.path.unlink()

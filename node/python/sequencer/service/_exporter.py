@@ -82,7 +82,9 @@ class Exporter:
         self._deliveries: dict[int, ExportDelivery] = {}
         self._switch: Position | None = None
         self._of_switch: ExportDelivery | None = None
-        self.stores = ExportStores(snapshots.stores, cluster=settings.cluster, service=settings.service)
+        self.stores = ExportStores(
+            snapshots.stores, cluster=settings.cluster, service=settings.service, environment=environment
+        )
 
     @property
     def is_wanted(self) -> bool:
@@ -180,7 +182,7 @@ class Exporter:
         if request in self._running:
             self._cancelled.add(request)
         if (delivery := self._deliveries.pop(request, None)) is not None:
-            self._snapshots.chores.delete(delivery.path)
+            delivery.delete_file(self._snapshots.chores)
 
     def turn(self, now_s: float) -> None:
         """Take the results of copies, and let the deliveries work."""
@@ -308,7 +310,7 @@ class Exporter:
         else:
             _LOG.info("state exported", extra={"facts": facts | {"bytes": exported.size}})
         if (replaced := self._deliveries.pop(exported.request, None)) is not None:
-            self._snapshots.chores.delete(replaced.path)
+            replaced.delete_file(self._snapshots.chores)
         if len(self._deliveries) >= _KEPT_MAX:
             self._drop(min(self._deliveries))
         self._deliveries[exported.request] = ExportDelivery(

@@ -1,0 +1,52 @@
+"""A store that never answers holds up no switch.
+
+Real: the core and the replicas, on a stepped cluster. The stores are in memory; a request to one that hangs never ends.
+Checked: the decision within the least timeout of a switch, where the state has crossed, and the books.
+"""
+
+import pytest
+from sequencer._switch_records import Converted, Exported, ExportPlace
+from support.fakes.memory_store import MemoryStore
+from support.machines.switching_bank import FeeTill, FreeTill, SwitchingBank
+from support.stepped.scheduler import Hang
+
+URLS = ("s3://first", "s3://second")
+LEAST_TIMEOUT_NS = 10 * 10**9
+
+
+def hang(_kind, _name):
+    raise Hang
+
+
+@pytest.fixture(params=[1, 2], ids=["agree-1", "agree-2"])
+def bank(tmp_path, request):
+    bank = SwitchingBank(tmp_path, agree=request.param)
+    bank.cluster.scheduler.stores |= {url: MemoryStore() for url in URLS}
+    bank.options = {"stores": URLS}
+    bank.start_version(FreeTill, 1)
+    bank.start_version(FeeTill, 2, standby=True)
+    bank.deposit(2 * 10**6)
+    bank.check_books()
+    yield bank
+    bank.kill()
+
+
+def switch(bank, version):
+    """Switch, check the books, and return the record of the export."""
+    decision = bank.switch(version, timeout_ns=LEAST_TIMEOUT_NS)
+    assert isinstance(decision, Converted), decision
+    bank.deposit(10)
+    bank.check_books()
+    return next(one for _, one in bank.records(Exported) if one.request == decision.request)
+
+
+@pytest.mark.parametrize(
+    ("hanging", "place"),
+    [(URLS[:1], ExportPlace.STORE), (URLS[1:], ExportPlace.STORE), (URLS, ExportPlace.LOG)],
+    ids=["first", "second", "both"],
+)
+def test_a_rollback_uses_the_store_that_answers_or_else_the_log(bank, hanging, place):
+    assert switch(bank, 2).place is ExportPlace.STORE
+    for url in hanging:
+        bank.cluster.scheduler.stores[url].before_request = hang
+    assert switch(bank, 1).place is place
