@@ -4,27 +4,21 @@ Real: the core, its admin endpoint, replicas and the command line, on a stepped 
 history, and the balances in the log.
 """
 
-import contextlib
 import json
 import re
-import shlex
 from dataclasses import replace
-from functools import cache, partial
 
 import pytest
-import typer
 from sequencer._bodies import promote_body, rollback_body
 from sequencer.admin import Admin, SwitchVoidError
 from sequencer.canary import Expectation
 from sequencer.canary._workers import LocalWorker
-from sequencer.cli.app import make_app, run_app
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import ConfigError, FailedError, RefusedError, RejectedError
-from sequencer.service import open_replica
 from sequencer.state_machine import Context, StateMachine, handles, migrates
 from sequencer.types import FrameKind
-from support.machines.bank import SERVICE, Balance, Bank, Deposit, FragileTill, Till, WrongTill
-from support.stepped.cluster import ADMIN_ADDRESS
+from support.machines.bank import SERVICE, Balance, Deposit, FragileTill, Till, WrongTill
+from support.stepped.desk import advised, open_desk
 from support.stepped.scheduler import ProgramFailedError
 
 
@@ -54,82 +48,9 @@ class SuperstitiousTill(Till, name="Till"):
         assert before.cents != 13
 
 
-@cache
-def parser():
-    return typer.main.get_command(make_app("service"))
-
-
-class Desk:
-    """A service whose replicas run all the time, and the command line of its administrator."""
-
-    def __init__(self, directory, stack, capsys):
-        self.bank, self.stack, self.capsys = Bank(directory, is_registered=False), stack, capsys
-        self.cluster, self.programs, self.stacks = self.bank.cluster, {}, {}
-        self.admin = Admin(self.cluster.connection, self.cluster.environment)
-        self.service = self.admin.service("till", service_id=SERVICE)
-
-    def start(self, machine, version, number, **options):
-        program = self.programs[number] = self.cluster.program()
-        settings = self.bank.settings(number, version=version, replicas=1, hold_bytes=1 << 30, tick_s=0.1)
-        options = options or {"standby": len(self.programs) > 1}
-        self.stacks[number] = self.stack.enter_context(contextlib.ExitStack())
-        host = self.stacks[number].enter_context(
-            open_replica(settings, [machine], environment=program.environment, **options)
-        )
-        host.begin()
-        program.run(host.turn)
-        self.cluster.run(3)
-
-    def stop(self, number):
-        self.programs[number].kill()
-        self.stacks[number].close()
-        self.cluster.run(0.2)
-
-    def deposit(self, cents):
-        """Return the newest balance in the log, after all replicas had time to answer and compare."""
-        self.bank.deposit(cents)
-        self.cluster.run(4)
-        return self.bank.balances()[-1]
-
-    def run(self, line, expected=ExitCode.OK):
-        """Run `sequencer service ...`, and return all that it prints."""
-        words = shlex.split(line.removeprefix("sequencer service "))
-        if "--node" not in words:
-            words += [
-                "--node",
-                ADMIN_ADDRESS,
-                *([] if words[0] == "status" else ["--service-id", str(SERVICE)]),
-            ]
-        self.capsys.readouterr()
-        code = run_app(parser(), ["service", *words], name="sequencer")
-        printed = " ".join("".join(self.capsys.readouterr()).split())
-        assert code == expected, printed
-        return printed
-
-    def refused(self, line):
-        """Run a command that must refuse, and change nothing."""
-        before = self.service.history()
-        printed = self.run(line, ExitCode.FAILED)
-        assert self.service.history() == before
-        return printed
-
-    def switches(self):
-        return [(one.continues, one.version, one.outcome) for one in self.service.history()]
-
-
-def advised(text):
-    return re.findall(r"`(sequencer service [^`]+)`", text)
-
-
 @pytest.fixture
 def desk(tmp_path, monkeypatch, capsys):
-    with contextlib.ExitStack() as stack:
-        found = Desk(tmp_path, stack, capsys)
-        for module in ("connection", "service.options"):
-            monkeypatch.setattr(
-                f"sequencer.cli.{module}.Admin", partial(Admin, environment=found.cluster.environment)
-            )
-        monkeypatch.chdir(tmp_path)
+    with open_desk(tmp_path, monkeypatch, capsys) as found:
         yield found
 
 

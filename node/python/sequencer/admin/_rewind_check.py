@@ -13,8 +13,10 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from sequencer._bodies import NO_SKIP, continues_state, is_take_over, read_promotion
+from sequencer._problems import Problem, Step
 from sequencer._switch_records import Converted, SwitchKind, SwitchMethod, read_records
 from sequencer.admin._canary_reports import Reports
+from sequencer.admin._own_state import OwnState
 from sequencer.errors import SubscriptionEndedError
 from sequencer.hosting.service_frames import frames_of_service
 from sequencer.node.service_view import ServiceView, SwitchEntry, SwitchOutcome
@@ -30,6 +32,7 @@ from sequencer.verdict.service_facts import (
     read_replicas,
     runner_of,
     start_words,
+    step,
 )
 
 _SWITCHES = (FrameKind.PROMOTE, FrameKind.ROLLBACK, FrameKind.CANCEL, FrameKind.DIVERGENCE_REPORT)
@@ -131,21 +134,8 @@ def find_promotion_harm(history: History, runner: int) -> str | None:
     return None
 
 
-def first_needed_position(view: ServiceView, version: int) -> int:
-    """Return the position from which standbys of a version compute a state of their own: its last export, if any."""
-    for entry in reversed(view.history):
-        is_own_export = entry.method is SwitchMethod.TRANSFER and entry.kind is SwitchKind.PROMOTION
-        if is_own_export and entry.continues == version and entry.start is not None:
-            return entry.start
-    return view.registered_at
-
-
-def find_rewind_obstacle(view: ServiceView, kept_from: int, *, discard_state: bool) -> str | None:
-    """Return why the history rules out a rewind, and what to do instead; None if it is not.
-
-    Args:
-        kept_from: First position of the log that still exists.
-    """
+def find_rewind_obstacle(view: ServiceView, own: OwnState, *, discard_state: bool) -> Problem | str | None:
+    """Return why the history, or a lack of log, rules out a rewind, and what to do instead; None if nothing does."""
     if view.switch is not None:
         # The checks below would be of another epoch than the one that the rewind ends.
         return (
@@ -186,17 +176,13 @@ def find_rewind_obstacle(view: ServiceView, kept_from: int, *, discard_state: bo
     last, earlier = begun[-1], begun[-2] if len(begun) > 1 else None
     runner = last.continues if earlier is None else earlier.run_by or earlier.version
     is_running = any(one.version == runner for one in read_replicas(view))
+    rollback = step(view, "To return to older code, and keep the present state", "canary rollback NAME")
     if not _has_converted(last):
         # A base of the active version releases the log from which the previous one would compute its state.
-        is_cut = view.base is not None and view.base.epoch == last.epoch and kept_from > view.registered_at
-        if not is_cut or (discard_state and is_running):
+        if view.base is None or view.base.epoch != last.epoch or (discard_state and is_running):
             return None
-        return (
-            f"The log before position {kept_from} is trimmed and not archived, so a new replica of version {runner} "
-            f"cannot compute its state. Return to its code, and keep the present state, with "
-            f"{command(view, 'canary rollback NAME')}. --discard-state rewinds regardless, while a replica of version "
-            f"{runner} runs."
-        )
+        regardless = Step(f"--discard-state rewinds regardless, while a replica of version {runner} runs.")
+        return own.find_lack(runner, rollback, regardless, is_new=True)
     if not discard_state and last.kind is SwitchKind.ROLLBACK:
         again = command(view, f"force-promote NAME --version {last.continues}")
         way = f" Bring that version back, and keep the state, with {again}." if last.run_by is None else ""
@@ -210,11 +196,10 @@ def find_rewind_obstacle(view: ServiceView, kept_from: int, *, discard_state: bo
             "changes since then. Return to older code, and keep the state, with "
             f"{command(view, 'canary rollback NAME')}. --discard-state rewinds regardless."
         )
-    if kept_from > (last.start or last.at):
-        return (
-            f"The log behind position {last.start} is trimmed and not archived, so version {last.continues} cannot "
-            "compute its state. Restart the active version with corrected code, and roll back then."
-        )
+    if last.kind is SwitchKind.ROLLBACK:
+        rollback = Step("Deploy corrected code as a higher version instead.")
+    if (lack := own.find_lack(runner, rollback)) is not None:
+        return lack
     if is_running:
         return None
     start = command(view, start_words(view, runner))

@@ -6,6 +6,8 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import msgspec
+
 from sequencer._bodies import (
     RECOMPUTED,
     STANDBYS_CHECKED,
@@ -15,18 +17,19 @@ from sequencer._bodies import (
     rollback_body,
     take_over_sequence,
 )
+from sequencer._problems import Problem, ProblemError
 from sequencer._switch_records import SwitchMethod
 from sequencer.admin._canary import FIRST_REPORT_S, Canary
 from sequencer.admin._canary_reports import Found, ReportReader, Reports
 from sequencer.admin._canary_switch import send_frame
 from sequencer.admin._log import Appended
+from sequencer.admin._own_state import OwnState
 from sequencer.admin._rewind_check import (
     History,
     find_promotion_harm,
     find_promotion_obstacle,
     find_rewind_harm,
     find_rewind_obstacle,
-    first_needed_position,
     read_history,
 )
 from sequencer.admin._service_health import ServiceHealth, judge_service
@@ -55,7 +58,7 @@ from sequencer.node.service_view import ServiceView, SwitchEntry
 from sequencer.node.status import ServiceStatus
 from sequencer.state_machine.versions import VERSION_MAX, LogVersion
 from sequencer.types import FrameKind, service_id
-from sequencer.verdict.service_facts import RECORD_METHODS, read_replicas, runner_of
+from sequencer.verdict.service_facts import RECORD_METHODS, read_replicas, runner_of, step
 
 if TYPE_CHECKING:
     from sequencer.admin._admin import Admin
@@ -264,12 +267,10 @@ class Service:
                     f"Version {version} is not promoted. {harm} --discard-state promotes it regardless."
                 )
         elif view is not None and _has_standbys(view, to.runner):
-            needed = first_needed_position(view, to.runner)
-            if self._kept_from() > needed:
-                raise FailedError(
-                    f"Version {version} is not promoted: its standbys would need the log from position {needed} on, "
-                    "which is trimmed and not archived. Omit --discard-state to hand them the present state."
-                )
+            words = f"force-promote NAME --version {version}"
+            instead = step(view, "To hand its standbys the present state", words)
+            if (lack := OwnState(self._admin, view).find_lack(to.runner, instead)) is not None:
+                raise _refusal(f"Version {version} is not promoted.", lack)
         request = self._send_promotion(view, to, at, discard_state=discard_state, allow_unseen=allow_unseen)
         return self._follow(read_switch(self._log, request, version=version, at=at), wait_s, on_progress)
 
@@ -310,7 +311,8 @@ class Service:
 
         Args:
             at: First position that the previous version answers; 0 for the next one.
-            discard_state: Whether to omit the check, and lose changes that only the active version has made.
+            discard_state: Whether to lose changes that only the active version has made. The nodes or the stores must
+                still have what the previous version needs to compute its state.
             wait_s: Longest wait for the end of the active epoch, and then for an answer; 0 returns at once.
 
         Raises:
@@ -320,9 +322,9 @@ class Service:
         check_numbers(at=at)
         view = self._view(is_needed=not discard_state)
         if view is not None and (
-            why := find_rewind_obstacle(view, self._kept_from(), discard_state=discard_state)
+            why := find_rewind_obstacle(view, OwnState(self._admin, view), discard_state=discard_state)
         ):
-            raise FailedError(f"{self.name} is not rewound. {why}")
+            raise _refusal(f"{self.name} is not rewound.", why)
         if not discard_state and (harm := find_rewind_harm(self._read_history())) is not None:
             raise FailedError(f"{self.name} is not rewound. {harm} --discard-state rewinds regardless.")
         mark = STANDBYS_CHECKED if discard_state else UNANSWERED
@@ -418,11 +420,6 @@ class Service:
         wait_for(is_known, clock=self._admin.environment.clock, timeout_s=FIRST_REPORT_S)
         return view
 
-    def _kept_from(self) -> int:
-        """Return the first position of the log that the nodes or their stores have."""
-        leader = self._admin.leader()
-        return leader.positions.start if leader.retention.archived is None else 0
-
     def _may_be_lower(self, runner: int) -> bool:
         """Return False if the leader's status shows that no higher version runs; that saves reading the log."""
         try:
@@ -453,6 +450,12 @@ class Service:
             if one.report and one.report.canary
         ]
         return Reports(self.name, found)
+
+
+def _refusal(what: str, why: Problem | str) -> FailedError:
+    if isinstance(why, str):
+        return FailedError(f"{what} {why}")
+    return ProblemError(msgspec.structs.replace(why, text=f"{what} {why.text}"))
 
 
 def _continues_state(view: ServiceView, to: LogVersion) -> bool:

@@ -80,6 +80,7 @@ class ReplicaReports:
                 for schema_id, (name, version) in sorted(handled_messages(host.answering_machines).items())
             ),
             halted_at=None if halt is None else halt.position,
+            snapshot_at=next(iter(host.snapshots.directory.positions()), 0) if host.is_standby else 0,
             problem=(host.problem if halt is None else str(halt))[:_TEXT_MAX],
             p99_us=self._p99_us(now_s),
             canary=canary,

@@ -48,6 +48,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
         schemas: Types of messages that it handles: with the code that answers if it is active, otherwise with its own.
         p99_us: 99th percentile of its time for one message while it is active, in microseconds; None without samples.
         halted_at: Position of an input that it cannot process; None for none.
+        snapshot_at: Position of the newest snapshot in the directory of a standby; 0 for none, and for other replicas.
         problem: Error at that input, or why it can take part in no switch; empty for none.
         canary: Results of its comparisons and rehearsals; None if it makes none.
         saved_at: Position of its newest snapshot that is complete on its disk; 0 for none, and None before release
@@ -71,6 +72,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
     schemas: tuple[HandledSchema, ...] = ()
     p99_us: float | None = None
     halted_at: int | None = None
+    snapshot_at: int = 0
     problem: str = ""
     canary: CanaryReport | None = None
     saved_at: int | None = None

@@ -6,6 +6,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from sequencer._native import decode_version
+from sequencer._problems import Step
 from sequencer._switch_records import SwitchMethod
 from sequencer.node.service_view import OfferReport, ServiceView, SwitchEntry, SwitchOutcome
 from sequencer.node.status import ServiceStatus
@@ -139,6 +140,12 @@ def start_words(service: ServiceStatus, version: int, *, verb: str = "canary sta
     """Return the words behind `sequencer service` that start a replica of a version."""
     name = shlex.quote(service.name)
     return f"{verb} MODULE:CLASS --name {name} --version {version} --replica {free_number(service)}"
+
+
+def step(service: ServiceStatus, purpose: str, words: str) -> Step:
+    """Return a step, given the words behind `sequencer service`. NAME stands for the service, and ends the command."""
+    verb, _, rest = words.partition(" NAME")
+    return Step(purpose, f"service {verb}", (service.name, *f"{rest}{id_option(service)}".split()))
 
 
 def command(service: ServiceStatus, words: str) -> str:
