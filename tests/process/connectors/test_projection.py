@@ -144,6 +144,54 @@ def test_decimals_are_added_and_compared_exactly(start, url):
     }
 
 
+def test_each_use_of_a_decimal_gives_the_rows_of_postgres_or_is_refused(start, postgres, tmp_path):
+    """Each kind of operand meets each other in each place. As texts or floats, their values have another order."""
+    operands = [
+        *(
+            "t.amount",
+            "excluded.amount",
+            "t.count",
+            "10",
+            "9.5",
+            "numeric_add($1, 0)",
+            "coalesce(t.amount, 0)",
+        ),
+        *("(SELECT max(amount) FROM t)", "(SELECT amount AS other FROM t)", "numeric_sub(t.amount, 20)"),
+    ]
+    places = [
+        *(f"CASE WHEN {{0}} {test} THEN 1 ELSE 0 END" for test in ("< {1}", "= {1}", "IN ({1}, 3)")),
+        "CASE WHEN {0} BETWEEN 2 AND {1} THEN 1 ELSE 0 END",
+        "CASE {0} WHEN {1} THEN 1 ELSE 0 END",
+        "(SELECT count(*) FROM (SELECT {0} AS v) AS s WHERE v > {1})",
+        *("coalesce(nullif({0}, {1}), 0)", "numeric_cmp({0}, {1})", "numeric_larger({0}, {1})"),
+    ]
+    values = [place.format(left, right) for place in places for left in operands for right in operands]
+    upsert = "INSERT INTO t VALUES (1, $1, 0, 0) ON CONFLICT (k) DO UPDATE SET result = {}"
+    keep = "INSERT INTO results SELECT $1, result FROM t"
+    tables = [
+        Table("t", {"k": int, "amount": Decimal, "count": int, "result": Decimal}, key="k"),
+        Table("results", {"form": str, "result": Decimal}),
+    ]
+    urls = f"sqlite:///{tmp_path}/twin.db", postgres.new_schema()
+    sqlite, reference = (start(url, *tables) for url in urls)
+    # A refusal depends only on the statement and the types of its arguments.
+    trial = start("", *tables)
+    accepted = []
+    for value in values:
+        with contextlib.suppress(StopReading):
+            trial.commit((upsert.format(value), Decimal(1)))
+            accepted.append(value)
+    assert all(value in accepted for value in values if value.startswith(("numeric_cmp", "numeric_larger")))
+    for amount, argument in (("10.00", "9"), ("9.50", "10.0"), ("10.00000000000000000001", "100")):
+        batch = [("DELETE FROM t",), ("INSERT INTO t VALUES (1, $1, 10, 0)", Decimal(amount))]
+        for value in accepted:
+            batch += [(upsert.format(value), Decimal(argument)), (keep, f"{value} of {amount}")]
+        for report in (sqlite, reference):
+            report.commit(*batch)
+    found, right = ({form: Decimal(one) for form, one in sql(url, "SELECT * FROM results")} for url in urls)
+    assert found == right
+
+
 @pytest.mark.parametrize(
     "bad",
     [
@@ -286,6 +334,24 @@ def test_tables_with_triggers_keep_the_written_order(start, postgres):
     sql(url, "CREATE TRIGGER count_a BEFORE INSERT ON b FOR EACH ROW EXECUTE FUNCTION count_a()")
     report.commit(*[("INSERT INTO a VALUES ($1)", 0), ("INSERT INTO b VALUES ($1)", 0)] * 3)
     assert sql(url, "SELECT n FROM b ORDER BY n") == [(1,), (2,), (3,)]
+
+
+def test_projections_behind_a_pooler_leave_no_statement_for_each_other(start, postgres):
+    with postgres.pooler() as url:
+        reports = {name: start(url, Table(name, {"cents": int}), name=name) for name in ("sales", "fees")}
+        for _ in range(3):
+            for cents, (name, report) in enumerate(reports.items(), 1):
+                report.commit((f"INSERT INTO {name} VALUES ($1)", cents))
+                assert sql(url, "SELECT name FROM pg_prepared_statements") == []
+        assert [sql(url, f"SELECT cents FROM {name}") for name in reports] == [[(1,)] * 3, [(2,)] * 3]
+
+
+def test_a_commit_is_synced_although_another_user_of_the_pool_has_turned_that_off(start, postgres):
+    with postgres.pooler() as url:
+        report = start(url, Table("modes", {"mode": str}))
+        sql(url, "SET synchronous_commit = off")
+        report.commit(("INSERT INTO modes VALUES (current_setting('synchronous_commit'))",))
+        assert sql(url, "SELECT * FROM modes") == [("on",)]
 
 
 @pytest.fixture

@@ -81,33 +81,31 @@ class PostgresServer:
         """Start the server, and wait until it has recovered."""
         settings = ["listen_addresses=127.0.0.1", f"port={self.port}", "unix_socket_directories="]
         settings.append(f"fsync={self._syncs}")
-        # The server ends with the test process, for whatever reason that ends: `read` then returns.
-        script = '"$@" & server=$!; read line; kill -QUIT $server; wait $server'
+        self._process = self._run(
+            self.programs / "postgres", "-D", "data", *(f"--{one}" for one in settings), stop="QUIT"
+        )
+        self._wait_for(self.url, "the start of PostgreSQL")
+
+    def _run(self, *command: str | Path, stop: str) -> subprocess.Popen[bytes]:
+        """Start a program that gets the signal `stop` when its input closes, so at the latest when the tests end."""
+        script = f'"$@" & server=$!; read line; kill -{stop} $server; wait $server'
         with (self._home / "log").open("ab") as log:
-            self._process = subprocess.Popen(
-                [
-                    "sh",
-                    "-c",
-                    script,
-                    "sh",
-                    self.programs / "postgres",
-                    "-D",
-                    "data",
-                    *(f"--{one}" for one in settings),
-                ],
+            return subprocess.Popen(
+                ["sh", "-c", script, "sh", *command],
                 stdin=subprocess.PIPE,
                 stdout=log,
                 stderr=log,
                 **self._as_user,
             )
 
+    def _wait_for(self, url: str, what: str) -> None:
         def look() -> list[tuple[Any, ...]] | None:
             with contextlib.suppress(OSError, asyncpg.CannotConnectNowError):
-                return query(self.url, "SELECT 1")
+                return query(url, "SELECT 1")
             return None
 
         try:
-            wait_for(look, "the start of PostgreSQL")
+            wait_for(look, what)
         except AssertionError as error:
             error.add_note((self._home / "log").read_text(encoding="utf-8")[-2000:])
             raise
@@ -117,6 +115,27 @@ class PostgresServer:
         if self._process is not None:
             self._process.communicate(timeout=WAIT_S)
             self._process = None
+
+    @contextlib.contextmanager
+    def pooler(self) -> Iterator[str]:
+        """Run PgBouncer in front of a new database, and provide its URL. All clients share one session in turn."""
+        program, (port,) = need("pgbouncer", package="pgbouncer"), free_ports(1)
+        name = self.new_database().rpartition("/")[2]
+        version = subprocess.check_output([program, "--version"], text=True).split()[1]
+        # Newer releases can track prepared statements, which would hide a client that keeps any.
+        tracks = tuple(map(int, version.split(".")[:2])) >= (1, 21)
+        settings = self._home / f"{name}.ini"
+        settings.write_text(
+            f"[databases]\n{name} = host=127.0.0.1 port={self.port} user=app password={PASSWORD}\n"
+            f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\n"
+            f"pool_mode = transaction\ndefault_pool_size = 1\n{'max_prepared_statements = 0' * tracks}\n",
+            encoding="utf-8",
+        )
+        settings.chmod(0o644)
+        url = f"postgresql://app@127.0.0.1:{port}/{name}"
+        with self._run(program, settings, stop="KILL"):
+            self._wait_for(url, "the start of PgBouncer")
+            yield url
 
     def new_schema(self) -> str:
         """As `new_database`, with an empty schema in a shared database, which is much faster."""
@@ -138,7 +157,7 @@ def query(url: str, sql: str, *arguments: object) -> list[tuple[Any, ...]]:
 
 async def fetch(url: str, sql: str, *arguments: object) -> list[tuple[Any, ...]]:
     """As `query`, within an event loop."""
-    connection = await asyncpg.connect(url, timeout=WAIT_S, command_timeout=WAIT_S)
+    connection = await asyncpg.connect(url, timeout=WAIT_S, command_timeout=WAIT_S, statement_cache_size=0)
     try:
         return [tuple(row) for row in await connection.fetch(sql, *arguments)]
     finally:

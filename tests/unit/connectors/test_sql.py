@@ -77,11 +77,44 @@ def test_rows_follow_the_log_through_a_refusal_and_a_rebuild():
         "price = round(price, 2)",
         "count = 2 WHERE numeric_add(price, 1) >= 2",
         "count = 2 WHERE 2 <= numeric_add(price, 1)",
+        "count = CASE WHEN $1 >= 1000 THEN 1 ELSE 0 END",
+        "count = 2 WHERE $1 > $2",
+        "count = 2 WHERE $1 IN (price, 1)",
+        "count = 2 WHERE numeric_sub(price, $1) = 0",
+        "count = 2 WHERE numeric_add(count, 1) > 5",
+        "count = 2 WHERE price > count",
+        "count = 2 WHERE price = 0.10000000000000000001",
+        "price = max(0, numeric_sub(price, $1))",
+        "price = min(price, 100)",
+        "price = CAST($1 AS numeric)",
+        "price = numeric_mul(price, count * 0.1)",
+        "price = count * 0.1",
+        "price = (SELECT p + 1 FROM (SELECT price p FROM sales))",
+        "price = (WITH s(p) AS (SELECT price FROM sales) SELECT p * 2 FROM s)",
+        "price = (SELECT max(column1) FROM (VALUES ($1), ($2)))",
+        "price = (SELECT max(p) FROM (SELECT 0 AS p UNION ALL SELECT price FROM sales))",
+        "item = (SELECT item FROM sales GROUP BY item ORDER BY sum(price) DESC)",
+        "price = (SELECT sum(price) FROM sales GROUP BY item ORDER BY 1)",
     ],
 )
 def test_sqlite_refuses_to_round_a_decimal(change):
     with pytest.raises(StopReading, match=r"cannot apply `.+` to a Decimal exactly\. Use numeric_add"):
         running(f"UPDATE sales SET {change}", *[Decimal(1)] * change.count("$"))
+
+
+def test_sqlite_sees_a_decimal_argument_behind_others_in_a_batch():
+    class Counts(Projection):
+        tables = (Table("counts", {"count": int}),)
+
+        @handles(Sold)
+        def sold(self, sold, delivery):
+            for value in (1, sold.price):
+                self.execute("INSERT INTO counts VALUES (CASE WHEN $1 > 5 THEN 1 ELSE 0 END)", value)
+
+    log = MemoryLog()
+    log.read(Counts())
+    with pytest.raises(StopReading, match="cannot apply `>`"):
+        log.publish(Sold("tea", Decimal(2)))
 
 
 @pytest.mark.parametrize(
@@ -90,6 +123,12 @@ def test_sqlite_refuses_to_round_a_decimal(change):
         "count = count + 1, price = numeric_mul(price, -1 * -1)",
         "count = (SELECT count(*) FROM sales) * 2 WHERE price > -1 AND price <= 0.1",
         "count = 2 /* price + 1 */ WHERE item <> 'price + $1'",
+        "count = 2 WHERE numeric_cmp(numeric_add(price, 1), 1000) < 0 AND price IS NOT NULL",
+        "count = 2, price = numeric_smaller(numeric_larger(0, price), 100) WHERE price NOT BETWEEN 1 AND 2.5",
+        "count = 2, price = (SELECT price FROM sales ORDER BY price DESC NULLS LAST LIMIT 1)",
+        "count = 2, price = (SELECT coalesce(sum(price) FILTER (WHERE price > 0), 0) AS total FROM sales)",
+        "count = 2, price = max(price, numeric_sub(price, 5)) WHERE CAST(price AS text) || '!' = '0.10!'",
+        "count = 2 WHERE EXISTS (SELECT price FROM sales s WHERE s.price = sales.price)",
     ],
 )
 def test_sqlite_accepts_exact_arithmetic_beside_a_decimal(change):

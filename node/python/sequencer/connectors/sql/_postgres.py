@@ -3,6 +3,9 @@
 Each transaction takes an advisory lock for its reader, and shows its fencing token in `application_name`. An instance
 that finds the lock taken ends the holder's session, unless that has a higher token. A timeout of the server would not
 be enough: none applies to a client that pauses in the middle of a batch of statements.
+
+Invariant: no statement, lock or setting outlives its transaction. A pooler such as PgBouncer gives each transaction
+another session, in which a name that this client has prepared may stand for the statement of another client.
 """
 
 import contextlib
@@ -23,9 +26,6 @@ from sequencer.connectors.sql._statements import Run, regroup
 from sequencer.reader import EffectRefused, Retry, StopReading
 
 T = TypeVar("T")
-
-PREPARED_MAX: Final = 256
-"""Bounds the memory if a handler builds its SQL from data."""
 
 _BAD_DATA: Final = ("21", "22", "23", "27", "44", "54", "P0")
 """Classes of SQLSTATE: bad values, violated constraints, values that are too large, and errors from triggers."""
@@ -71,27 +71,26 @@ class Postgres:
         self.place = without_secrets(url)
         self._url, self._reader, self._timeout_s = url, reader, timeout_s
         self._connection: Any = None
-        self._prepared: dict[str, Any] = {}
         self._lock = 0
         self._settings = ""
 
     async def connect(self) -> None:
         """See `Database`."""
         try:
-            self._connection = await self._answer(asyncpg.connect(self._url, timeout=None))
+            # Without its cache, asyncpg sends the text of a statement with each use.
+            connecting = asyncpg.connect(self._url, timeout=None, statement_cache_size=0)
+            self._connection = await self._answer(connecting)
         except ValueError:
             # Its text may quote a part of the URL.
             raise StopReading(
                 f"The URL of {self.place} has an invalid parameter. Correct `database`, and restart the reader."
             ) from None
-        ((schema, commit_mode),) = await self.fetch(
-            "SELECT current_schema(), current_setting('synchronous_commit')"
-        )
+        ((schema,),) = await self.fetch("SELECT current_schema()")
         self._lock = _lock_key(f"reader {schema}.{self._reader}")
         timeout_ms = min(round(self._timeout_s * 1000), 2**31 - 1)
         # The log is trimmed up to the checkpoint, so a crash of the server must not take a commit back.
-        self._settings = "SET LOCAL synchronous_commit = on;" if commit_mode == "off" else ""
-        self._settings += (
+        self._settings = (
+            "SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off';"
             f"SET LOCAL lock_timeout = {timeout_ms // 2};"
             f"SET LOCAL idle_in_transaction_session_timeout = {timeout_ms};"
         )
@@ -125,16 +124,15 @@ class Postgres:
         return bool(await self.fetch(sql, name))
 
     async def apply(self, runs: Sequence[Run]) -> None:
-        """See `Database`. Each run takes one round trip."""
+        """See `Database`. Each run takes one round trip, and each distinct statement one more."""
         joined = regroup(runs)
         if len(joined) < len(runs) - 1 and not (await self.fetch(_ARE_CONNECTED, self._reader))[0][0]:
             runs = joined
+        described: dict[str, Any] = {}
         for statement, rows in runs:
             sql = statement.sql
-            if (prepared := self._prepared.get(sql)) is None:
-                if len(self._prepared) >= PREPARED_MAX:
-                    self._prepared.clear()
-                prepared = self._prepared[sql] = await self._answer(self._connection.prepare(sql), sql)
+            if (prepared := described.get(sql)) is None:
+                prepared = described[sql] = await self._answer(self._connection.prepare(sql, name=""), sql)
             for index, parameter in enumerate(prepared.get_parameters()):
                 inexact = _WOULD_ROUND.get(parameter.name)
                 if inexact and (found := inexact.intersection(map(type, map(itemgetter(index), rows)))):
@@ -145,7 +143,6 @@ class Postgres:
 
     async def close(self) -> None:
         """See `Database`."""
-        self._prepared.clear()
         if self._connection is not None:
             self._connection.terminate()
 

@@ -8,13 +8,14 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import date, datetime
 from decimal import Decimal
 from functools import lru_cache
-from itertools import chain
 from pathlib import Path
+from types import NoneType
 from typing import Any, Final, TypeVar
 from uuid import UUID
 
 from sequencer.connectors.sql._database import BOOKKEEPING
-from sequencer.connectors.sql._sqlite_decimals import add_decimals, rounding_word, to_text
+from sequencer.connectors.sql._sqlite_check import inexact_word
+from sequencer.connectors.sql._sqlite_decimals import add_decimals, to_text
 from sequencer.connectors.sql._statements import TOKEN, Arguments, Run, Statement
 from sequencer.connectors.sql._tables import Column, Table, quoted
 from sequencer.reader import EffectRefused, Retry, StopReading
@@ -139,12 +140,10 @@ class Sqlite:
             connection.close()
 
     def _apply(self, runs: Sequence[Run]) -> None:
-        checked: set[str] = set()
         for statement, rows in runs:
-            if statement.sql not in checked:
-                checked.add(statement.sql)
-                self._check_exact(statement, rows[0])
-            is_plain = _TO_TEXT.keys().isdisjoint(map(type, chain.from_iterable(rows)))
+            types = [set(map(type, values)) for values in zip(*rows, strict=True)]
+            self._check_exact(statement, types)
+            is_plain = all(map(_TO_TEXT.keys().isdisjoint, types))
             try:
                 self._connection.executemany(
                     _numbered(statement.sql), rows if is_plain else map(_encoded, rows)
@@ -153,14 +152,16 @@ class Sqlite:
                 error.args = (f"{error}, in: {statement.sql}",)
                 raise
 
-    def _check_exact(self, statement: Statement, arguments: Arguments) -> None:
-        decimals = {f"${number}" for number, value in enumerate(arguments, 1) if isinstance(value, Decimal)}
-        decimals.update(*(self._decimals.get(word, ()) for word in statement.words))
-        if decimals and (word := rounding_word(statement.words, decimals)):
+    def _check_exact(self, statement: Statement, types: Sequence[set[type]]) -> None:
+        """Refuse a statement unless it is exact. `types` has those of all values of each parameter."""
+        decimals = {f"${number}": one for number, one in enumerate(types, 1) if Decimal in one}
+        texts = frozenset(name for name, one in decimals.items() if one <= {Decimal, NoneType})
+        columns = frozenset(name for word in statement.words for name in self._decimals.get(word, ()))
+        if word := inexact_word(statement.sql, columns, texts, frozenset(decimals) - texts):
             raise StopReading(
-                f"SQLite cannot apply `{word}` to a Decimal exactly. Use numeric_add(a, b), numeric_sub or "
-                f"numeric_mul, which PostgreSQL has too, and compare only columns. Correct this statement, and restart "
-                f"the reader: {statement.sql}"
+                f"SQLite cannot apply `{word}` to a Decimal exactly. Use numeric_add(a, b), numeric_sub, numeric_mul, "
+                f"numeric_larger or numeric_smaller, and numeric_cmp(a, b) > 0 for a > b; PostgreSQL has them too. "
+                f"Correct this statement, and restart the reader: {statement.sql}"
             )
 
     async def _call(self, function: Callable[[], T]) -> T:

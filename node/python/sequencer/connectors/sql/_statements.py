@@ -25,7 +25,7 @@ TOKEN: Final = re.compile(r"""--[^\n]*|/\*.*?\*/|'(?:[^']|'')*'|"(?:[^"]|"")*"|\
 _VERBS: Final = ("insert", "update", "delete", "merge", "with")
 _TABLE_FREE: Final = frozenset(
     "values conflict in and or not set where when then else cast coalesce nullif least greatest lower upper "  # noqa: SIM905
-    "numeric_add numeric_sub numeric_mul".split()
+    "numeric_add numeric_sub numeric_mul numeric_cmp numeric_larger numeric_smaller".split()
 )
 """Words in front of a parenthesis that are known to read no table. Any other may be a function that does."""
 
