@@ -27,7 +27,7 @@ NEW_YORK = ZoneInfo("America/New_York")
 
 @message(schema=101)
 class Transfer(Struct, frozen=True):
-    """Request of a client. A repetition with the same key within `KEEP_KEYS` is booked once."""
+    """Request of a client. Once it is booked, its key books nothing more for `KEEP_KEYS`."""
 
     key: str
     source: str
@@ -37,7 +37,7 @@ class Transfer(Struct, frozen=True):
 
 @message(schema=102)
 class Booked(Struct, frozen=True):
-    """Answer with the new balance of the source."""
+    """The money has moved. It comes once for each transfer, so other services and readers can act on it."""
 
     key: str
     account: str
@@ -66,12 +66,20 @@ class Balance(Struct, frozen=True):
     cents: int
 
 
+@message(schema=106)
+class AlreadyBooked(Struct, frozen=True):
+    """Answer to a repeated transfer, with the first result. A second `Booked` would count as a second transfer."""
+
+    transfer: Transfer
+    balance_after: int
+
+
 class Ledger(StateMachine, name="ledger"):
     """The attributes are the state. Every replica computes the same one from the log."""
 
     balances: dict[str, int]
     spent_today: dict[str, int]
-    booked: ExpiringMap[str, Booked]
+    booked: ExpiringMap[str, AlreadyBooked]
 
     def __init__(self) -> None:
         self.balances = {"ann": CAPITAL, "bob": 0}
@@ -81,8 +89,8 @@ class Ledger(StateMachine, name="ledger"):
     @validates(Transfer)
     def check(self, transfer: Transfer, moment: Moment) -> None:
         """Answer a repeated or invalid transfer before the handler runs."""
-        if booked := self.booked.get(transfer.key, moment):
-            raise Reject(booked)
+        if first := self.booked.get(transfer.key, moment):
+            raise Reject(first if first.transfer == transfer else Refused(transfer.key, "key already used"))
         if not 0 < transfer.cents <= self.balances.get(transfer.source, 0):
             raise Reject(Refused(transfer.key, "invalid amount"))
         if self.spent_today.get(transfer.source, 0) + transfer.cents > DAILY_LIMIT:
@@ -95,9 +103,8 @@ class Ledger(StateMachine, name="ledger"):
         self.balances[source] -= cents
         self.balances[target] = self.balances.get(target, 0) + cents
         self.spent_today[source] = self.spent_today.get(source, 0) + cents
-        booked = Booked(transfer.key, source, self.balances[source])
-        self.booked.put(transfer.key, booked, ctx, keep=KEEP_KEYS)
-        ctx.emit(booked)
+        self.booked.put(transfer.key, AlreadyBooked(transfer, self.balances[source]), ctx, keep=KEEP_KEYS)
+        ctx.emit(Booked(transfer.key, source, self.balances[source]))
 
     @on_start
     @on_timer("midnight")

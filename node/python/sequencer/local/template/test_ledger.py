@@ -1,13 +1,16 @@
 """Tests on a log in memory. The fixture runs two replicas, and replays the log at the end."""
 
-from ledger import DAILY_LIMIT, Balance, Booked, GetBalance, Ledger, Refused, Transfer
+from ledger import DAILY_LIMIT, AlreadyBooked, Balance, Booked, GetBalance, Ledger, Refused, Transfer
 from sequencer.testing import MemoryLog
 
 
 def test_a_repeated_transfer_is_booked_once(memory_log: MemoryLog) -> None:
     service = memory_log.start(Ledger)
     first = memory_log.call(service, Transfer("a", "ann", "bob", 300), Booked)
-    assert memory_log.call(service, Transfer("a", "ann", "bob", 300), Booked) == first
+    repeat = memory_log.call(service, Transfer("a", "ann", "bob", 300), AlreadyBooked)
+    assert repeat.balance_after == first.balance
+    assert memory_log.call(service, Transfer("a", "bob", "cy", 99), Refused).reason == "key already used"
+    assert [output for output in service.outputs if isinstance(output, Booked)] == [first]
     assert memory_log.query(service, GetBalance("bob"), Balance).value == Balance(300)
 
 
