@@ -14,18 +14,17 @@ from functools import cache, partial
 from pathlib import Path
 
 from bench.page import ROOT, Figures, host, plot, render
-from bench.standard import AERON, BROKERS, CALLS, LOADS, ORDER, OURS, SIZE, Load, System
+from bench.standard import CALLS, LOADS, ORDER, OURS, PEER_LOADS, SECONDS, SIZE, Load, System
 
 PEERS = [sys.executable, "-m", "bench.peers"]
 RUN_TIMEOUT_S = 600
-SECONDS = 2.0
 
 
 def main() -> int:
-    """Run the parts, write the page if all have results, and return 0 if all runs were valid."""
+    """Run the parts, write their sections of the page, and return 0 if all runs were valid."""
     parts: dict[str, Callable[[int], Iterator[Figures]]] = {
         **{name: partial(compare, load) for name, load in LOADS.items()},
-        **{"calls": calls, "order": order, "brokers": brokers, "others": others},
+        **{"calls": calls, "order": order, "others": others},
     }
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--only", nargs="*", choices=parts, default=list(parts), help="parts to measure")
@@ -47,13 +46,12 @@ def main() -> int:
         files[name].write_text(json.dumps(measured), encoding="utf-8")
     runs = [one for path in files.values() if path.exists() for one in json.loads(path.read_bytes())]
     invalid = sum(not one.get("ok", True) for one in runs)
-    if missing := [name for name, path in files.items() if not path.exists()]:
-        page = f"the page still needs `--only {' '.join(missing)}`"
-    else:
-        (arguments.out / "benchmarks.md").write_text(render(runs), encoding="utf-8")
+    page = arguments.out / "benchmarks.md"
+    before = page.read_text(encoding="utf-8") if page.exists() else ""
+    page.write_text(render(runs, before), encoding="utf-8")
+    if all(files[name].exists() for name in PEER_LOADS):
         plot(runs, arguments.out / "benchmarks.png")
-        page = f"see {arguments.out / 'benchmarks.md'}"
-    print(f"{len(runs)} runs, {invalid} invalid; {page}")
+    print(f"{len(runs)} runs, {invalid} invalid; see {page}")
     return 1 if invalid else 0
 
 
@@ -62,13 +60,6 @@ def compare(load: Load, rounds: int) -> Iterator[Figures]:
     for system in rounds * [one for one in load.systems if is_available(one.peer)]:
         for idle in system.idles:
             yield run(load, system, idle)
-
-
-def brokers(_rounds: int) -> Iterator[Figures]:
-    """Yield one run of each broker under each closed loop of answers."""
-    for load in LOADS.values():
-        if AERON in load.systems and not load.rate:
-            yield from (run(load, one, *one.idles) for one in BROKERS if is_available(one.peer))
 
 
 def calls(rounds: int) -> Iterator[Figures]:

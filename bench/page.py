@@ -9,65 +9,72 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from bench.standard import AERON, BROKERS, LOADS, RATE, SECURE, SIZE, TARGETS, TITLES, Target
+from bench.standard import AERON, EVENTS, PEER_LOADS, RATE, SECONDS, SIZE, TARGETS, TITLES, Target
 
 ROOT = Path(__file__).resolve().parent.parent
 Figures = dict[str, Any]
 
 COLUMNS = {RATE: "per second", "p50": "p50 us", "p99": "p99 us", "p999": "p99.9 us"}
-INTRODUCTION = """\
+INTRODUCTION = f"""\
 # Benchmarks
 
-`make bench` writes this page; do not edit it. A client sends commands of {size} bytes, and an echo service answers
-them. Three nodes, the replicas and the client share one host. Figures are medians of {rounds} interleaved runs of
-{seconds:g} s, with their range. **Compare only figures of one table**: the speed of the host varies.
+`make bench` writes this page; do not edit it. A client sends commands of {SIZE} bytes, and an echo service answers
+them. Three nodes, the replicas and the client share one host. Figures are medians of interleaved runs of {SECONDS:g} s,
+with their range. **Compare only figures of one table**: the speed of the host varies, and differences below 10 %
+mean nothing.
 
 - Our service is written in Python, and its answer is a second frame in the log. Aeron Cluster's service is written in
-  Java, runs beside each node, and sends its answer without logging it. The open build of Aeron has no encryption.
+  Java, runs beside each node, and sends its answer without logging it.
+- `Synced` means one `fdatasync` for each batch, in both systems. On Kubernetes, syncs and TLS are our default.
+- Our members use TCP. Client and replicas use Unix sockets and the files of the log, except with `TCP only`. Aeron
+  uses UDP for members and client, and shared memory for its service. So its client compares with `TCP only`.
+- Aeron is built for a core per thread, and has to share two here. These figures say nothing about larger hosts.
+  [The harness](../../bench/peers/README.md) has its settings. Nobody has profiled it without syncs, so a lead in
+  memory may come from these settings.
 - A round trip begins when its command is due, and ends when the client has the answer. In the rows without a service,
   the command itself comes back once it is committed.
 - `idle` is how the processes wait for work. Our default is `wait`. Aeron answers soonest with `yield`.
-- Our members use TCP. Client and replicas use Unix sockets and the files of the log, except with `TCP only`. Aeron
-  uses UDP, and shared memory for its service.
-- All logs grow, unless a row says that it reuses files. TLS is off, unless a row names it. On Kubernetes, syncs and
-  TLS are the default.
+- All logs grow, unless a row says that it reuses files. TLS is off, unless a row names it.
 - `floor` awaits bare futures over the `native` client. An order passes risk and matching, with two replicas each, and
   comes from `sequencer.client` or through a WebSocket `gateway`.
-- `limit` is a pipe without a protocol, which shows the cost of TCP and files alone. Kafka and NATS ran once, after
-  the others. [The harness](../../bench/peers/README.md) describes all peers.
-
-{host}.
+- `limit` is a pipe without a protocol, which shows the cost of TCP and files alone.
+- For a target, each system counts with its best way to idle. [latency.md](../internals/latency.md) and
+  [throughput.md](../internals/throughput.md) have the experiments behind the figures.
 
 ![Time of an answer, and answers per second](benchmarks.png)
-
-## Targets
-
-Each system counts with its best way to idle. [latency.md](../internals/latency.md) and
-[throughput.md](../internals/throughput.md) have the experiments behind the gaps.
 """
 
 
-def render(runs: list[Figures]) -> str:
-    """Render the page."""
-    first = select(runs, TITLES[0], SECURE.name)
-    hosts = "; ".join(dict.fromkeys(one["host"] for one in runs))
-    lines = [INTRODUCTION.format(size=SIZE, rounds=len(first), seconds=first[0]["seconds"], host=hosts)]
-    rows = (row for target in TARGETS if (row := _judged(runs, target)))
-    lines += table(["load", "figure", "measured", "target", "met"], rows, texts=2)
+def render(runs: list[Figures], before: str) -> str:
+    """Render the page. A section without runs stays as it is in `before`, with its own date and commit."""
+    kept = dict(section.split("\n\n", 1) for section in before.split("\n## ")[1:])
+    sections = [INTRODUCTION]
     for title in TITLES:
-        rows = (
-            [
-                system + ("" if all(one["ok"] for one in found) else " (invalid)"),
-                idle,
-                *(_range(found, key) for key in COLUMNS),
-            ]
-            for (system, idle), found in rows_of(runs, title).items()
-        )
-        lines += [f"## {title}", "", *table(["", "idle", *COLUMNS.values()], rows, texts=2)]
-    events = ([one["what"], _said(one)] for one in runs if "load" not in one)
-    return "\n".join(
-        [*lines, "## Failures, readers and recovery", "", *table(["measurement", "result"], events)]
+        own = [one for one in runs if one.get("load", EVENTS) == title]
+        if body := (_section(own, title) if own else kept.get(title)):
+            sections.append(f"## {title}\n\n{body}")
+    return "\n".join(sections)
+
+
+def _section(runs: list[Figures], title: str) -> str:
+    hosts = "; ".join(dict.fromkeys(one["host"] for one in runs))
+    if title == EVENTS:
+        events = ([one["what"], _said(one)] for one in runs)
+        return "\n".join([f"{hosts}.", "", *table(["measurement", "result"], events)])
+    systems = rows_of(runs, title)
+    rows = (
+        [
+            system + ("" if all(one["ok"] for one in found) else " (invalid)"),
+            idle,
+            *(_range(found, key) for key in COLUMNS),
+        ]
+        for (system, idle), found in systems.items()
     )
+    lines = [f"{hosts}; {min(map(len, systems.values()))} rounds.", ""]
+    lines += table(["", "idle", *COLUMNS.values()], rows, texts=2)
+    if judged := [row for target in TARGETS if (row := _judged(runs, target))]:
+        lines += table(["figure", "measured", "target", "met"], judged)
+    return "\n".join(lines)
 
 
 def plot(runs: list[Figures], path: Path) -> None:
@@ -77,19 +84,14 @@ def plot(runs: list[Figures], path: Path) -> None:
     matplotlib.use("Agg")
     from matplotlib import pyplot
 
-    colors = {AERON.name: "#bc4c00"} | {one.name: "#8c959f" for one in BROKERS}
-    loads = [load for load in LOADS.values() if AERON in load.systems and not load.rate]
-    figure, panels = pyplot.subplots(2, 2, figsize=(12, 6.5), constrained_layout=True)
-    for load, panel in zip(loads, panels.flat, strict=True):
+    figure, panels = pyplot.subplots(2, 2, figsize=(12, 4.5), constrained_layout=True)
+    for load, panel in zip(PEER_LOADS.values(), panels.flat, strict=True):
         key, scale, label = (
             ("p50", 1, "p50, microseconds") if load.window == 1 else (RATE, 1e3, "thousands per second")
         )
         for (system, idle), found in reversed(rows_of(runs, load.title).items()):
-            name, seen = (
-                f"{system} ({idle})".removesuffix(" (default)"),
-                [one / scale for one in values(found, key)],
-            )
-            panel.barh(name, median(seen), color=colors.get(system, "#6aa5f7"))
+            name, seen = f"{system} ({idle})", [one / scale for one in values(found, key)]
+            panel.barh(name, median(seen), color="#bc4c00" if system == AERON.name else "#6aa5f7")
             panel.plot(seen, [name] * len(seen), "k.", markersize=4)
         panel.set(title=load.title, xlabel=f"{label}: median and single runs")
     figure.savefig(path, dpi=90)
@@ -129,7 +131,6 @@ def _judged(runs: list[Figures], target: Target) -> list[str] | None:
         found, sign, form = best[0] / best[1], "/", "{:#.3g}"
     is_met = found >= target.bound if is_rate else found <= target.bound
     return [
-        target.load,
         f"{COLUMNS[target.figure].removesuffix(' us')}: {target.system} {sign} {target.reference}",
         form.format(found),
         f"{'at least' if is_rate else 'at most'} {target.bound:g}",

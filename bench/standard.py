@@ -3,6 +3,7 @@
 from dataclasses import dataclass, replace
 
 SIZE = 288
+SECONDS = 2.0
 RATE = "throughput_per_s"
 OURS = "sequencer"
 
@@ -54,6 +55,7 @@ def _both_idles(*systems: System) -> tuple[System, ...]:
 
 _SERVICE = "--keep-mib=0 --echo=python"
 SECURE = System("two replicas, TLS, TCP only", options=f"{_SERVICE} --replicas=2 --tls", is_remote=True)
+REMOTE = System("two replicas, TCP only", options=f"{_SERVICE} --replicas=2", is_remote=True)
 TWO = System("two replicas", options=f"{_SERVICE} --replicas=2")
 ONE = System("one replica", options=_SERVICE)
 EARLY = System("one replica, early answer", options=f"{_SERVICE} --early")
@@ -63,24 +65,25 @@ PLAIN = System("reusing 256 MiB, TCP only", options="--keep-mib=256", idles=("yi
 ENCRYPTED = replace(PLAIN, name="reusing 256 MiB, TCP only, TLS", options="--keep-mib=256 --tls")
 AERON = System("Aeron Cluster", "aeron", idles=("yield",))
 LIMIT = System("limit", "limit-growing", "--warmup=0.5", idles=("block",))
-BROKERS = (
-    System("Kafka, without a service", "kafka", idles=("default",)),
-    System("NATS, without a service", "nats-echo", idles=("default",)),
-)
-"""Systems that take long to warm up, and run once for each load of answers."""
 
-LOADS = {
-    "synced": Load(
-        "Synced, one command at a time",
-        0,
-        1,
-        True,
-        (SECURE, *_both_idles(TWO), ONE, EARLY, CHAIN, LOG, AERON),
+PEER_LOADS = {
+    "aeron-synced": Load("Beside Aeron: synced, one command at a time", 0, 1, True, (TWO, REMOTE, AERON)),
+    "aeron-synced-many": Load("Beside Aeron: synced, 1,000 in flight", 0, 1000, True, (TWO, REMOTE, AERON)),
+    "aeron-memory": Load("Beside Aeron: in memory, one command at a time", 0, 1, False, (TWO, REMOTE, AERON)),
+    "aeron-memory-many": Load(
+        "Beside Aeron: in memory, 1,000 in flight", 0, 1000, False, (TWO, REMOTE, AERON)
     ),
-    "synced-many": Load("Synced, 1,000 in flight", 0, 1000, True, (SECURE, TWO, ONE, AERON)),
-    "memory": Load("In memory, one command at a time", 0, 1, False, (*_both_idles(TWO, ONE), LOG, AERON)),
-    "memory-many": Load("In memory, 1,000 in flight", 0, 1000, False, (TWO, ONE, AERON)),
-    "memory-rate": Load("In memory, 20,000 per second", 20_000, 8000, False, (*_both_idles(TWO, ONE), AERON)),
+}
+"""The loads of the plot. Aeron's client uses UDP, so `REMOTE` is the like of it."""
+LOADS = {
+    **PEER_LOADS,
+    "synced": Load(
+        "Synced, one command at a time", 0, 1, True, (SECURE, *_both_idles(TWO), ONE, EARLY, CHAIN, LOG)
+    ),
+    "synced-many": Load("Synced, 1,000 in flight", 0, 1000, True, (SECURE, TWO, ONE)),
+    "memory": Load("In memory, one command at a time", 0, 1, False, (*_both_idles(TWO, ONE), LOG)),
+    "memory-many": Load("In memory, 1,000 in flight", 0, 1000, False, (TWO, ONE)),
+    "memory-rate": Load("In memory, 20,000 per second", 20_000, 8000, False, _both_idles(TWO, ONE)),
     "log-synced": Load("The log alone, synced, 1,000 in flight", 0, 1000, True, (LOG, LIMIT)),
     "log-memory": Load(
         "The log alone, in memory, 1,000 in flight",
@@ -93,7 +96,8 @@ LOADS = {
 CALLS = {1: "Session.call, in memory, one caller", 256: "Session.call, in memory, 256 callers"}
 """Titles of `bench.calls`, by the number of callers."""
 ORDER = "An order of the exchange, synced, one at a time"
-TITLES = (*(load.title for load in LOADS.values()), *CALLS.values(), ORDER)
+EVENTS = "Failures, readers and recovery"
+TITLES = (*(load.title for load in LOADS.values()), *CALLS.values(), ORDER, EVENTS)
 
 
 def _target(load: str, figure: str, system: System, reference: System, bound: float) -> Target:
@@ -101,17 +105,11 @@ def _target(load: str, figure: str, system: System, reference: System, bound: fl
 
 
 TARGETS = (
+    _target("aeron-synced-many", RATE, TWO, AERON, 6),
+    *(_target("aeron-memory", figure, TWO, AERON, 1) for figure in ("p50", "p99")),
+    _target("aeron-memory-many", RATE, TWO, AERON, 1.2),
     _target("synced", "p50", TWO, LOG, 1.5),
     _target("synced", "p50", CHAIN, LOG, 2),
-    _target("synced-many", RATE, TWO, AERON, 6),
-    *(
-        _target(load, figure, system, AERON, bound)
-        for load in ("memory", "memory-rate")
-        for system, bound in ((TWO, 1), (ONE, 0.8))
-        for figure in ("p50", "p99")
-    ),
-    _target("memory-many", RATE, TWO, AERON, 1.2),
-    _target("memory-many", RATE, ONE, AERON, 2),
     _target("log-synced", RATE, LOG, LIMIT, 0.8),
     _target("log-synced", "p99", LOG, LIMIT, 1.5),
     _target("log-memory", RATE, LOG, LIMIT, 0.8),

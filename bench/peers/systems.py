@@ -73,11 +73,7 @@ class _Aeron(Peer):
         execute(["mvn", "--quiet", "--batch-mode", "package"], directory / "aeron")
 
     def durability(self, setting: Setting) -> str:
-        return (
-            "file sync level 2: fsync of data and metadata"
-            if setting.sync
-            else "page cache, no fsync (level 0)"
-        )
+        return "fdatasync for each batch (level 1)" if setting.sync else "page cache, no fsync (level 0)"
 
     def start(self, run: Stack, setting: Setting, load: Load) -> Sequence[object]:
         base = run.ports(NODE_COUNT * self.ports_per_node)[0]
@@ -91,7 +87,7 @@ class _Aeron(Peer):
                     run.shared_memory / f"node-{member}",
                     f"data-{member}",
                     setting.idle,
-                    2 if setting.sync else 0,
+                    1 if setting.sync else 0,
                 ],
             )
         return [
