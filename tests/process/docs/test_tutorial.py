@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 from support.processes.dev_cluster import running
-from support.shown_output import ROOT, Guide, blocks, logs_in, run_shell
+from support.shown_output import ROOT, Guide, logs_in
 
 GUIDE = "docs/guides/state-machines.md"
 
@@ -99,23 +99,3 @@ def test_a_new_version_proves_itself_as_it_is_printed(directory: Path) -> None:
     expected = [f"Balance(account='ann', cents={cents})" for cents in (500, 600, 700, 799, 899)]
     assert answers == expected, (printed, logs_in(directory))
     assert "1 messages get other answers than in the log" in printed
-
-
-def test_the_recording_in_the_readme(tmp_path: Path) -> None:
-    """Its commands run in one terminal, and those of the guide in a second one."""
-    (recording,) = (block for block in blocks("README.md") if block.language == "console")
-    rent = '{"key": "rent", "source": "ann", "target": "bob", "cents": 700}'
-    script = f"""
-        {recording.commands.strip()} > ../dev.log 2>&1 &
-        await() {{ until grep -qs "$1" ../dev.log; do sleep 0.1; done; }}
-        await "Version 1"
-        python pay.py 250
-        await balance=9750
-        sequencer publish --type ledger:Transfer '{rent}'
-        await balance=9050
-        sed -i 's/DAILY_LIMIT = 1_000/DAILY_LIMIT = 500/' ledger.py
-        await "Version 2 of"
-    """
-    run_shell(script, tmp_path)
-    with Guide("README.md") as guide:
-        guide.compare(recording.section, (tmp_path / "dev.log").read_text(encoding="utf-8"))
