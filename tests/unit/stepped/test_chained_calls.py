@@ -9,31 +9,12 @@ import random
 
 import pytest
 from sequencer.client._calls import route_of
-from sequencer.service import ServiceSettings, open_replica
 from sequencer.types import service_id
 from support.machines.chain import IGNORED, LOW, Accepted, Accounts, Auctions, Bid, TooLow
 from support.stepped.cluster import SteppedCluster
+from support.stepped.replicas import start_replica
 
 CALLS = 30
-
-
-def start(cluster, stack, directory, machine, **more):
-    name, program = machine.__name__.lower(), cluster.program()
-    settings = ServiceSettings(
-        cluster=cluster.connection.cluster,
-        addresses=tuple(cluster.connection.addresses),
-        name=name,
-        service=service_id(name),
-        version=1,
-        state=directory / name,
-        replica=1,
-        **more,
-    )
-    host = stack.enter_context(open_replica(settings, [machine], environment=program.environment))
-    program.may_sleep = True
-    host.begin()
-    program.run(host.turn)
-    return program
 
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(1, 10))])
@@ -43,8 +24,8 @@ def test_each_call_gets_the_end_of_its_own_chain(tmp_path, seed):
     expected, found = {}, []
     with contextlib.ExitStack() as stack:
         services = [
-            start(cluster, stack, tmp_path, Accounts, client_schemas=(811,)),
-            start(cluster, stack, tmp_path, Auctions),
+            start_replica(cluster, stack, tmp_path, Accounts, client_schemas=(811,)),
+            start_replica(cluster, stack, tmp_path, Auctions),
         ]
         cluster.run(2)
         client = cluster.connect()

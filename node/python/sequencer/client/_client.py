@@ -23,6 +23,7 @@ from sequencer.client._queries import Querying, RawAnswer
 from sequencer.client._session import Session
 from sequencer.client._subscription import Feed, Shortcut
 from sequencer.client._typed import Received, Receiver
+from sequencer.client.halts import Halt, halt_request, read_halt
 from sequencer.client.messages import addressing, answer_classes, decode_answer, encode_message, schema_filter
 from sequencer.client.refusals import ConnectionErrors
 from sequencer.environment import SYSTEM, Environment
@@ -290,6 +291,10 @@ class Client:
         if self._lookups is None:
             self._lookups = Facts(self._native, ConnectionErrors(self._addresses))
         return self._lookups
+
+    async def _halt_of(self, service_id: int) -> Halt | None:
+        """Ask the leader whether a service has halted; see `read_halt`. This waits while there is no leader."""
+        return read_halt(await self._facts().command(halt_request(service_id)))
 
     def _forget_querying(self) -> None:
         self._querying = None

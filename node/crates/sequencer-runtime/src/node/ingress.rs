@@ -136,7 +136,9 @@ pub(crate) fn take_in<D: Disk>(
                     refusal.encode(link.tail(), head.tag);
                 }
             }
-            Ask::Halted { at, reason } => desk.queries.note_halt(Place { index, generation }, at, reason),
+            Ask::Halted { at, reason } => {
+                desk.queries.note_halt(Place { index, generation }, at, reason, desk.replica.core());
+            }
             Ask::Serve(serve) if permitted.is_ok() => {
                 desk.queries.serve(Place { index, generation }, serve, link.peer_host(), client.supported);
             }
@@ -157,7 +159,7 @@ pub(crate) fn take_in<D: Disk>(
             {
                 let (core, service) = (desk.replica.core(), command.source_id);
                 let found = match lookup::of(&command) {
-                    Some(asked) => lookup::answer(core, &asked),
+                    Some(asked) => lookup::answer(core, desk.queries, &asked, client.filter().is_none()),
                     None => {
                         service_view::whereabouts(core, service).ok_or(Refusal::UnknownService { service })
                     }

@@ -1,4 +1,4 @@
-//! The request `lookup`: a client names a topic and a key, and the leader answers from its ledger.
+//! The request `lookup`: a client names a topic and a key, and the leader answers from its ledger, or from the reports of replicas.
 //!
 //! Invariant: an answer describes only committed state. The leader reads at the end of its log, and sends the answer when that end is committed and a
 //! majority has confirmed that it still leads.
@@ -6,8 +6,9 @@
 use sequencer_core::{Core, Refusal};
 use sequencer_protocol::Command;
 use sequencer_wire::{FrameKind, Lookup, NamedRequest};
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use crate::node::queries::Queries;
 use crate::node::reader_view;
 
 /// Returns the lookup in a command; `None` for any other command.
@@ -19,21 +20,29 @@ pub(crate) fn of<'a>(command: &Command<'a>) -> Option<Lookup<'a>> {
     }
 }
 
-/// Returns the reply to a lookup, as of the end of the log.
-pub(crate) fn answer(core: &Core, lookup: &Lookup<'_>) -> Result<Value, Refusal> {
-    let mut found = find(core, lookup.topic.0, lookup.key.0)?;
-    found["outcome"] = "found".into();
-    Ok(found)
-}
-
-/// Each topic gives a JSON object; `docs/reference/client-protocol.md` lists them.
-fn find(core: &Core, topic: &str, key: &str) -> Result<Value, Refusal> {
-    match topic {
-        "reader" => reader_view::facts(core, key),
+/// Returns the reply to a lookup, as of the end of the log. Each topic gives a JSON object; `docs/reference/client-protocol.md` lists them.
+pub(crate) fn answer(
+    core: &Core,
+    queries: &Queries,
+    lookup: &Lookup<'_>,
+    reads_all: bool,
+) -> Result<Value, Refusal> {
+    let (topic, key) = (lookup.topic.0, lookup.key.0);
+    let mut found = match topic {
+        "reader" => reader_view::facts(core, key)?,
+        "halt" => {
+            let halt = queries.halt_of(core, key.parse().map_err(|_| Refusal::UnknownTopic)?);
+            // The reason may quote the message of another client.
+            let describe =
+                |(at, reason)| json!({"position": at, "reason": if reads_all { reason } else { "" }});
+            json!({"halt": halt.map(describe)})
+        }
         "catalogue" | "inputs" => {
             let from = key.parse().map_err(|_| Refusal::UnknownTopic)?;
-            Ok(serde_json::json!(core.ledger().catalogue_page(topic == "inputs", from)))
+            json!(core.ledger().catalogue_page(topic == "inputs", from))
         }
-        _ => Err(Refusal::UnknownTopic),
-    }
+        _ => return Err(Refusal::UnknownTopic),
+    };
+    found["outcome"] = "found".into();
+    Ok(found)
 }

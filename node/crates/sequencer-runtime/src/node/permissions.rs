@@ -156,6 +156,12 @@ impl Permissions {
                 need(self.read.is_none(), "read", "the whole log, as the reader of group", group)
             }
             "catalogue" => need(self.read.is_none(), "read", "the catalogue from key", 0),
+            "halt" => need(
+                self.has_sessions() || self.has_roles(),
+                "publish",
+                "the halts, in class",
+                self.class.into(),
+            ),
             "inputs" => need(self.has_sessions(), "publish", "the inputs of class", self.class.into()),
             _ => Ok(()),
         }

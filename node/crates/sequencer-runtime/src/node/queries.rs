@@ -87,6 +87,8 @@ struct Offer {
     /// Number of unanswered queries at the replica.
     asked: usize,
     halt: Option<(Position, Box<str>)>,
+    /// The log had a skip at the position of the halt before the replica reported it, so that skip has not helped.
+    has_halted_after_skip: bool,
     /// Whether the replica is of a release before 0.3.0, which knows no typed records.
     is_outdated: bool,
     report: Option<health::Report>,
@@ -258,6 +260,7 @@ impl Queries {
                 host,
                 asked: 0,
                 halt: None,
+                has_halted_after_skip: false,
                 is_outdated,
                 report: None,
                 steady: None,

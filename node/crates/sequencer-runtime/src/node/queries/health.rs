@@ -57,10 +57,28 @@ impl Queries {
     }
 
     /// Notes that a replica has halted at a position, or runs again.
-    pub(crate) fn note_halt(&mut self, place: Place, at: Position, reason: &str) {
+    pub(crate) fn note_halt(&mut self, place: Place, at: Position, reason: &str, core: &Core) {
         if let Some(offer) = self.offers.iter_mut().find(|offer| offer.place == place) {
             offer.halt = (at > Position(0)).then(|| (at, reason.into()));
+            offer.has_halted_after_skip =
+                core.ledger().service(offer.serve.service).is_some_and(|service| service.skips.contains(&at));
         }
+    }
+
+    /// Returns position and reason of the input at which a service has halted: active replicas have stopped, and too few others are left to answer.
+    ///
+    /// Invariant: a halt ends with the skip or the take-over that resolves it, although the replicas withdraw their reports only after their restart.
+    pub(crate) fn halt_of(&self, core: &Core, id: u32) -> Option<(Position, &str)> {
+        let service = core.ledger().service(id).filter(|service| !service.is_abandoned())?;
+        let offers = || self.offers.iter().filter(|it| it.serve.service == id && it.is_active(service));
+        if offers().filter(|offer| offer.works(service)).count() >= usize::from(service.agree) {
+            return None;
+        }
+        // The replica that has come furthest decides.
+        let halts = offers().filter_map(|offer| Some((offer.halt.as_ref()?, offer.has_halted_after_skip)));
+        let ((at, reason), is_after_skip) =
+            halts.max_by_key(|((at, _), is_after_skip)| (*at, *is_after_skip))?;
+        (is_after_skip || !service.skips.contains(at)).then_some((*at, reason))
     }
 
     /// Notes which services have too few working replicas to answer.
