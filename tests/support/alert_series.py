@@ -164,6 +164,7 @@ def healthy() -> dict[str, str]:
             gateway("state", number, state="active"): always(number == "0"),
             gateway("lag_bytes", number): always(100),
             fix("config_is_ignored", number, ""): always(0),
+            fix("save_is_failing", number, ""): always(0),
             fix("certificate_end_seconds", number, ""): always(30 * 86_400),
         }
     for session, is_open in (("acme", 1), ("closed", 0)):

@@ -258,6 +258,12 @@ CASES: list[tuple[str, Changes, dict[str, str], str]] = [
         "Replica 1 of trading/web cannot save its state.",
     ),
     (
+        "SequencerSaveFails",
+        {fix("save_is_failing", "1", ""): always(1)},
+        {"namespace": "trading", "service": "fix", "replica": "1"},
+        "Replica 1 of trading/fix cannot save its state.",
+    ),
+    (
         "SequencerReplicaDown",
         changed("Ready", "ImagePullFailed", 0, *RISK),
         SERVICE,

@@ -1,8 +1,10 @@
 """Day files of the real size, and their repair from a log in memory. `make life-fix` has only days of a few KiB."""
 
 import asyncio
+import contextlib
 import itertools
 import os
+import resource
 from types import SimpleNamespace
 
 import msgspec
@@ -123,6 +125,50 @@ def test_messages_behind_a_hole_stay_available_when_the_log_is_trimmed(day):
     first = gateway.files.trusted.number
     assert f"below number {first} are not on this disk" in gateway.files.trouble
     assert (gateway.read(first - 1), gateway.read(first)) == ([], day.first.sent[first - 1 :])
+
+
+@contextlib.contextmanager
+def files_up_to(size):
+    """Let each write fail behind this size of a file, as on a disk that is nearly full."""
+    before = resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (size, before[1]))
+    try:
+        yield
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, before)
+
+
+def test_messages_that_the_disk_refuses_are_resent_from_memory_and_written_later(day, tmp_path):
+    with files_up_to(100_000):
+        gateway = Gateway(tmp_path / "small", day.first.log)
+        assert gateway.store.failures.why
+        assert gateway.read() == day.first.sent
+    gateway.store.flush()
+    assert (gateway.store.failures.why, gateway.read()) == ("", day.first.sent)
+    again = Gateway(tmp_path / "small", day.first.log, msgspec.msgpack.encode(gateway.state.facts))
+    again.repair()
+    assert (again.read(), again.passes) == (day.first.sent, [])
+
+
+def test_too_many_of_them_are_dropped_and_rebuilt_once_the_disk_has_space(day, tmp_path, monkeypatch):
+    monkeypatch.setattr("sequencer.fix._store.KEPT_BYTES_MAX", PART_BYTES)
+    monkeypatch.setattr("sequencer.hosting.failed_saves.PAUSE_S_MIN", 0.01)
+
+    async def story():
+        with files_up_to(100_000):
+            gateway = Gateway(tmp_path / "small", day.first.log)
+            assert (gateway.store.has_dropped, len(gateway.files.unwritten) <= PART_BYTES) == (True, True)
+            repairing = asyncio.create_task(
+                repair(gateway.state, gateway.store, gateway.translators, gateway)
+            )
+            while not (gateway.files.trouble or repairing.done()):  # noqa: ASYNC110  # no event tells
+                await asyncio.sleep(0)
+            assert (gateway.read(), repairing.done()) == ([], False)
+        await repairing
+        gateway.store.flush()
+        assert (gateway.store.failures.why, gateway.files.trouble, gateway.read()) == ("", "", day.first.sent)
+
+    asyncio.run(story())
 
 
 def test_an_undecodable_output_stops_the_gateway_but_not_a_repair(day):

@@ -1,6 +1,8 @@
 """A gateway that declares its state needs no `snapshot` and `restore`. Files are real; the log is in memory."""
 
 import asyncio
+import sys
+import types
 from collections import defaultdict
 from datetime import timedelta
 from typing import TYPE_CHECKING
@@ -12,6 +14,7 @@ from sequencer.gateway import Gateway, GatewaySettings, State
 from sequencer.gateway._evidence import state_digest
 from sequencer.gateway._role import RoleView
 from sequencer.gateway._snapshots import GatewaySnapshots
+from sequencer.gateway._typed_state import state_types
 from sequencer.gateway.testing import MemoryGateways
 from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.state_machine import ExpiringMap, MisuseError, message
@@ -123,6 +126,90 @@ def test_a_snapshot_with_another_version_of_a_message_is_refused():
     assert same.x == [euros(5)]
     with pytest.raises(MisuseError, match=r"Door\.x.*version 1 of schema 77.*raise `state_version`"):
         gateway(State[list[cents]], []).restore(state)
+
+
+class Seat(msgspec.Struct):
+    cents: int = 0
+
+
+class Chair(msgspec.Struct):
+    balance: int = 0
+
+
+class WiderSeat(Seat):
+    fees: int = 0
+
+
+class Pair(Gateway):
+    x: State[int] = 1
+    y: State[int] = 2
+
+
+def by_hand(kind, value):
+    class Door(Gateway):
+        x = value
+
+        def snapshot(self):
+            return msgspec.msgpack.encode(self.x)
+
+        def restore(self, state):
+            self.x = msgspec.msgpack.decode(state, type=kind)
+
+    return Door()
+
+
+def restart(tmp_path, old, new, **settings):
+    """Start a gateway from the snapshot of another version."""
+    settings = GatewaySettings(
+        cluster="c", addresses=("127.0.0.1:1",), group="desks", name="east", **settings
+    )
+
+    async def story(directory):
+        before = GatewaySnapshots(settings, old, directory)
+        before._code = "old"
+        await before.save(4096, RoleView(1))
+        snapshots = GatewaySnapshots(settings, new, directory)
+        start, _ = await snapshots.find(None, None)
+        snapshots.begin(start, RoleView(1))
+        snapshots.confirm(start)
+
+    with SnapshotDirectory(tmp_path) as directory:
+        asyncio.run(story(directory))
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "path"),
+    [
+        (Pair(), gateway(State[int], 0), "Door.y"),
+        (gateway(State[Seat], Seat(5)), gateway(State[Chair], Chair()), "Door.x.cents"),
+        (gateway(State[Seat], Seat(2**70)), gateway(State[Seat], Seat()), ""),
+        (gateway(State[int], 5), gateway(int, 0), "Door (its whole state)"),
+        (by_hand(Seat, Seat(5)), by_hand(Chair, Chair()), "Door.cents"),
+        (by_hand(Seat, Seat(5)), by_hand(WiderSeat, WiderSeat()), ""),
+    ],
+)
+def test_a_gateway_takes_a_part_of_a_snapshot_only_if_its_version_is_accepted(tmp_path, old, new, path):
+    if not path:
+        restart(tmp_path, old, new)
+        assert new.x.cents == old.x.cents
+        return
+    with pytest.raises(MisuseError) as raised:
+        restart(tmp_path, old, new)
+    assert raised.value.problem.facts["path"].endswith(path)
+    restart(tmp_path, old, new, accept_code=raised.value.problem.facts["code"])
+
+
+@pytest.mark.parametrize("prefix", ["", "from __future__ import annotations\n"])
+def test_annotations_are_found_however_python_keeps_them(monkeypatch, prefix):
+    # From Python 3.14 on, an annotation needs no quotes for a name that only type checkers know.
+    unknown = "Missing" if prefix or sys.version_info >= (3, 14) else "'Missing'"
+    monkeypatch.setitem(sys.modules, "doors", module := types.ModuleType("doors"))
+    source = f"class Door(Gateway):\n    other: {unknown}\n    x: State[list[int]]\n"
+    source += f"class Wrong(Gateway):\n    x: State[{unknown}]\n"
+    exec(f"{prefix}from sequencer.gateway import Gateway, State\n{source}", vars(module))  # noqa: S102  # as above
+    assert state_types(module.Door) == {"x": list[int]}
+    with pytest.raises(MisuseError, match=r"Wrong\.x"):
+        state_types(module.Wrong)
 
 
 class Unset(Gateway):

@@ -182,7 +182,7 @@ def test_another_version_may_begin_from_a_snapshot_before_its_own_epoch() -> Non
         Kernel.restore(kernel.snapshot(), [Store], service=SERVICE, version=2)
 
 
-class Renamed(StateMachine, name="Store"):
+class Retyped(Store, name="Store"):
     levels: dict[int, list[int]]
 
 
@@ -198,13 +198,12 @@ class Smaller(StateMachine, name="Store"):
     def later(self, put: Put, ctx: Context) -> None: ...
 
 
-def test_state_of_another_type_is_refused_and_what_is_gone_is_dropped() -> None:
+def test_state_of_another_type_is_refused_and_so_is_what_the_code_lacks() -> None:
     snapshot = three_puts()[1].snapshot()
     with pytest.raises(MisuseError, match="contains another type"):
-        Kernel.restore(snapshot, [Renamed], service=SERVICE, version=1)
-    smaller = Kernel.restore(snapshot, [Smaller], service=SERVICE, version=1).machine(Smaller)
-    assert (set(smaller.levels), smaller.fresh) == ({0, 1, 2}, 7)
-    assert not hasattr(smaller, "queue")
+        Kernel.restore(snapshot, [Retyped], service=SERVICE, version=1)
+    with pytest.raises(MisuseError, match=r"Smaller\.keys: .*this code lacks it"):
+        Kernel.restore(snapshot, [Smaller], service=SERVICE, version=1)
 
 
 class Hooked(StateMachine):

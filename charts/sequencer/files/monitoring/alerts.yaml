@@ -270,7 +270,8 @@ groups:
           max by (namespace, service, replica) (
             sequencer_service_save_is_failing
             or label_replace(label_replace(
-              sequencer_gateway_save_is_failing, "service", "$1", "group", "(.+)"), "replica", "$1", "name", "(.+)"
+              sequencer_gateway_save_is_failing == 1 or sequencer_fix_save_is_failing,
+              "service", "$1", "group", "(.+)"), "replica", "$1", "name", "(.+)"
             )
           ) == 1
         for: 5m

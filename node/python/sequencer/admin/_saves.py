@@ -12,7 +12,7 @@ from sequencer.verdict.service_facts import read_replicas
 
 REMOVE_CAUSE: Final = Step(
     "Free or add space in the state directory, or correct what the reason names; a replica then saves by itself. "
-    "Until then, restart none: it would need the log since its last snapshot."
+    "Until then, restart one only if the nodes or a store have the log since its last snapshot."
 )
 
 

@@ -189,7 +189,8 @@ class Acceptor:
         """Check all timeouts."""
         link, steady_ns = self.link, self.clocks()[1]
         self.store.tick()
-        if self._repairing is None and link.state is not GatewayState.STARTING:
+        if (self._repairing is None or self.store.has_dropped) and link.state is not GatewayState.STARTING:
+            self.store.has_dropped = False
             self.repair()
         if link.other_acts:
             self.close_all("Another gateway has taken over.")

@@ -117,8 +117,7 @@ async def _read(acceptor: Acceptor, request: ReadMessages) -> Found:
         with storage_errors(directory):
             files.flush()
     except StorageError as error:
-        acceptor.fail(error)
-        raise
+        raise refusal("disk_fails", str(error)) from error
     parts = sorted(await asyncio.to_thread(list_parts, directory))
     if day == session.day:
         # Older parts may be of a lost history.

@@ -57,23 +57,33 @@ class DayFiles:
         self._head = position + 1, next_out, digest
 
     def flush(self) -> None:
-        """Write the entries. Call it only between two frames of the log."""
+        """Write the entries. Call it only between two frames of the log.
+
+        Invariant: after a failure they are all still unwritten, and the next attempt overwrites what this one has left.
+        """
         if not self.unwritten:
             return
         is_new = self._part_bytes >= PART_BYTES
-        if is_new:
-            self._parts.append(self._written)
-            self._part_bytes = 0
-        path = self._path(self._parts[-1])
+        path, offset = (
+            (self._path(self._written), 0) if is_new else (self._path(self._parts[-1]), self._part_bytes)
+        )
         try:
-            file = path.open("wb" if is_new else "ab")
+            file = path.open("wb" if is_new else "r+b")
         except FileNotFoundError:
             self.directory.mkdir(parents=True, exist_ok=True)
             file = path.open("wb")
         with file:
+            file.seek(offset)
             file.write(self.unwritten)
-        self._part_bytes += len(self.unwritten)
+        if is_new:
+            self._parts.append(self._written)
+        self._part_bytes = offset + len(self.unwritten)
         self._written, self.unwritten = Point(*self._head), bytearray()
+
+    def drop_unwritten(self) -> None:
+        """Free the memory of entries that cannot be written. They must then be rebuilt, like a damaged part."""
+        self._written, self.unwritten = Point(*self._head), bytearray()
+        self._distrust(len(self._parts))
 
     def read(self, number: int, limit: int) -> list[Entry]:
         """Return outgoing entries from the one with this number on. The session must have used that number.
@@ -81,39 +91,49 @@ class DayFiles:
         Returns:
             At least one entry; none if it lies in front of `trusted`, also because this call has found damage.
         """
-        self.flush()
+        # The store reports a disk that fails. Meanwhile the newest entries are read from memory.
+        with contextlib.suppress(OSError):
+            self.flush()
         if number < self.trusted.number:
             return []
-        index = bisect.bisect_right(self._parts, number, key=lambda part: part.number) - 1
-        part = self._parts[index]
+        parts = [*self._parts, self._written] if self.unwritten else self._parts
+        index = bisect.bisect_right(parts, number, key=lambda part: part.number) - 1
+        part = parts[index]
         is_marked = self._bookmark[0] == part and self._bookmark[2] <= number
         offset = self._bookmark[1] if is_marked else 0
         # The second attempt is for a number far behind the offset, and for a large entry.
-        for size in (_READ_BYTES, -1):
+        for size in (_READ_BYTES, None):
             if entries := self._read_part(part, offset, size, number, limit):
                 return entries
-        del self._parts[: index + 1]
-        self.trusted, self._bookmark = (
-            (self._parts[0] if self._parts else self._written),
-            (self._written, 0, 0),
-        )
-        self.trouble, self._older = "", []
-        if not self._parts:
-            self._part_bytes = PART_BYTES
+        self._distrust(index + 1)
         return []
 
-    def _read_part(self, part: Point, offset: int, size: int, number: int, limit: int) -> list[Entry]:
+    def _distrust(self, count: int) -> None:
+        """Stop trusting the oldest parts."""
+        del self._parts[:count]
+        self.trusted = self._parts[0] if self._parts else self._written
+        self.trouble, self._older, self._bookmark = "", [], (self._written, 0, 0)
+        if not self._parts:
+            self._part_bytes = PART_BYTES
+
+    def _read_part(self, part: Point, offset: int, size: int | None, number: int, limit: int) -> list[Entry]:
         entries: list[Entry] = []
+        for entry, _, _, _, end in decode_entries(self._bytes_of(part, offset, size)):
+            if entry[1] and entry[0] + entry[1] > number:
+                if entry[0] > number or len(entries) == limit:
+                    break
+                entries.append(entry)
+                number = entry[0] + entry[1]
+                self._bookmark = part, offset + end, number
+        return entries
+
+    def _bytes_of(self, part: Point, offset: int, size: int | None) -> bytes:
+        if self.unwritten and part == self._written:
+            return bytes(self.unwritten[offset : None if size is None else offset + size])
         with contextlib.suppress(FileNotFoundError), self._path(part).open("rb", buffering=0) as file:
             file.seek(offset)
-            for entry, _, _, _, end in decode_entries(file.read(size)):
-                if entry[1] and entry[0] + entry[1] > number:
-                    if entry[0] > number or len(entries) == limit:
-                        break
-                    entries.append(entry)
-                    number = entry[0] + entry[1]
-                    self._bookmark = part, offset + end, number
-        return entries
+            return file.read(size or -1)
+        return b""
 
     def extend_trust(self) -> Point | None:
         """Check the part in front of `trusted`, and trust it if it leads there.

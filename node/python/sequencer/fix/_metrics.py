@@ -81,6 +81,9 @@ _FAMILIES: Final = {
     "config_is_ignored": _gauge(
         "Whether the gateway's files are invalid, or it is active and terms in them are not in force."
     ),
+    "save_is_failing": _gauge(
+        "Whether the last attempt to write the files of the day's messages has failed."
+    ),
     "certificate_end_seconds": _gauge(
         "When the certificate of the FIX port expires, since the Unix epoch. Only with TLS."
     ),
@@ -120,6 +123,7 @@ def read_values(
         (),
         has_config_trouble or bool(acceptor.link.role_epoch and acceptor.duties.ignored),
     )
+    yield "save_is_failing", (), bool(acceptor.store.failures.why)
     if setup.certificate_end_s:
         yield "certificate_end_seconds", (), setup.certificate_end_s
     for name in acceptor.state.doubts.copy():

@@ -15,7 +15,7 @@ from collections import deque
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from sequencer.errors import SubscriptionEndedError
+from sequencer.errors import StorageError, SubscriptionEndedError
 from sequencer.fix._day_files import BEGINNING, PART_BYTES, DayFiles
 from sequencer.fix._entries import Entry, Point
 from sequencer.fix._facts import Change, Facts, SessionState
@@ -28,6 +28,8 @@ from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
 _MESSAGES_PER_STEP: Final = 64
+_REBUILT: Final = "file of rebuilt FIX messages"
+_LOOK_EVERY_S: Final = 0.5
 
 
 class _Gap(NamedTuple):
@@ -41,15 +43,31 @@ class _Gap(NamedTuple):
 
 
 async def repair(state: FixState, store: Store, translators: Mapping[int, Translator], link: Link) -> None:
-    """Run until each day is whole or has a `trouble`.
+    """Run until each day is whole or has a `trouble`. While the disk fails, the incomplete days have one too."""
+    while True:
+        try:
+            await _repair(state, store, translators, link)
+        except StorageError as error:
+            store.failures.note(_REBUILT, str(error))
+        else:
+            store.failures.clear(_REBUILT)
+            return
+        broken = _broken(store)
+        for name, files in broken:
+            _give_up(name, files, "the disk fails")
+        while not store.failures.is_due(_REBUILT):  # noqa: ASYNC110  # the pause lasts for seconds
+            await asyncio.sleep(_LOOK_EVERY_S)
+        for _, files in broken:
+            files.trouble = ""
 
-    Raises:
-        StorageError: The disk has failed.
-    """
+
+def _broken(store: Store) -> list[tuple[str, DayFiles]]:
+    return [(name, it) for name, it in store.days.items() if not (it.trusted.is_beginning or it.trouble)]
+
+
+async def _repair(state: FixState, store: Store, translators: Mapping[int, Translator], link: Link) -> None:
     tried: dict[DayFiles, tuple[Point, Point]] = {}
-    while broken := [
-        (name, it) for name, it in store.days.items() if not (it.trusted.is_beginning or it.trouble)
-    ]:
+    while broken := _broken(store):
         gaps = []
         for name, files in broken:
             with storage_errors(files.directory):

@@ -1,6 +1,7 @@
 """The days of all sessions on this gateway's disk: `DIRECTORY/SESSION/POSITION OF THE RESET/PART`.
 
-The day before the current one is kept for people to read.
+The day before the current one is kept for people to read. Entries that cannot be written stay in memory, up to a limit,
+and the gateway goes on; see `hosting.failed_saves`.
 """
 
 import contextlib
@@ -9,27 +10,37 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from sequencer.environment import SYSTEM
 from sequencer.errors import StorageError
 from sequencer.fix._day_files import BEGINNING, DayFiles
 from sequencer.fix._entries import Point
 from sequencer.fix._facts import SessionState
+from sequencer.hosting.failed_saves import FailedSaves
 from sequencer.types import Position
 
 _UNWRITTEN_BYTES_MAX: Final = 64 << 10
+KEPT_BYTES_MAX: Final = 4 << 20
+"""Entries of one session that wait for a failing disk. More are dropped, and later rebuilt from the log."""
+_MESSAGES: Final = "file of FIX messages"
 _FILES_PER_TICK: Final = 8
 """Files that are written in one tick, and as many that are deleted, so that no tick delays an order for long."""
 
 
 class Store:
-    """See the module's description. Methods raise `StorageError` if the disk fails.
+    """See the module's description. Methods raise `StorageError` if the disk cannot list or delete files.
 
     Attributes:
         days: The current day of each session, by name.
+        failures: Writes that have failed.
+        has_dropped: Whether entries were dropped from memory; whoever rebuilds them resets it.
     """
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.days: dict[str, DayFiles] = {}
+        self.failures = FailedSaves(SYSTEM.clock)
+        self.has_dropped = False
+        self._unsaved: dict[DayFiles, None] = {}
         self._dirty: dict[DayFiles, None] = {}
         self._full: dict[DayFiles, None] = {}
         self._trash: dict[Path, None] = {}
@@ -75,6 +86,8 @@ class Store:
 
     def tick(self) -> None:
         """Write the entries that have waited longest, and delete some old files."""
+        if self.failures.is_due(_MESSAGES):
+            self._write_again()
         for files in list(itertools.islice(self._dirty, _FILES_PER_TICK)):
             self._flush(files)
         for path in list(itertools.islice(self._trash, _FILES_PER_TICK)):
@@ -84,23 +97,47 @@ class Store:
                 path.rmdir() if path.is_dir() else path.unlink()
 
     def flush(self) -> None:
-        """Write all entries."""
+        """Write all entries, as far as the disk takes them."""
+        self._write_again()
         for files in list(self._dirty):
             self._flush(files)
 
     def _flush(self, files: DayFiles) -> None:
         self._dirty.pop(files, None)
+        if files not in self._unsaved and (why := _write(files)):
+            if not self._unsaved:
+                self.failures.note(_MESSAGES, why)
+            self._unsaved[files] = None
+        if len(files.unwritten) > KEPT_BYTES_MAX:
+            files.drop_unwritten()
+            self.has_dropped = True
+
+    def _write_again(self) -> None:
+        reasons = {files: why for files in self._unsaved if (why := _write(files))}
+        self._unsaved = dict.fromkeys(reasons)
+        if reasons:
+            self.failures.note(_MESSAGES, next(iter(reasons.values())))
+        else:
+            self.failures.clear(_MESSAGES)
+
+
+def _write(files: DayFiles) -> str:
+    """Write the entries of a day; return why that has failed, or nothing."""
+    try:
         with storage_errors(files.directory):
             files.flush()
+    except StorageError as error:
+        return str(error)
+    return ""
 
 
 @contextlib.contextmanager
 def storage_errors(path: Path) -> Iterator[None]:
-    """Turn a failure of the disk into an error that ends the gateway, so that another one takes over."""
+    """Turn a failure of the disk into an error that says what to do."""
     try:
         yield
     except OSError as error:
         raise StorageError(
             f"The FIX gateway cannot keep its messages in {path}: {error.strerror}. Free space there or correct the "
-            "permissions, and start it again. It rebuilds missing files from the log."
+            "permissions. It rebuilds missing files from the log."
         ) from error

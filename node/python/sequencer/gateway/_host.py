@@ -291,6 +291,7 @@ class GatewayHost:
                 f"Gateway {self.settings.session} cannot start: {error.strerror or error}."
             ) from error
         try:
+            self._snapshots.confirm(start)
             work = [
                 self.spawn(self._follow_until_halt(reference)),
                 self.spawn(self._keep_time()),

@@ -26,6 +26,7 @@ from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import SequencerError, StorageError
 from sequencer.gateway._evidence import state_digest
 from sequencer.gateway._gateway import Gateway, typed_state
+from sequencer.gateway._restored_state import find_loss
 from sequencer.gateway._role import Grant, RoleView
 from sequencer.gateway._settings import GatewaySettings, group_id
 from sequencer.gateway._versions import RELEASED, Versions, code_of
@@ -34,6 +35,7 @@ from sequencer.hosting.process_copies import CopyOutcome, ProcessCopies
 from sequencer.hosting.saved_state import SavedState, StateOwner
 from sequencer.hosting.snapshots import Snapshot, SnapshotDirectory, SnapshotHead
 from sequencer.hosting.uploads import Uploads
+from sequencer.state_machine._errors import UnfitSnapshotError
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
@@ -186,6 +188,22 @@ class GatewaySnapshots:
         # Tests that mix releases look for this text in the logs of both.
         _LOG.info("a snapshot was taken up", extra={"facts": {"position": start.position}})
         return start.position
+
+    def confirm(self, start: _Decoded | None) -> None:
+        """Check that the gateway has all of the state that `begin` has given it. Its `on_start` must have run.
+
+        Raises:
+            MisuseError: A part is lost, and this version was not accepted.
+        """
+        if start is None:
+            return
+        position, content, _ = start
+        problem = find_loss(self._gateway, content.state, position, code=self._code, saved_by=content.code)
+        if problem is None:
+            return
+        if self._settings.accept_code != self._code:
+            raise UnfitSnapshotError(problem, path=problem.facts["path"])
+        _LOG.warning("this accepted version changes the state", extra={"facts": dict(problem.facts)})
 
     def _decode(self, snapshot: Snapshot) -> _Decoded | None:
         if snapshot.head.version != self._gateway.state_version:

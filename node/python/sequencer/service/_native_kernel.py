@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any, Final, NamedTuple, Protocol, TypeGuard, TypeVar
 
 from sequencer.errors import ConfigError, RejectedError
+from sequencer.service._native_snapshot import check_reproduced
 from sequencer.state_machine import BadInputPolicy, HandoverError, PoisonError, Progress, Record, StoppedError
 from sequencer.state_machine.engine_view import EngineView
 from sequencer.state_machine.exports import (
@@ -126,6 +127,8 @@ class NativeKernel(EngineView):
                 snapshot=snapshot,
             )
         )
+        if snapshot is not None:
+            check_reproduced(snapshot, self.snapshot(), name=getattr(self._class, "__qualname__", ""))
 
     @classmethod
     def restore(

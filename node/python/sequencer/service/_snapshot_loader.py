@@ -5,6 +5,8 @@
 2. Changed code starts from an older snapshot, so that it has outputs and digests to compare with the log.
 3. A takeover limits the position, because state that another version has computed may be wrong behind it.
 4. Snapshots from before the base, or of an earlier epoch, are ignored: their state has not led to the present one.
+5. A snapshot that the code does not reproduce ends the replica. It takes no older one instead, and not the log: from
+   there, changed code would compute another state, and report the correct replicas as divergent.
 """
 
 import logging
@@ -21,7 +23,7 @@ from sequencer.service._divergence import first_doubt
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
 from sequencer.service.machine_loader import Machines, Previous, native_of, python_machines
-from sequencer.state_machine import BadInputPolicy, Kernel
+from sequencer.state_machine import BadInputPolicy, Kernel, MisuseError
 from sequencer.state_machine.exports import Continued
 from sequencer.types import Position
 
@@ -177,6 +179,9 @@ class SnapshotLoader:
         except (CorruptionError, UnsupportedError, RejectedError) as error:
             _LOG.error("a snapshot is skipped", extra={"facts": {"path": snapshot.path, "why": str(error)}})
             return None
+        except MisuseError:
+            _LOG.error("a snapshot is refused", extra={"facts": {"path": snapshot.path}})
+            raise
         if head.version != settings.version and (
             first_doubt(kernel.reported, replicas=settings.replicas) < head.position
         ):

@@ -7,8 +7,9 @@ sets.
 
 import dis
 import sys
-from collections.abc import Iterator
-from functools import cache
+from collections.abc import Collection, Iterator
+from functools import cache, cached_property
+from itertools import pairwise
 from types import CodeType
 from typing import Any
 
@@ -16,6 +17,42 @@ from typing import Any
 def attribute_names(cls: type) -> frozenset[str]:
     """Return the attributes that the classes of a state machine set, and the functions in the same modules."""
     return _names_of(cls)
+
+
+def is_own_attribute(cls: type, name: str, fields: Collection[str]) -> bool:
+    """Return whether a state machine has an attribute that is neither declared nor set by `__init__`.
+
+    `attribute_names` is too generous: after `self.cents` was renamed, `account.cents += 1` still sets the name.
+
+    Args:
+        fields: Names of the fields of all classes in its state.
+    """
+    for base in cls.__mro__:
+        if name in vars(base):
+            # A default, and no method or property.
+            return isinstance(vars(base)[name], cached_property) or not hasattr(vars(base)[name], "__get__")
+    if name not in attribute_names(cls):
+        return False
+    methods = [member for base in cls.__mro__ for member in vars(base).values()]
+    if any((name, True) in _stores_of(method) for method in methods):
+        return True
+    # A function of the module may get the state machine as an argument.
+    return name not in fields and not any((name, False) in _stores_of(method) for method in methods)
+
+
+def _stores_of(method: object) -> Iterator[tuple[str, bool]]:
+    """Yield the attributes that a method sets, and whether it assigns them to its first argument."""
+    own = ""
+    for code in _codes_of(method):
+        own = own or next(iter(code.co_varnames[: code.co_argcount]), "")
+        steps = (it for it in dis.get_instructions(code) if it.opname != "EXTENDED_ARG")
+        for before, step in pairwise(steps):
+            if step.opname == "STORE_ATTR":
+                # From Python 3.13 on, one instruction may load two variables.
+                yield (
+                    step.argval,
+                    (before.argval[-1] if isinstance(before.argval, tuple) else before.argval) == own,
+                )
 
 
 @cache

@@ -1,5 +1,6 @@
 """Errors of state machines: wrong use of the API, inputs that stop a service, and damaged snapshots."""
 
+from sequencer._problems import Problem
 from sequencer.errors import ConfigError, CorruptionError, SequencerError
 from sequencer.types import Position
 
@@ -20,6 +21,14 @@ class UnkeptStateError(MisuseError):
 
     Earlier releases accepted such state, so this error never prevents a service from starting.
     """
+
+
+class UnfitSnapshotError(MisuseError):
+    """This code would get another state from a snapshot than the one that was saved, so it loads none of it."""
+
+    def __init__(self, problem: Problem, *, path: str) -> None:
+        super().__init__(problem.render(), path=path)
+        self.problem = problem
 
 
 class StoppedError(SequencerError):

@@ -13,8 +13,9 @@ import msgspec
 from sequencer.errors import RejectedError
 from sequencer.state_machine._errors import HandoverError
 from sequencer.state_machine._invariants import find_violations
+from sequencer.state_machine._loading import check_loadable, load_state
 from sequencer.state_machine._machine import StateMachine
-from sequencer.state_machine._snapshot import ExactBody, KeptMachines, unpack
+from sequencer.state_machine._snapshot import ExactBody, unpack
 from sequencer.state_machine._switching import Switching
 from sequencer.state_machine.inputs import (
     KINDS,
@@ -285,6 +286,7 @@ class Kernel(Switching):
         """
         if self.stopped is not None:
             raise self.stopped
+        check_loadable(self._machines)
         return self._pack(
             self._machines.keep(), self._machines.message_versions, is_continued=self.is_observer
         )
@@ -314,7 +316,7 @@ class Kernel(Switching):
             CorruptionError: The bytes are damaged; use an older snapshot.
             UnsupportedError: A newer release wrote the snapshot.
             RejectedError: The snapshot belongs to another service, or this version cannot continue from it.
-            MisuseError: The state does not match the classes.
+            MisuseError: The classes would lose a part of the state, or give the same version another digest.
         """
         body, is_continued = unpack(snapshot)
         if body.service != service:
@@ -373,8 +375,6 @@ class Kernel(Switching):
                 f"of {saved} lacks pending outputs of that epoch: use an older snapshot, or one of "
                 f"version {self.version}"
             )
-        self._machines.restore(KeptMachines(body.machines, body.exact))
-        self._machines.load_timers([machine.name for machine in body.machines], body.timers, body.next_timer)
-        self._machines.check_versions(body.versions)
+        load_state(self._machines, body, version=self.acting.version)
         self._native.reload()
         self._start()

@@ -175,11 +175,7 @@ class RunningMachines:
             name: why for name, it in saved.items() if (why := compare_versions(it, own.get(name, {})))
         }
         if reasons and (held := sorted(reasons.keys() & set(self._filled()))):
-            raise MisuseError(
-                f"the snapshot does not fit this code: {reasons[held[0]]}. Start the previous code again, and deploy "
-                "the change as a higher version of the service, whose `@migrates` method converts the state",
-                path=held[0],
-            )
+            raise MisuseError(f"the snapshot does not fit this code: {reasons[held[0]]}", path=held[0])
 
     def _filled(self) -> Iterator[str]:
         for machine, codec in zip(self.machines, self.codecs, strict=True):

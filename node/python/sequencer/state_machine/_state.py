@@ -8,7 +8,7 @@ declared type; all others are plain values. Three rules keep this correct:
 2. Equal states give equal bytes, so that digests can be compared. Digests equal those of earlier releases: they cover
    the plain form of each attribute (see `_plain_form`), and the exact form of attributes without a plain one.
 3. State is restored unchanged, or the snapshot is refused. If the plain form would change an attribute, the snapshot
-   contains the exact form instead; see `_exact_form`.
+   contains the exact form instead; see `_exact_form`. `_loading` refuses a snapshot that changed code would alter.
 """
 
 import typing
@@ -105,7 +105,7 @@ class StateCodec:
         for name, found in sorted(self._values(machine).items()):
             try:
                 self._check_is_declared(name, found)
-                encoded[name] = msgspec.Raw(self._plain(name, found) or self._exact(name, found))
+                encoded[name] = msgspec.Raw(self.plain(name, found) or self._exact(name, found))
             except MisuseError:
                 # Invariant: digests contain this text, so it never changes.
                 encoded[name] = msgspec.Raw(_ENCODER.encode("cannot be kept"))
@@ -137,7 +137,7 @@ class StateCodec:
         """Encode one attribute for a snapshot; see `keep`."""
         if name not in self._slots:
             self._check_is_declared(name, found)
-            data = self._plain(name, found) if self._comes_back(name, found, reached) else None
+            data = self.plain(name, found) if self._comes_back(name, found, reached) else None
             if data is not None and self._is_accepted(name, data):
                 return Kept(data, is_exact=False)
         return Kept(self._exact(name, found), is_exact=True)
@@ -146,7 +146,7 @@ class StateCodec:
         """Encode one attribute so that equal values give equal bytes in all versions that declare an equal type."""
         if name not in self._slots:
             self._check_is_declared(name, found)
-            if (data := self._plain(name, found)) is not None:
+            if (data := self.plain(name, found)) is not None:
                 return data
         return self._exact(name, found, ExactForm(self.shape(name), is_typed=False, has_names=False))
 
@@ -178,13 +178,19 @@ class StateCodec:
         return self.is_declared(name) or (not self.has_hooks and name in self._known_names)
 
     def decode(
-        self, plain: bytes, exact: bytes = b"", *, unread: dict[str, str] | None = None
+        self,
+        plain: bytes,
+        exact: bytes = b"",
+        *,
+        unread: dict[str, str] | None = None,
+        is_whole: bool = False,
     ) -> StateMachine:
         """Create a state machine with this state; all other attributes are as `__init__` sets them.
 
         Args:
             unread: If given, attributes of another type stay as `__init__` sets them. It receives the reason for each
                 of them, by name, except for empty containers, which lose nothing.
+            is_whole: Whether to assign all attributes. Otherwise those that the class lacks are dropped.
 
         Raises:
             MisuseError: The state does not match the declared types.
@@ -195,8 +201,7 @@ class StateCodec:
         for name in initial.keys() & deleted:
             delattr(machine, name)
         for name, (data, is_exact) in kept.items():
-            if name not in self.types and name not in initial and name not in self._known_names:
-                # Only an earlier version had it.
+            if not (is_whole or name in self.types or name in initial or name in self._known_names):
                 continue
             like = initial.get(name)
             try:
@@ -271,9 +276,9 @@ class StateCodec:
                 self.keep_one(name, found)
             except UnkeptStateError:
                 with suppress(msgspec.MsgspecError):
-                    data = self._plain(name, found) or b""
+                    data = self.plain(name, found) or b""
                     typed = self._read_plain(name, data, self._initial.get(name))
-                    if self._plain(name, typed) == data:
+                    if self.plain(name, typed) == data:
                         vars(machine)[name] = typed
 
     def _migrate(
@@ -290,7 +295,7 @@ class StateCodec:
 
         def encoded(name: str) -> bytes:
             found = self._values(made).get(name, getattr(made, name, None))
-            return self._plain(name, found) or self._exact(name, found)
+            return self.plain(name, found) or self._exact(name, found)
 
         initial = {name: encoded(name) for name in unread}
         assigned = assigned_by(migrate, made)
@@ -346,7 +351,7 @@ class StateCodec:
             path=self.path(name),
         )
 
-    def _plain(self, name: str, found: object) -> bytes | None:
+    def plain(self, name: str, found: object) -> bytes | None:
         """Encode an attribute in the plain form; return None if it has none."""
         if name in self._exact_only or (name in self._with_unions and not is_blank(found)):
             return None
