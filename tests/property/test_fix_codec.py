@@ -166,6 +166,23 @@ def test_unknown_fields_are_refused_or_passed_on():
     assert found == {"ClOrdID": "a", 9999: "x", "OrigClOrdID": "b", "Side": "1"}
 
 
+@pytest.mark.parametrize(
+    ("text", "outside", "entries"),
+    [
+        ("453=1|448=p|9999=x|", "x", ["x"]),
+        ("453=1|448=p|9999=x|58=t|", "x", ["x"]),
+        ("453=1|448=p|802=1|523=s|9999=x|9998=y|", "x", ["x"]),
+        ("453=1|448=p|9999=x|452=1|", None, ["x"]),
+        ("453=2|448=p|9999=x|448=q|", None, ["x", None]),
+        ("9999=own|453=1|448=p|9999=x|", "own", ["x"]),
+        ("453=1|448=p|9999=x|58=t|9999=own|", "own", ["x"]),
+    ],
+)
+def test_an_unknown_field_at_the_end_of_a_group_is_also_seen_outside_of_it(text, outside, entries):
+    found = decoded(f"11=a|54=1|{text}", ignores_unknown=True)
+    assert (found.get(9999), [one.get(9999) for one in found["NoPartyIDs"]]) == (outside, entries)
+
+
 KEYS = st.sampled_from(
     ["Price", "Text", "NoPartyIDs", "PartyID", "NoPartySubIDs", "EncodedText", 453, 354, -1, 2**40, None]
 )

@@ -250,6 +250,8 @@ class FixDictionary:
         """Check a whole message, and return its fields in what `make` has returned."""
     def encode(self, name: str, fields: dict[Any, Any]) -> tuple[bytes, bytes]:
         """Return MsgType and the fields outside the envelope. Required fields and allowed values are not checked."""
+    def refusal(self, received: bytes, reason: int, text: str) -> tuple[bytes, bytes]:
+        """Return MsgType and body of the BusinessMessageReject for a message that was received earlier."""
     def read_logon(self, text: bytes) -> tuple[list[str], bytes] | None:
         """Read the first bytes of a connection; None if more are needed.
 

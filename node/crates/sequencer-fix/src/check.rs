@@ -17,6 +17,9 @@ pub enum Item {
     Entry,
     /// The end of that group.
     End,
+    /// An unknown field at the end of that group, again. Only its sender knows whether it belongs to the last entry or to
+    /// what contains the group, so both get it. A field with the same tag that is certainly outside the group outranks it.
+    Behind(Field),
 }
 
 /// Returns the parts of a message, or its first fault.
@@ -86,7 +89,7 @@ impl Walk<'_> {
 
     fn group(&mut self, counter: u32, stated: u64, entry: &Layout) -> Result<(), Fault> {
         self.items.push(Item::Group(counter));
-        let mut count = 0;
+        let (mut count, start) = (0, self.fields);
         while let Some(next) = self.fields.first().filter(|next| entry.find(next.tag).is_some()) {
             if next.tag != entry.first_tag() {
                 return Err(Reason::MisplacedInGroup.at(next.tag));
@@ -96,6 +99,9 @@ impl Walk<'_> {
             count += 1;
         }
         self.items.push(Item::End);
+        let backwards = start[..start.len() - self.fields.len()].iter().rev();
+        let unknown = backwards.take_while(|field| self.dictionary.field(field.tag).is_none());
+        self.items.extend(unknown.copied().map(Item::Behind));
         if count == stated { Ok(()) } else { Err(Reason::WrongCount.at(counter)) }
     }
 }

@@ -65,6 +65,7 @@ fn fuzz_an_accepted_message_has_valid_values_and_balanced_groups() {
                 Item::Group(counter) => depth += i32::from(DICTIONARY.field(counter).is_some()),
                 Item::Entry => assert!(depth > 0),
                 Item::End => depth -= 1,
+                Item::Behind(field) => assert!(*ignores_unknown && DICTIONARY.field(field.tag).is_none()),
                 Item::Value(field) => {
                     let value = message.value(field);
                     assert!(match DICTIONARY.field(field.tag).map(|it| it.kind) {

@@ -6,10 +6,12 @@ use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyBytes, PyDict, PyList, PyString};
 use sequencer_fix::{
-    Dictionary, Item, Kind, LogonClaims, Message, Piece, Splitter, Timestamp, check, read_date, read_int, tag,
+    Dictionary, Item, Kind, LogonClaims, Message, Piece, Reply, Splitter, Timestamp, check, read_date,
+    read_int, tag,
 };
 
 use super::encode::Encoder;
+use super::session::pair;
 use super::{from_latin1, to_latin1};
 
 type Bytes<'py> = Bound<'py, PyBytes>;
@@ -84,6 +86,17 @@ impl FixDictionary {
         Ok((PyBytes::new(fields.py(), &to_latin1(&found.code)), PyBytes::new(fields.py(), &body)))
     }
 
+    fn refusal<'py>(
+        &self,
+        py: Python<'py>,
+        received: &[u8],
+        reason: u64,
+        text: &str,
+    ) -> (Bytes<'py>, Bytes<'py>) {
+        let message = Message::read(received.to_vec(), &self.dictionary);
+        pair(py, &Reply::business_reject(&message, reason, &to_latin1(text)))
+    }
+
     fn read_logon<'py>(&self, py: Python<'py>, text: &[u8]) -> PyResult<Option<([String; 4], Bytes<'py>)>> {
         let claims = LogonClaims::read(text, &self.dictionary).map_err(invalid)?;
         Ok(claims.map(|it| {
@@ -133,6 +146,8 @@ impl FixDictionary {
                     entries.append(&current)?;
                 }
                 Item::End => current = open.pop().expect("a group ends once").2,
+                Item::Behind(field) if current.contains(field.tag)? => {}
+                Item::Behind(field) => current.set_item(field.tag, from_latin1(message.value(field)))?,
             }
         }
         Ok(current)

@@ -20,7 +20,7 @@ fn route([version, sender, target]: [String; 3]) -> Route {
     Route { version: bytes(version), sender: bytes(sender), target: bytes(target) }
 }
 
-fn pair<'py>(py: Python<'py>, reply: &Reply) -> (Bytes<'py>, Bytes<'py>) {
+pub(super) fn pair<'py>(py: Python<'py>, reply: &Reply) -> (Bytes<'py>, Bytes<'py>) {
     (PyBytes::new(py, reply.code), PyBytes::new(py, &reply.body.0))
 }
 
