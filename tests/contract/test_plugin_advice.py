@@ -98,6 +98,14 @@ def test_each_finding_of_doctor_has_advice_for_kubernetes():
             "Use `sequencer service canary rollback risk --to-version 1`.",
             "Use `kubectl sequencer rollback risk`.",
         ),
+        (
+            "Or: sequencer service canary rollback risk --to-version 1 --may-lose",
+            "Or: kubectl sequencer rollback risk --may-lose",
+        ),
+        (
+            "Then: sequencer service canary promote risk --version 2 --may-lose",
+            "Then: kubectl sequencer approve risk  # Not yet: list status.canary.lost in spec.canary.mayLose",
+        ),
         ("Start one with `sequencer service canary start`.", "Start one with `kubectl edit sms risk`."),
         ("Run `sequencer finalize`.", "Run `kubectl sequencer finalize main`."),
         ("Check that `sequencer backup archiver` runs.", "Check that pod main-backup-0 runs."),

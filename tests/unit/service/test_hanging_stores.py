@@ -6,8 +6,9 @@ Checked: the decision within the least timeout of a switch, where the state has 
 
 import pytest
 from sequencer._switch_records import Converted, Exported, ExportPlace
+from sequencer.service import Mode
 from support.fakes.memory_store import MemoryStore
-from support.machines.switching_bank import FeeTill, FreeTill, SwitchingBank
+from support.machines.switching_bank import POISON, FreeTill, HaltingTill, SwitchingBank
 from support.stepped.scheduler import Hang
 
 URLS = ("s3://first", "s3://second")
@@ -24,7 +25,7 @@ def bank(tmp_path, request):
     bank.cluster.scheduler.stores |= {url: MemoryStore() for url in URLS}
     bank.options = {"stores": URLS}
     bank.start_version(FreeTill, 1)
-    bank.start_version(FeeTill, 2, standby=True)
+    bank.start_version(HaltingTill, 2, standby=True)
     bank.deposit(2 * 10**6)
     bank.check_books()
     yield bank
@@ -50,3 +51,14 @@ def test_a_rollback_uses_the_store_that_answers_or_else_the_log(bank, hanging, p
     for url in hanging:
         bank.cluster.scheduler.stores[url].before_request = hang
     assert switch(bank, 1).place is place
+
+
+def test_a_halted_version_does_not_wait_for_a_stored_snapshot_to_export_its_state(bank):
+    switch(bank, 2)
+    bank.cluster.run(1)
+    bank.cluster.scheduler.stores[URLS[0]].before_request = hang
+    for path in bank.directory.glob("2*/snapshot-*"):
+        path.unlink()
+    bank.deposit(POISON)
+    bank.cluster.run_until(lambda: bank.modes()[20] is bank.modes()[21] is Mode.STOPPED)
+    switch(bank, 1)

@@ -20,6 +20,7 @@ from sequencer.monitoring.replica_metrics import read_hosts
 from sequencer.service import echo, native
 from sequencer.service._divergence import DivergenceError
 from sequencer.service._host import Host
+from sequencer.service._mode import Mode
 from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.service.echo import ECHO_COUNT, ECHO_MESSAGE, EchoCount, EchoCounted
 from sequencer.service.metrics import ServiceCollector
@@ -156,16 +157,14 @@ def test_a_service_that_halts_stays_so_until_a_version_is_promoted(world: World,
         world.run(host)
         world.report(1, world.log.end)
         world.send(2)
-        with pytest.raises(DivergenceError, match="The service halts"):
-            world.run(host)
+        world.run(host)
+        assert host.mode is Mode.RECOMPUTED
         host.save()
     for _ in range(2):
         world.send(3)
-        with (
-            world.echo(replicas=2) as host,
-            pytest.raises(DivergenceError, match="`sequencer service force-promote`"),
-        ):
+        with world.echo(replicas=2) as host:
             world.run(host)
+            assert host.mode is Mode.RECOMPUTED
     world.assert_answered(1)
     world.promote(1)
     world.send(4)
@@ -192,6 +191,10 @@ def test_reports_of_an_epoch_before_stop_nobody(world: World, at_once: int) -> N
         world.run(host)
         world.assert_answered(1, 2, 3)
         world.report(4, world.log.end, epoch=2)
+        world.send(4)
+        world.run(host)
+        world.assert_answered(1, 2, 3)
+        world.promote(3)
         with pytest.raises(DivergenceError, match=r"in epoch 2 \(replica numbers: 3, 4\)"):
             world.run(host)
 

@@ -115,9 +115,10 @@ def test_a_replica_that_differs_only_reports_that(bank):
 def test_a_service_that_halts_only_saves_the_reports(bank):
     bank.report(3, bank.deposit(1))
     tempt(bank)
-    with pytest.raises(DivergenceError, match="halts"), watched(bank, Till, 2) as (run, deeds):
+    with watched(bank, Till, 2) as (run, deeds):
         run()
-    assert deeds[Mode.HALTED] == {"snapshot"}
+    assert deeds[Mode.HALTED] == {"snapshot"} and deeds[Mode.RECOMPUTED] <= {"output"}
+    assert bank.balances() == [10, 11], "only the deposit in front of the report has an answer"
 
 
 def test_changed_code_does_nothing_until_it_has_passed_and_then_reports_the_markers(bank):

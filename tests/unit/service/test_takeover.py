@@ -11,7 +11,6 @@ from pathlib import Path
 import msgspec
 import pytest
 from sequencer.service import echo, native
-from sequencer.service._divergence import DivergenceError
 from sequencer.service._host import Host
 from sequencer.state_machine import HandoverError, Kernel, migrates
 from sequencer.types import FrameKind
@@ -112,9 +111,8 @@ def test_state_of_the_halted_version_is_not_taken_over(bank: Bank) -> None:
     """Like new pods that get the volumes of the old ones."""
     # The replica halts, and saves a snapshot that includes the report.
     with bank.replica(WrongTill, 2, version=1) as wrong:
-        with pytest.raises(DivergenceError):
-            bank.run(wrong)
-        wrong.save()
+        bank.run(wrong)
+        assert wrong.is_disputed and wrong.snapshots.directory.positions()
     bank.promote(2)
     with bank.replica(Till, 2, version=2) as host:
         bank.run(host, seconds=TAKE_OVER_S)

@@ -212,7 +212,7 @@ class Service:
     ) -> Switch:
         """Promote a version without the checks of a canary. Prefer `canary().promote()`, which has them.
 
-        Replicas that have computed a state keep it. This repairs a service that has diverged. Standbys have no state,
+        Replicas that have computed a state keep it, also the active ones after a divergence. Standbys have no state,
         so they get the present one, after a rehearsal of its conversion.
 
         Args:

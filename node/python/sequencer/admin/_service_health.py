@@ -17,14 +17,18 @@ from sequencer.admin._saves import find_save_problem
 from sequencer.node.service_view import ServiceView, SwitchEntry, SwitchOutcome
 from sequencer.node.status import ConnectedReplica, NodeStatus, ServiceStatus
 from sequencer.verdict.service_facts import (
+    DISPUTED,
     begun_switches,
     continued_version,
     free_number,
+    halt_of,
     id_option,
     next_version,
     read_replicas,
     runner_of,
     start_words,
+    step,
+    trusted_replicas,
 )
 
 State = Literal["up", "switching", "halted", "diverged", "down", "unknown"]
@@ -46,6 +50,7 @@ class ServiceHealth(msgspec.Struct, frozen=True, kw_only=True):
             restarts the count.
         why: The problem, as a sentence; empty if there is none.
         remedies: Commands that repair the service. Each key says when its command helps.
+        problem: The same for programs: a code such as `service_diverged`, facts, and steps. None without remedies.
         standbys: Numbers of the connected replicas that are not active, by their version.
         pending: The switch that is in the log and has not taken effect, as a sentence; empty for none.
         last_void: Why the newest switch did not happen, as a sentence; empty if it did, or if there is none.
@@ -60,6 +65,7 @@ class ServiceHealth(msgspec.Struct, frozen=True, kw_only=True):
     down_s: float | None
     why: str
     remedies: dict[str, str]
+    problem: Problem | None = None
     standbys: dict[int, list[int]] = {}
     pending: str = ""
     last_void: str = ""
@@ -95,7 +101,7 @@ def judge_services(leader: NodeStatus | None, options: str = "") -> list[Service
 def judge_service(service: ServiceStatus, options: str = "") -> ServiceHealth:
     """Return the health of one service, from its part of the leader's status or from its `ServiceView`."""
     hanging = _hanging(service)
-    active = [one for one in service.connected or () if one.is_active and one.replica not in service.diverged]
+    active = trusted_replicas(service)
     is_paused = service.is_taken_over or service.switch is not None or service.is_passed_over
     working = sorted(
         one.replica
@@ -117,6 +123,8 @@ def judge_service(service: ServiceStatus, options: str = "") -> ServiceHealth:
             remedies = {"Let the previous version answer": take_over}
         else:
             remedies["Or let the promoted version answer"] = take_over
+    facts = {"service": service.name, "position": halt_of(service), "diverged": list(service.diverged)}
+    steps = tuple(step(service, case, words) for case, words in remedies.items())
     options = id_option(service) + options
     return ServiceHealth(
         name=service.name,
@@ -126,6 +134,9 @@ def judge_service(service: ServiceStatus, options: str = "") -> ServiceHealth:
         down_s=None if is_up else service.down_s,
         why=why,
         remedies={case: f"sequencer service {words}{options}" for case, words in remedies.items()},
+        problem=Problem(f"service_{state}", f"Service {service.name}: {why}", facts, steps)
+        if steps
+        else None,
         standbys=_standbys(service),
         pending=_describe_pending(service),
         last_void=_describe_last_void(service),
@@ -158,7 +169,8 @@ def _find_trouble(
         why = f"version {service.version} may not answer, because the previous version returns with its own state."
         return _Trouble("down", why, {"Cancel the return": f"cancel {name}"})
     deciding = _successors(service) if service.is_taken_over else active
-    if (halted := next((one for one in deciding if one.halted_at is not None), None)) is not None:
+    halts = (one for one in deciding if one.halted_at is not None and not one.reason.startswith(DISPUTED))
+    if (halted := next(halts, None)) is not None:
         remedies = _remedies_for_halt(service, halted, is_up=working >= service.agree)
         return _Trouble("halted", f"replica {halted.replica} reports: {halted.reason}", remedies)
     runner, free = runner_of(service), free_number(service)
@@ -172,11 +184,7 @@ def _find_trouble(
             "down", why, {"Start one with this number": _run(service, version, successor_number(free))}
         )
     if service.diverged:
-        why = f"these replicas differ from the log: {', '.join(map(str, service.diverged))}. Their logs show how."
-        command = f"force-promote {name} --version {service.version}"
-        # After a rollback, a promotion of the replicas' own version would bring back the withdrawn code.
-        command += f" --run-by {runner}" if service.run_by else ""
-        return _Trouble("diverged", why, {"If a replay confirms the log, restart them after": command})
+        return _describe_divergence(service, active, is_up=working >= service.agree)
     if working < service.agree:
         why = f"{working} replicas of version {runner} are connected and have caught up; it needs {service.agree}."
         if silent := ", ".join(str(one.replica) for one in active if one.replica in hanging):
@@ -195,6 +203,28 @@ def _find_trouble(
             case = "If none runs, start one"
         return _Trouble("down", why, {case: _run(service, runner, free)})
     return _Trouble("up", "", {})
+
+
+def _describe_divergence(service: ServiceStatus, active: list[ConnectedReplica], *, is_up: bool) -> _Trouble:
+    why = f"these replicas differ from the log: {', '.join(map(str, service.diverged))}. Their logs show how."
+    runner, remedies = runner_of(service), {}
+    waiting = [one for one in active if one.reason.startswith(DISPUTED)]
+    if waiting and not is_up:
+        replicas = read_replicas(service) if isinstance(service, ServiceView) else ()
+        modes = {one.report.mode for one in replicas if one.is_active and one.report is not None}
+        is_lossy = modes == {"contradicting"}
+        why += " No replica computes the answers in the log again, so a switch needs consent." * is_lossy
+        remedies = {
+            case: words + " --may-lose" * (is_lossy and not words.startswith("canary start"))
+            for case, words in _other_versions(service).items()
+        }
+    elif not is_up and isinstance(service, ServiceView) and service.cluster_version >= SWITCH_CLUSTER_VERSION:
+        start = f"{_run(service, runner, free_number(service))} --replicas {len(service.diverged)}"
+        remedies = {"To hand the state to other code, first start one with unchanged code": start}
+    command = f"force-promote {shlex.quote(service.name)} --version {service.version}"
+    # After a rollback, a promotion of the replicas' own version would bring back the withdrawn code.
+    command += f" --run-by {runner}" if service.run_by else ""
+    return _Trouble("diverged", why, remedies | {"If a replay confirms the log, restart them after": command})
 
 
 def _successors(service: ServiceStatus) -> list[ConnectedReplica]:

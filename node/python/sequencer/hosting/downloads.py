@@ -10,6 +10,7 @@ from sequencer._stop_requests import interruptibly
 from sequencer.backup import SnapshotStore, StoredSnapshot
 from sequencer.errors import CorruptionError, SequencerError, StorageError, UnsupportedError
 from sequencer.hosting.snapshots import SnapshotDirectory, change_cluster
+from sequencer.hosting.store_race import answering
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
@@ -75,8 +76,14 @@ class Downloads:
 
     def _fetch(self, at_least: Position | None, at_most: Position | None) -> Iterator[Position]:
         self.trouble = None
+        stores = self._stores
+        if at_most is not None:
+            # A replica goes back for a switch or a takeover. Its clients wait, and the log leads to the same state.
+            stores = answering(
+                stores, lambda one: one.store, lambda one: next(one.usable(at_most=at_most), None)
+            )
         candidates = heapq.merge(
-            *(self._list(store, at_most) for store in self._stores), key=lambda one: -one.snapshot.position
+            *(self._list(store, at_most) for store in stores), key=lambda one: -one.snapshot.position
         )
         done: set[int] = set()
         for store, snapshot in candidates:

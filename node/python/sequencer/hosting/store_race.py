@@ -21,6 +21,7 @@ T = TypeVar("T")
 _LOG = logging.getLogger(__name__)
 _LOOK_EVERY_S: Final = 0.005
 _ASK_AGAIN_S: Final = 1.0
+_SILENT_S: Final = 5.0
 
 
 def wait_for_any(futures: Collection[Future[Any]], timeout_s: float, look_s: float = _LOOK_EVERY_S) -> None:
@@ -30,6 +31,23 @@ def wait_for_any(futures: Collection[Future[Any]], timeout_s: float, look_s: flo
             with contextlib.suppress(TimeoutError):
                 future.exception(look_s)
                 return
+
+
+def answering(
+    users: Sequence[T], store_of: Callable[[T], ObjectStore], ask: Callable[[T], object]
+) -> list[T]:
+    """Return those users of stores whose question ends soon, with any result."""
+    if not users:
+        return []
+    environment = store_of(users[0]).environment
+    futures = [environment.executor("stores", 1).submit(ask, one) for one in users]
+    end_s = environment.clock.monotonic() + _SILENT_S
+    for one, future in zip(users, futures, strict=True):
+        try:
+            future.exception(max(0.0, end_s - environment.clock.monotonic()))
+        except TimeoutError:
+            _LOG.warning("a store is left out", extra={"facts": {"store": str(store_of(one).location)}})
+    return [one for one, future in zip(users, futures, strict=True) if future.done()]
 
 
 def first_answer(

@@ -8,6 +8,7 @@
 3. Reports are part of the state, so a restarted replica stops again. They count only in their own epoch: the service
    continues with the next one, whose version an operator has chosen. So a replica reads the whole log before it stops,
    and sends nothing in the meantime.
+4. `_recovery` keeps the replicas of a halted service running, so that they can hand over a state.
 """
 
 from collections.abc import Mapping
@@ -91,12 +92,14 @@ def _what(divergence: Divergence) -> str:
     return f"output {divergence.k} of epoch {divergence.epoch}, caused at {divergence.cause}"
 
 
-def halt_error(reported: Mapping[int, Divergence], *, replica: int, replicas: int) -> DivergenceError | None:
+def halt_error(
+    reported: Mapping[int, Divergence], *, replica: int | None, replicas: int
+) -> DivergenceError | None:
     """Return the error with which the service halts, if too many other replicas have reported a difference.
 
     Args:
         reported: Reports of the current epoch, by replica.
-        replica: Number of this replica.
+        replica: Number of this replica, whose own report alone does not halt it; None if it does.
         replicas: Number of replicas; 0 if it is not configured.
     """
     others = [one for number, one in reported.items() if number != replica]
@@ -106,9 +109,9 @@ def halt_error(reported: Mapping[int, Divergence], *, replica: int, replicas: in
     names = ", ".join(map(str, sorted(reported)))
     return _error(
         f"The service halts: {len(reported)} of its {replicas} replicas diverged from the log in epoch {first.epoch} "
-        f"(replica numbers: {names}), first at {first.cause}. Replay the log up to there to find the correct version, "
-        "and promote it with `sequencer service force-promote`, even if it is the current one; the service then "
-        "continues in a new epoch.",
+        f"(replica numbers: {names}), first at {first.cause}. Replay the log up to there to find out "
+        "which side is correct. `sequencer service status` names the ways to continue; if the log is correct, that is "
+        "`sequencer service force-promote` of the current version.",
         first,
     )
 

@@ -7,8 +7,8 @@
 | a rehearsal | in front of the request, or where the replica has caught up | in a copy of the process |
 | the base | in front of the request, so that all replicas export the same | in a copy, which also restores it |
 
-A version that has halted exports its state in front of the halting input instead. Any failure becomes the `problem` of
-the `exported` record: a replica never ends because of an export.
+A version that has halted exports its state in front of the halting input instead, or that of its `_dispute`. Any
+failure becomes the `problem` of the `exported` record: a replica never ends because of an export.
 """
 
 import itertools
@@ -45,6 +45,8 @@ from sequencer.types import Position
 
 Source: TypeAlias = Callable[[], Kernel | NativeKernel]
 """Returns the kernel whose state is exported. This may take long, and fail."""
+Amend: TypeAlias = Callable[[bytes], bytes]
+"""Completes the export of a state that was computed again after a divergence."""
 _LOG = logging.getLogger(__name__)
 _KEPT_MAX: Final = 4
 """Unanswered requests and deliveries that are kept; older ones are dropped."""
@@ -132,10 +134,12 @@ class Exporter:
         self._deliver(exported, path, is_lasting=False)
         return True
 
-    def begin(self, kernel: Kernel | NativeKernel, source: Source, queries: Sequence[Query]) -> None:
+    def begin(
+        self, kernel: Kernel | NativeKernel, source: Source, queries: Sequence[Query], amend: Amend | None
+    ) -> None:
         """Begin the export for the oldest request, with the answers to these queries."""
         at = next(iter(self._wanted))
-        self._export_aside(at, self._wanted.pop(at), kernel, source, queries)
+        self._export_aside(at, self._wanted.pop(at), kernel, source, queries, amend)
 
     def export_base(self, at: Position, request: ExportWanted, kernel: Kernel | NativeKernel) -> None:
         """Begin the export of a base; the kernel stands in front of the request."""
@@ -145,15 +149,21 @@ class Exporter:
             self._export_aside(at, request, kernel, lambda: kernel, ())
 
     def export_for_switch(
-        self, at: Position, switch: SwitchRecord, kernel: Kernel | NativeKernel, source: Source, problem: str
+        self,
+        at: Position,
+        switch: SwitchRecord,
+        kernel: Kernel | NativeKernel,
+        source: Source,
+        problem: str,
+        amend: Amend | None,
     ) -> None:
         """Export the state for a switch now, or say why that is impossible."""
-        exported, path = self._describe(at, kernel), next(self._paths)
+        exported, path = self._describe(at, kernel, amend), next(self._paths)
         if problem:
             exported = failed(exported, problem)
         elif switch.method is SwitchMethod.TRANSFER:
             version = LogVersion.read(switch.version).version
-            exported = self._write(exported, path, lambda: source().export(version))
+            exported = self._write(exported, path, lambda: (amend or bytes)(source().export(version)))
         self._switch = at
         self._deliver(exported, path, is_lasting=True)
         self._of_switch = self._deliveries[at]
@@ -223,8 +233,13 @@ class Exporter:
         for outcome in self._copies.wait():
             self._on_outcome(outcome)
 
-    def _describe(self, request: Position, kernel: Kernel | NativeKernel) -> Exported:
-        replica = self._settings.replica
+    def _describe(
+        self, request: Position, kernel: Kernel | NativeKernel, amend: Amend | None = None
+    ) -> Exported:
+        # The leader takes no export from the number of a diverged replica. A state that was computed again is another.
+        replica = (
+            self._settings.replica if amend is None else _native.successor_number(self._settings.replica)
+        )
         return Exported(
             request=request, replica=replica, epoch=kernel.epoch, position=kernel.position, k=kernel.k
         )
@@ -236,15 +251,16 @@ class Exporter:
         kernel: Kernel | NativeKernel,
         source: Source,
         queries: Sequence[Query],
+        amend: Amend | None = None,
     ) -> None:
-        place, is_base = self._describe(at, kernel), request.purpose is ExportPurpose.BASE
+        place, is_base = self._describe(at, kernel, amend), request.purpose is ExportPurpose.BASE
         path = next(self._paths)
 
         def export() -> bytes:
             data = source().export(request.version, queries)
             if is_base:
                 self._check(data, request.version)
-            return data
+            return data if amend is None else amend(data)
 
         def work(outcome: CopyOutcome) -> None:
             outcome.result = msgspec.json.encode(self._write(place, path, export)).decode()

@@ -19,6 +19,7 @@ from sequencer._switch_records import Base
 from sequencer.errors import SubscriptionEndedError
 from sequencer.hosting.service_frames import frames_of_service
 from sequencer.service._check_extent import CheckExtent
+from sequencer.service._dispute import Dispute
 from sequencer.service._divergence import taken_over_error
 from sequencer.service._epoch_takeover import EpochTakeover, Restart
 from sequencer.service._leader_requests import LeaderRequests
@@ -59,12 +60,13 @@ class Listener(NamedTuple):
     """A standby has read frames, or they lie behind a stop."""
 
 
-class _Front(NamedTuple):
-    """State in front of an input at which the kernel stops."""
+class Front(NamedTuple):
+    """State in front of an input at which the kernel stops, and a part of the log that begins with that input."""
 
     epoch: int
     position: Position
     snapshot: bytes | MisuseError
+    frames: bytes
 
 
 class Follower:
@@ -74,6 +76,8 @@ class Follower:
         kernel: The kernel; a blank one, which gets no frames, while the stage has no state.
         stage: What happens to the next frames.
         ahead: The log behind an active kernel that stands still; None for any other.
+        front: State in front of the last stop that `source` was asked about.
+        dispute: The divergence because of which the kernel computes the state again; None for none.
         read_to: Position up to which the records of the log have had their effect, or a standby has read.
         inputs: Number of inputs applied so far.
         history_end: Position before which the log is the history of the service; 0 without history.
@@ -101,7 +105,8 @@ class Follower:
         self._has_started = self._has_warned = self._knows_start = False
         self._trimmed_to: Position | None = None
         self._retraced: StoppedError | None = None
-        self._front: _Front | None = None
+        self.front: Front | None = None
+        self.dispute: Dispute | None = None
         self._version = (0, 0)
         self._skips: frozenset[int] = frozenset()
         self.start = start
@@ -119,6 +124,8 @@ class Follower:
     @property
     def mode(self) -> Mode:
         """What the replica may do; thread-safe."""
+        if (dispute := self.dispute) is not None and self.stage.has_state:
+            return dispute.mode(self.kernel, self.ahead)
         is_code_new, replicas = self._snapshots.code.is_new, self._settings.replicas
         return mode_of(self.kernel, is_code_new=is_code_new, replicas=replicas, stage=self.stage)
 
@@ -327,7 +334,8 @@ class Follower:
     def _bridge(self, to: Position) -> None:
         """Continue from a stored snapshot, or with stored log."""
         at, is_restoring = self._reader.position, self.stage is Stage.RESTORING
-        if self.takeover.restart.upto is None and not self._needs_old_log and self._snapshots.recover(to):
+        needs_old_log = self.takeover.restart.upto is not None or self._needs_old_log or self.dispute
+        if not needs_old_log and self._snapshots.recover(to):
             self.restart()
         elif self._reader.bridge(to, has_state=self.kernel.position > 0 or is_restoring):
             return
@@ -337,8 +345,10 @@ class Follower:
             self._on_missing_log(ended_error(self._settings, at, "trimmed", to))
 
     def _on_missing_log(self, error: SubscriptionEndedError) -> None:
-        """End with the error, unless only a takeover or the code of a previous version needed that log."""
-        if self.takeover.give_up():
+        """End with the error, unless only a dispute, a takeover or the code of a previous version needed that log."""
+        if self.dispute is not None:
+            self.dispute.is_hopeless = True
+        elif self.takeover.give_up():
             self.restart()
         elif self.start.can_do_without_previous and not self.start.recomputes:
             self.fall_back(f"the log begins at {error.position}")
@@ -350,10 +360,18 @@ class Follower:
     def restart(self, restart: Restart | None = None) -> None:
         """Restart from the snapshot that `restart` selects; by default, as the current takeover needs."""
         start, (upto, is_doubtful) = self.start, restart or self.takeover.restart
+        if self.dispute is not None:
+            upto = Position(max(self._origin, min(self.dispute.first - 1, upto or self.dispute.first)))
         if start.origin is not None and upto is not None and upto < start.origin.position:
             start.origin, start.needed_until = None, max(start.needed_until, self._reader.position)
         self._skips, self._trimmed_to = self.skips, None
-        kernel = self._snapshots.begin(self._skips, upto=upto, is_doubtful=is_doubtful, base=start.origin)
+        kernel = self._snapshots.begin(
+            self._skips,
+            upto=upto,
+            is_doubtful=is_doubtful,
+            base=start.origin,
+            is_agreed=self.dispute is not None,
+        )
         self.read_to = Position(0)
         if kernel.position == 0 and start.origin is not None:
             self._use(kernel, Stage.RESTORING)
@@ -363,6 +381,11 @@ class Follower:
         else:
             self._use(kernel, Stage.APPLYING)
             self._reader.subscribe(kernel.position, self._snapshots.anchor)
+
+    def try_again(self) -> None:
+        """Restart, and forget a stop: it did not depend on the input, or a dispute has overtaken it."""
+        self._retraced = None
+        self.restart()
 
     def adopt(
         self, kernel: Kernel | NativeKernel, origin: Base | None = None, *, frames: bytes | None = None
@@ -390,7 +413,7 @@ class Follower:
 
     def release(self) -> None:
         """Give up the state, and read on as a standby."""
-        self._retraced, self._front, self._skips = None, None, self.skips
+        self._retraced, self.front, self._skips = None, None, self.skips
         self._use(self._snapshots.release(), Stage.LACKING if self.start.is_due else Stage.STANDING_BY)
         if self.stage is Stage.LACKING:
             _LOG.warning("this replica %s", self.problem)
@@ -416,6 +439,11 @@ class Follower:
         # Other threads must never see a blank kernel in a stage that has a state.
         self.stage = Stage.RESTORING
         self.kernel, self.stage, self.ahead, self._version = kernel, stage, None, (0, 0)
+        if self.dispute is not None and (stage is Stage.STANDING_BY or kernel.epoch > self.dispute.epoch):
+            self.dispute = None
+        elif self.dispute is not None:
+            self.dispute.follow(kernel)
+            self.dispute.is_hopeless, self._snapshots.is_paused = stage is Stage.LACKING, True
         self.stops.restarted(kernel, is_resolved=self._retraced is None)
         self.takeover.restarted(kernel)
         self._extent.follow(kernel, self._origin)
@@ -427,7 +455,8 @@ class Follower:
         """Keep the kernel where it is, and read ahead."""
         if self.stage in _KERNEL_RUNS and self.kernel.stopped is None:
             self.stage = Stage.HOLDING
-            self.ahead = ReadAhead(self.kernel, self._settings) if self.kernel.is_in_charge else None
+            if self.kernel.is_in_charge:
+                self.ahead = ReadAhead(self.kernel, self._settings, is_disputed=self.dispute is not None)
 
     def resume(self) -> None:
         """Let a kernel go on after `hold`."""
@@ -441,7 +470,7 @@ class Follower:
         The state of a stopped kernel may be half changed. So the replica reads the log up to the stop once more, and
         keeps a snapshot from there.
         """
-        kernel, front = self.kernel, self._front
+        kernel, front = self.kernel, self.front
         if self._retraced is not None:
             return None
         if kernel.stopped is None:
@@ -474,7 +503,10 @@ class Follower:
         if not self._knows_start and self._meets_start(frames, at):
             self.restart()
         elif self.stage is Stage.APPLYING and self.kernel.stopped is None:
-            self._apply(frames, at)
+            if self.dispute is None:
+                self._apply(frames, at)
+            else:
+                self._recompute(self.dispute, frames, at)
         elif not self.stage.has_state:
             self._pass(frames, at)
         elif self.stage is Stage.RETRACING and self.kernel.stopped is None:
@@ -498,8 +530,8 @@ class Follower:
             try:
                 for body in apply(kernel, piece.frames, piece.at):
                     self._requests.read_schema(body)
-                snapshots.is_paused = self.stops.has_early_change(kernel)
-                if piece.is_wanted:
+                snapshots.is_paused = self.stops.has_early_change(kernel) or self.dispute is not None
+                if piece.is_wanted and self.dispute is None:
                     snapshots.mark()
             except StoppedError:
                 self._on_stop()
@@ -518,6 +550,14 @@ class Follower:
         if kernel.is_in_charge and not isinstance(kernel.stopped, HandoverError):
             self.ahead = ReadAhead(kernel, self._settings)
 
+    def _recompute(self, dispute: Dispute, frames: bytes, at: Position) -> None:
+        """Apply the log up to the limit of a dispute, and read ahead from there."""
+        kernel, before = self.kernel, dispute.bytes_before_limit(frames, at)
+        self._apply(frames[:before], at)
+        if before < len(frames) and self.kernel is kernel:
+            self.hold()
+            self._read_ahead(frames[before:], Position(at + before))
+
     def _retrace(self, frames: bytes, at: Position) -> None:
         """Apply the log on the way back to a stop, and keep the state in front of it."""
         assert self._retraced is not None  # noqa: S101  # the stage says so
@@ -528,9 +568,9 @@ class Follower:
             return
         if kernel.stopped is None:
             try:
-                self._front = _Front(kernel.epoch, kernel.position, kernel.snapshot())
+                self.front = Front(kernel.epoch, kernel.position, kernel.snapshot(), frames[before:])
             except MisuseError as error:
-                self._front = _Front(kernel.epoch, kernel.position, error)
+                self.front = Front(kernel.epoch, kernel.position, error, frames[before:])
             self.stage, self._retraced = Stage.APPLYING, None
         before = max(0, before)
         self.read(frames[before:], Position(at + before))
@@ -541,6 +581,8 @@ class Follower:
     def _read_ahead(self, frames: bytes, at: Position) -> None:
         if self.ahead is not None:
             self.ahead.read(frames, at)
+        if self.dispute is not None:
+            self.dispute.read(self.kernel, frames, at)
         if self.stops.read_ahead(self.kernel, frames, at):
             self.restart()
         elif self.kernel.stopped is not None:

@@ -33,6 +33,7 @@ from sequencer.service._code_acceptance import has_passed
 from sequencer.service._declaration import Declaration
 from sequencer.service._exporter import Exporter
 from sequencer.service._follower import Follower, Listener
+from sequencer.service._handler_watch import HandlerWatch
 from sequencer.service._history_request import HistoryRequest
 from sequencer.service._identity import Identity
 from sequencer.service._leader_requests import LeaderRequests
@@ -44,6 +45,7 @@ from sequencer.service._processing_times import ProcessingTimes
 from sequencer.service._queries import QueryQueue
 from sequencer.service._readiness import Observation, Readiness, ReadyState
 from sequencer.service._record_sender import RecordSender
+from sequencer.service._recovery import Recovery
 from sequencer.service._replica_reports import ReplicaReports
 from sequencer.service._replica_view import ReplicaView
 from sequencer.service._settings import ServiceSettings, connect_replica
@@ -92,6 +94,7 @@ class Host(ReplicaView):
         reader: Source of the log.
         records: Typed records on their way to the leader.
         switches: Its part in switches of versions.
+        watch: Stops it at a handler that does not return.
         timing: Processing times of messages.
         sending: Queue of outputs.
         runs: Native runs, and running ahead.
@@ -152,6 +155,10 @@ class Host(ReplicaView):
             timing=self.timing,
             listener=Listener(self._on_kernel, self._on_applied, self._on_passed),
         )
+        self._recovery = Recovery(
+            native, settings, self._follower, snapshots=keeper, reader=self.reader, requests=self.requests
+        )
+        self.watch = HandlerWatch(self, self._follower, environment)
         self.gauged = self.kernel, self.kernel.gauge()
         self.sending = OutputSender(native, self.kernel, resend_s=settings.resend_s)
         self.runs = SteadyRuns(
@@ -287,11 +294,20 @@ class Host(ReplicaView):
     def _do_duties(self, now_s: float) -> None:
         follower, reader = self._follower, self.reader
         follower.turn(now_s, is_current=reader.has_read_all and self.term > 0)
+        self._recovery.turn()
+        self.watch.turn(now_s)
         mode = self.mode
         self._declare(now_s)
         self._send(mode, now_s)
         if follower.stage.has_state and reader.is_confirmed:
-            self._reports.turn(self.kernel, mode, follower.stage, now_s, has_read_all=reader.has_read_all)
+            self._reports.turn(
+                self.kernel,
+                mode,
+                follower.stage,
+                now_s,
+                has_read_all=reader.has_read_all,
+                may_stay=self._recovery.may_stay,
+            )
         elif reader.has_read_all and mode is not Mode.WAITING:
             self._reports.stand_by(self.epoch, self.position)
         self._readiness.turn(self._observe(mode), now_s)
@@ -333,6 +349,7 @@ class Host(ReplicaView):
     def close(self) -> None:
         """End the copies of the process that export or rehearse."""
         self._exporter.close()
+        self.watch.close()
         if self.canary is not None:
             self.canary.close()
 
@@ -550,6 +567,7 @@ class Host(ReplicaView):
         if kernel.stopped is not None and has_read_all:
             self._follower.stops.report(kernel, kernel.stopped)
         if (offered := self._reports.offered) is not None:
+            self._recovery.report()
             self._replica_reports.turn(mode, now_s, offered=offered)
             # A runner must be able to restart. Without a hold, a trim may take the log behind its newest snapshot.
             self.runs.notify(self.reads, now_s, is_steady=self._has_runs and self.settings.hold_bytes > 0)

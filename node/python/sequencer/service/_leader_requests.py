@@ -62,6 +62,7 @@ class LeaderRequests:
         handled: As above, for the code that answers; it is replaced after a return to older code.
         schemas: Owners of schemas, according to the log read so far.
         is_reported: Whether the leader has acknowledged the divergence report.
+        is_report_new: Whether the log had no report of this replica and epoch before.
         reported_at: Newest position whose digest entered the log by a report of this replica.
     """
 
@@ -83,7 +84,7 @@ class LeaderRequests:
         self._not_before_s: dict[tuple[_Request, int], float] = {}
         self.schemas = schemas
         self._registered_at: int | None = None
-        self.is_reported = False
+        self.is_reported = self.is_report_new = False
         self.reported_at = Position(0)
         self._may_mark = True
         self._reads_archive = bool(settings.stores) and settings.hold_bytes > 0
@@ -213,6 +214,11 @@ class LeaderRequests:
         )
         self._asked[tag] = key
 
+    def forget_report(self) -> None:
+        """Report the next difference too, although the replica goes on behind this one."""
+        self.is_reported = self.is_report_new = False
+        self._not_before_s.pop((_Request.REPORT, 0), None)
+
     def on_lost(self, tag: int, now_s: float) -> None:
         """Repeat a request whose answer was lost, which is idempotent."""
         self._history.on_answer(tag, None, now_s)
@@ -245,7 +251,8 @@ class LeaderRequests:
         elif asked is _Request.PLACE and refusal in {None, "unknown_service"}:
             self._registered_at = reply["last"] if refusal is None else NOWHERE
         elif refusal is None:
-            self.is_reported |= asked is _Request.REPORT
+            if asked is _Request.REPORT:
+                self.is_reported, self.is_report_new = True, reply.get("outcome") == "admitted"
             # The registration appears in the log in a moment, unless it was lost with its leader.
             self._not_before_s[key] = now_s + _ASK_AGAIN_S
         elif reply.get("is_retryable") or (asked is _Request.SCHEMA and refusal in _SWITCHING):

@@ -8,6 +8,7 @@ RUNNING  <--> STOPPED            the code stops at an input; the log skips the i
        `----> DIVERGED           the replica differs from the log
 
 any of the first four <--> HALTED    half of the replicas report a divergence; the next epoch begins
+HALTED --> RECOMPUTED, CONTRADICTING it has computed the state again, for the next version: see `_dispute`
 
 RUNNING --> HOLDING --> STANDBY      a switch begins; it is converted. After void, the replica runs again.
 STANDBY --> CONVERTING --> RUNNING   a switch to its version begins; it is converted. After void, it stands by again.
@@ -15,7 +16,7 @@ WAITING --> RUNNING                  it has no usable snapshot, and gets the sta
 ```
 
 The mode is a function of the kernel, of the replica's place in a switch, and of the record of the code. `mode_of` is
-the only place that chooses it. So a restart from a snapshot leads to the same mode again.
+the only place that chooses it, outside of a dispute. So a restart from a snapshot leads to the same mode again.
 
 Invariant: nothing that may be wrong leaves a replica. It sends outputs and digests only if its code is checked, it
 agrees with the log, and its service does not halt. It answers queries only if it has not stopped either. Unchecked code
@@ -88,7 +89,11 @@ class Mode(Enum):
     DIVERGED = "differs from the log and is about to stop", "divergence"
     """An output or a digest differs from the log; the replica reports this, and ends."""
     HALTED = "halts, because too many other replicas have diverged", "snapshots"
-    """Nobody knows which replicas are correct; this one ends unless the rest of the log begins a new epoch."""
+    """Nobody knows which replicas are correct. Unless the log begins a new epoch, this one computes the state again."""
+    RECOMPUTED = "halts, and has computed the state again", "outputs exports"
+    """That state has the same answers as the log. The replica sends the rest of an answer that the log has begun."""
+    CONTRADICTING = "halts, and has computed a state that contradicts the log", "exports"
+    """That state has other answers than the log, so it crosses a switch only with consent."""
     STANDBY = "is a standby", ""
     """Another version is active, and the replica has no state."""
     CONVERTING = "waits for the decision on a switch to its version", "queries"
@@ -106,8 +111,8 @@ class Mode(Enum):
         self.exports = "exports" in allowed
 
 
-DIFFERING: Final = (Mode.REJECTED, Mode.DIVERGED, Mode.HALTED)
-"""Modes in which the replica or its service differs from the log, so that the replica is about to end."""
+DIFFERING: Final = (Mode.REJECTED, Mode.DIVERGED, Mode.HALTED, Mode.RECOMPUTED, Mode.CONTRADICTING)
+"""Modes in which the replica or its service differs from the log."""
 
 
 _WITHOUT_STATE: Final = {

@@ -304,7 +304,7 @@ class NativeKernel(EngineView):
             raise HandoverError(f"{refusal}: {error}", position=export.position) from error
         kernel._start()
         facts = _Facts(*found)
-        return Continued(kernel, facts.digest, [f"{facts.name}.state"] if is_lossy or export.dropped else [])
+        return Continued(kernel, facts.digest, [f"{facts.name}.state"] if is_lossy else list(export.dropped))
 
     def _check_can_transfer(self) -> None:
         if self.stopped is not None:

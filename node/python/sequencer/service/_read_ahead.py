@@ -34,18 +34,25 @@ _MESSAGES: Final = (FrameKind.MESSAGE, FrameKind.OUTPUT)
 class ReadAhead:
     """What the log says behind the position of an active kernel.
 
+    Args:
+        is_disputed: Whether the kernel has computed the state again, so that divergence reports do not concern it.
+
     Attributes:
+        reported: Divergence reports of the epoch, by replica.
         differs: Whether the log has an output that the kernel has not computed, or so many divergence reports that
             nobody knows the correct state.
     """
 
-    def __init__(self, kernel: Kernel | NativeKernel, settings: ServiceSettings) -> None:
+    def __init__(
+        self, kernel: Kernel | NativeKernel, settings: ServiceSettings, *, is_disputed: bool = False
+    ) -> None:
+        self._is_disputed = is_disputed
         self._settings = settings
         self._epoch, self._position = kernel.epoch, kernel.position
         self._compared = kernel.admitted
         """Newest output that the kernel has compared. If a timer fails at an output, it lies at the stop."""
-        self._is_stopped = kernel.stopped is not None
-        self._reported = dict(kernel.reported)
+        self._is_stopped = kernel.stopped is not None or is_disputed
+        self.reported = dict(kernel.reported)
         self._missing = _outbox(kernel)
         self._is_whole = len(self._missing) == kernel.outbox_len
         self._waiting: dict[tuple[int, int], int] = {}
@@ -86,9 +93,9 @@ class ReadAhead:
                 and not is_take_over(item[PAYLOAD])
             ):
                 report = read_report(item)
-                self._reported.setdefault(report.replica, report)
-                halt = halt_error(self._reported, replica=settings.replica, replicas=settings.replicas)
-                self.differs |= halt is not None
+                self.reported.setdefault(report.replica, report)
+                halt = halt_error(self.reported, replica=settings.replica, replicas=settings.replicas)
+                self.differs |= halt is not None and not self._is_disputed
 
     def unreadable(self, limits: Iterable[tuple[int, int]], *, before: Position) -> str:
         """Describe the first message between the stop and a switch that the next version could not read, if any.

@@ -101,9 +101,9 @@ class ReplicaReports:
     def _methods(self, mode: Mode, canary: CanaryReport | None) -> tuple[SwitchMethod, ...]:
         host, kernel = self._host, self._host.kernel
         native = native_of(host.answering_machines)
-        if mode in DIFFERING or (native is not None and not can_transfer(native)):
+        if (mode in DIFFERING and not host.is_disputed) or (native is not None and not can_transfer(native)):
             return ()
-        if host.is_standby:
+        if host.is_standby or host.is_disputed:
             return (SwitchMethod.TRANSFER,)
         is_intact = isinstance(kernel, Kernel) and host.halt is None
         if kernel.is_in_charge:

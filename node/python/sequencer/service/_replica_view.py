@@ -46,6 +46,11 @@ class ReplicaView:
         return not self._follower.stage.has_state
 
     @property
+    def is_disputed(self) -> bool:
+        """Whether the service has halted at a divergence, and the replica stays to hand over a state."""
+        return self._follower.dispute is not None
+
+    @property
     def halt(self) -> StoppedError | None:
         """Error of the input at which the replica has stopped; None while it runs."""
         return self._follower.halt

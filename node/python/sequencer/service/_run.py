@@ -64,7 +64,7 @@ def run_service(
         environment=environment,
     ) as host:
         on_start(host)
-        with sending_samples(host, settings, environment):
+        with sending_samples(host, settings, environment), host.watch.ticking():
             host.run(is_stopping)
 
 

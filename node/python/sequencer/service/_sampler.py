@@ -114,7 +114,7 @@ class Sampler:
         stack = [(one.f_code, line) for one, line in traceback.walk_stack(frame)] if frame else []
         # Outside of a turn is the program that runs the replica.
         turn = next((index for index, (code, _) in enumerate(stack) if code.co_qualname == "Host.turn"), 0)
-        own = [(code, line) for code, line in stack[:turn] if _is_application(code.co_filename)]
+        own = [(code, line) for code, line in stack[:turn] if is_application(code.co_filename)]
         has_work = own or sample.running or self._replica.lag_bytes
         if self._still == _STACK_AFTER and has_work and not sample.is_halted:
             facts = {"position": sample.position, "stack": "".join(traceback.format_stack(frame, limit=12))}
@@ -128,7 +128,8 @@ class Sampler:
         )
 
 
-def _is_application(path: str) -> bool:
+def is_application(path: str) -> bool:
+    """Return whether a source file is neither of this package nor of the standard library."""
     is_standard = path.startswith(_STANDARD_LIBRARY) and "-packages" not in path
     return not is_standard and not path.startswith(_NOT_APPLICATION)
 

@@ -85,14 +85,22 @@ class SnapshotLoader:
         self._checked_to = None
 
     def load(
-        self, skips: frozenset[int], *, upto: Position | None, is_doubtful: bool, base: Base | None
+        self,
+        skips: frozenset[int],
+        *,
+        upto: Position | None,
+        is_doubtful: bool,
+        base: Base | None,
+        is_agreed: bool,
     ) -> Loaded:
         """Create a kernel; `ReplicaSnapshots.begin` describes the arguments."""
         if self._saved.code.is_new and upto is None and self._checked_to is None:
             earlier = self._load_for_check(skips, base)
             if earlier is not None:
                 return earlier
-        return self._load_newest(skips, upto, base, is_doubtful=is_doubtful, uses_stores=True)
+        return self._load_newest(
+            skips, upto, base, is_doubtful=is_doubtful, uses_stores=True, is_agreed=is_agreed
+        )
 
     def recover(self, at_least: Position) -> bool:
         """Fetch a snapshot of this position or a later one; see `ReplicaSnapshots.recover`."""
@@ -143,6 +151,7 @@ class SnapshotLoader:
         *,
         is_doubtful: bool,
         uses_stores: bool,
+        is_agreed: bool = False,
     ) -> Loaded:
         """Create a kernel from the newest usable snapshot up to a position, or without a snapshot."""
         newest = Position(0)
@@ -152,10 +161,11 @@ class SnapshotLoader:
             nonlocal newest
             if snapshot.head.position < (oldest or 0):
                 return None
-            if upto is None or snapshot.head.position <= upto:
+            is_marked = snapshot.path == self._saved.directory.marked_path(Position(snapshot.head.position))
+            if (upto is None or snapshot.head.position <= upto) and (is_marked or not is_agreed):
                 loaded = self._load_one(snapshot, skips)
                 return loaded if loaded is not None and loaded.kernel.epoch >= epoch else None
-            if is_doubtful and self._inherited(snapshot) > upto:
+            if is_doubtful and upto is not None and self._inherited(snapshot) > upto:
                 self._saved.directory.set_aside(snapshot.path)
             else:
                 newest = max(newest, Position(snapshot.head.position))

@@ -176,6 +176,7 @@ class ReplicaSnapshots:
         *,
         upto: Position | None = None,
         is_doubtful: bool = False,
+        is_agreed: bool = False,
         base: Base | None = None,
     ) -> Kernel | NativeKernel:
         """Create a kernel from the newest usable snapshot, or a new one.
@@ -184,6 +185,7 @@ class ReplicaSnapshots:
             skips: Known positions of inputs that the log skips.
             upto: Newest allowed position of a snapshot.
             is_doubtful: Whether later snapshots with state of another version must never be used again.
+            is_agreed: Whether only snapshots at markers count, whose digests all replicas have compared.
             base: Export from which the state must descend. Without such a snapshot, the kernel is blank.
 
         Raises:
@@ -194,7 +196,7 @@ class ReplicaSnapshots:
         if upto is None and self.code.is_new and self._has_begun and self._kernel.stopped is not None:
             # Changed code must not start from a snapshot behind its stop, or the log before that stays unchecked.
             upto = self._kernel.stopped.position
-        loaded = self._loader.load(skips, upto=upto, is_doubtful=is_doubtful, base=base)
+        loaded = self._loader.load(skips, upto=upto, is_doubtful=is_doubtful, base=base, is_agreed=is_agreed)
         # The leader, or the log before a restart, may have named the schemas of a later position.
         self.schemas.update(loaded.schemas | self.schemas)
         self._use(loaded.kernel, loaded.inherited, newest=loaded.newest, size=loaded.size)

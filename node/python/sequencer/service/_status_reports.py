@@ -92,15 +92,27 @@ class StatusReports:
             _LOG.info(text, extra={"facts": facts})
 
     def turn(
-        self, kernel: Kernel | NativeKernel, mode: Mode, stage: Stage, now_s: float, *, has_read_all: bool
+        self,
+        kernel: Kernel | NativeKernel,
+        mode: Mode,
+        stage: Stage,
+        now_s: float,
+        *,
+        has_read_all: bool,
+        may_stay: bool,
     ) -> None:
         """Tell the leader of registrations, progress or a divergence, for a replica with a state.
+
+        Args:
+            may_stay: Whether a difference does not end the replica now.
 
         Raises:
             DivergenceError: The replica must end.
         """
+        if mode is not Mode.DIVERGED:
+            self._diverged_s = None
         if mode in DIFFERING:
-            self._on_difference(kernel, mode, now_s, has_read_all=has_read_all)
+            self._on_difference(kernel, mode, now_s, has_read_all=has_read_all, may_stay=may_stay)
             return
         if has_read_all and kernel.stopped is None:
             self._register(kernel, stage, now_s)
@@ -134,9 +146,11 @@ class StatusReports:
                 self._unannounced = "ready: another version is active, this one sends no outputs", facts
 
     def _on_difference(
-        self, kernel: Kernel | NativeKernel, mode: Mode, now_s: float, *, has_read_all: bool
+        self, kernel: Kernel | NativeKernel, mode: Mode, now_s: float, *, has_read_all: bool, may_stay: bool
     ) -> None:
         """End a replica that halts or differs from the log, once it has done what its mode requires."""
+        if may_stay and mode is not Mode.DIVERGED:
+            return
         if (divergence := kernel.divergence) is None:
             # A new epoch in the rest of the log would let the service continue.
             halt = halt_error(kernel.reported, replica=kernel.replica, replicas=self._settings.replicas)
@@ -149,5 +163,5 @@ class StatusReports:
         if not mode.reports_divergence:
             raise changed_code_error(divergence)
         self._requests.tell_divergence(divergence, now_s)
-        if self._requests.is_reported or now_s - self._diverged_s >= REPORT_S_MAX:
+        if not may_stay and (self._requests.is_reported or now_s - self._diverged_s >= REPORT_S_MAX):
             raise own_error(divergence)

@@ -20,6 +20,7 @@ import math
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final
 
 from sequencer._stop_requests import interruptibly
@@ -41,7 +42,7 @@ from sequencer.errors import SequencerError
 from sequencer.hosting.exports import ExportReader, LoggedExport
 from sequencer.service._base_schedule import BaseSchedule
 from sequencer.service._divergence import converted_error
-from sequencer.service._exporter import Exporter
+from sequencer.service._exporter import Amend, Exporter
 from sequencer.service._follower import Follower
 from sequencer.service._log_reader import LogReader
 from sequencer.service._mode import Mode, Stage
@@ -71,7 +72,8 @@ class _Pending:
     export: LoggedExport | None = None
     fetch: Future[bytes] | None = None
     continued: Continued[Kernel] | Continued[NativeKernel] | None = None
-    has_exported: bool = False
+    exported: tuple[Position, int] | None = None
+    """Position of this replica's export, and the last output of a dispute. Late outputs call for another export."""
     has_voted: bool = False
     frames: bytearray = field(default_factory=bytearray)
     """The log from the `switch` record on, as far as it has been kept."""
@@ -224,7 +226,7 @@ class Switches:
             self._exporter.want(at, request)
             # The canary then compares all messages behind its request.
             if is_current and self._exporter.is_wanted:
-                self._rehearse(Mode.RUNNING)
+                self._rehearse(Mode.RUNNING, self._environment.clock.monotonic())
         elif (
             is_current
             and kernel.awaited is None
@@ -235,6 +237,10 @@ class Switches:
     def _on_exported(self, export: LoggedExport) -> None:
         record, request, pending, origin = export.record, export.request, self._pending, self._start.origin
         differs = self._exporter.finish(record)
+        if self._follower.dispute is not None:
+            # The replicas are known to differ, and the first export counts.
+            self._follower.dispute.on_exported()
+            differs = False
         if differs:
             facts = {"position": record.position, "replica": record.replica}
             _LOG.error("another replica has exported another state than this one", extra={"facts": facts})
@@ -345,11 +351,11 @@ class Switches:
         pending, exporter, kernel = self._pending, self._exporter, self._follower.kernel
         if pending is not None and self._reader.has_read_all:
             if pending.export is None:
-                self._export(pending, mode)
+                self._export(pending, mode, now_s)
             elif not pending.has_voted and self._start.is_own(pending.record.version):
                 self._vote(pending, pending.export)
         elif exporter.is_wanted and self._reader.has_read_all:
-            self._rehearse(mode)
+            self._rehearse(mode, now_s)
         elif (
             self._start.lacks_base(kernel.epoch)
             and is_current
@@ -364,27 +370,40 @@ class Switches:
         if exporter.is_busy:
             exporter.turn(now_s)
 
-    def _rehearse(self, mode: Mode) -> None:
+    def _rehearse(self, mode: Mode, now_s: float) -> None:
         follower = self._follower
         kernel, ahead = follower.kernel, follower.ahead
         if not kernel.is_in_charge or (kernel.stopped is not None and (ahead is None or ahead.differs)):
             self._exporter.clear()
         elif self._exporter.send_samples(kernel, self._queries()):
             pass
-        elif mode.exports and (source := follower.source()) is not None:
-            self._exporter.begin(kernel, source, self._queries())
+        elif self._may_export(mode, now_s) and (source := follower.source()) is not None:
+            self._exporter.begin(kernel, source, self._queries(), self._amend(mode))
 
-    def _export(self, pending: _Pending, mode: Mode) -> None:
+    def _may_export(self, mode: Mode, now_s: float) -> bool:
+        dispute = self._follower.dispute
+        return mode.exports if dispute is None else dispute.may_export(mode, now_s)
+
+    def _amend(self, mode: Mode) -> Amend | None:
+        dispute = self._follower.dispute
+        return None if dispute is None else partial(dispute.amend, mode=mode)
+
+    def _export(self, pending: _Pending, mode: Mode, now_s: float) -> None:
         follower = self._follower
         kernel, ahead = follower.kernel, follower.ahead
-        if pending.has_exported or not mode.exports or ahead is None or not ahead.is_complete:
+        place = kernel.position, 0 if follower.dispute is None else follower.dispute.last_k
+        if pending.exported == place or not self._may_export(mode, now_s):
+            return
+        if ahead is None or not (ahead.is_complete or mode is Mode.CONTRADICTING):
             return
         problem = ahead.unreadable(pending.record.schemas, before=pending.at)
-        if kernel.stopped is not None and not pending.is_transfer:
+        if (kernel.stopped is not None or follower.dispute is not None) and not pending.is_transfer:
             problem = f"the active version has halted at {kernel.position}: repeat the switch"
         if (source := (lambda: kernel) if problem else follower.source()) is not None:
-            pending.has_exported = True
-            self._exporter.export_for_switch(pending.at, pending.record, kernel, source, problem)
+            pending.exported = place
+            self._exporter.export_for_switch(
+                pending.at, pending.record, kernel, source, problem, self._amend(mode)
+            )
 
     def _vote(self, pending: _Pending, export: LoggedExport) -> None:
         record = pending.record

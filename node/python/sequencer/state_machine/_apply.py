@@ -18,6 +18,7 @@ from sequencer.state_machine import _guard
 from sequencer.state_machine._context import Reject
 from sequencer.state_machine._errors import (
     DeterminismError,
+    HandlerTimeout,
     HandoverError,
     MisuseError,
     PoisonError,
@@ -346,7 +347,7 @@ class Applying(EngineView):
             schema_version=schema_version,
             handler=handler,
         )
-        if not isinstance(error, Exception):
+        if not isinstance(error, Exception | HandlerTimeout):
             # Ctrl-C, for instance: not caused by the input, but the state is equally uncertain.
             raise error
         raise self.stopped from error

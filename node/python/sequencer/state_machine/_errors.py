@@ -82,6 +82,18 @@ class DeterminismError(StoppedError):
         self.name = name
 
 
+class HandlerTimeout(BaseException):
+    """A replica interrupts a handler that does not return; the cause of a `PoisonError`.
+
+    It is no `Exception`: a failed query or a skip must not make an outcome of a limit that only one replica may reach.
+    """
+
+
+def is_timeout(error: StoppedError | None) -> bool:
+    """Return whether a stop is the replica's own decision, because a handler has not returned."""
+    return error is not None and isinstance(error.__cause__, HandlerTimeout)
+
+
 class HandoverError(StoppedError):
     """A version cannot continue the state of the previous one, or lacks its code. No input was handled since then."""
 

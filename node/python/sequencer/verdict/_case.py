@@ -15,6 +15,7 @@ from sequencer.verdict.service_facts import (
     read_replicas,
     runner_of,
     start_words,
+    trusted_replicas,
 )
 
 
@@ -57,7 +58,8 @@ class Case:
 def read_case(view: ServiceView, terms: Terms) -> Case:
     """Choose the version, if the caller has left it open, and the replicas that would run it."""
     replicas = read_replicas(view)
-    old = [one for one in replicas if one.is_active and one.number not in view.diverged]
+    trusted = {one.replica for one in trusted_replicas(view)}
+    old = [one for one in replicas if one.is_active and one.number in trusted]
     version = terms.version or (
         continued_version(view) if terms.rollback else _newest_version(view, replicas)
     )

@@ -8,6 +8,7 @@ import msgspec
 from sequencer.canary._report import CanaryReport, CanaryState, Gates, unmet
 from sequencer.verdict._case import Case
 from sequencer.verdict._values import Obstacle, Terms
+from sequencer.verdict.service_facts import DISPUTED_ANSWERS
 
 _CORRECT: Final = "Correct the code, or declare intended differences with --expect, and restart the replicas."
 _READERS: Final = "If all services and gateways read the new schema version, pass --readers-know."
@@ -65,6 +66,11 @@ def judge_losses(case: Case, lost: Sequence[str], terms: Terms) -> Iterator[Obst
     """Yield the losses that the caller has not accepted."""
     if "*" not in terms.may_lose and (names := ", ".join(one for one in lost if one not in terms.may_lose)):
         advice = "Convert attributes in a method marked with `@migrates`, or accept the loss with --may-lose."
+        if DISPUTED_ANSWERS in names:
+            advice = (
+                f"No replica of version {case.view.version} computes the answers in the log again. Those answers stay: "
+                "list them with `sequencer replay`, and accept the loss with --may-lose."
+            )
         yield Obstacle(f"version {case.version} would lose {names}", advice, is_lasting=True)
 
 

@@ -9,7 +9,7 @@ from sequencer._native import decode_version
 from sequencer._problems import Step
 from sequencer._switch_records import SwitchMethod
 from sequencer.node.service_view import OfferReport, ServiceView, SwitchEntry, SwitchOutcome
-from sequencer.node.status import ServiceStatus
+from sequencer.node.status import ConnectedReplica, ServiceStatus
 from sequencer.types import service_id
 from sequencer.verdict._values import ReplicaReport
 
@@ -17,6 +17,10 @@ REPORT_AGE_S_MAX: Final = 5.0
 """Age from which on a report is stale; a running replica sends one each second."""
 RECORD_METHODS: Final = (SwitchMethod.TRANSFER, SwitchMethod.IN_PROCESS)
 """Methods whose switch the log decides with `converted` or `void`. The others use a `promote` frame."""
+DISPUTED: Final = "a skip does not help, because replicas differ from the log"
+"""Beginning of the reason of a replica that computes the state again, after its service has halted at a divergence."""
+DISPUTED_ANSWERS: Final = "consistency with the log"
+"""Name of the loss if that state contradicts an output in the log."""
 
 
 class Replica(NamedTuple):
@@ -65,9 +69,15 @@ def runner_of(service: ServiceStatus) -> int:
     return service.run_by or service.version
 
 
+def trusted_replicas(service: ServiceStatus) -> list[ConnectedReplica]:
+    """Return the active replicas, without those that have diverged and still have the state of that time."""
+    active = (one for one in service.connected or () if one.is_active)
+    return [one for one in active if one.replica not in service.diverged or one.reason.startswith(DISPUTED)]
+
+
 def halt_of(service: ServiceStatus) -> int | None:
     """Return the position at which the active version has halted; None if enough of its replicas continue."""
-    active = [one for one in service.connected or () if one.is_active and one.replica not in service.diverged]
+    active = trusted_replicas(service)
     halts = [one.halted_at for one in active if one.halted_at is not None]
     return max(halts) if halts and len(active) - len(halts) < service.agree else None
 
@@ -122,7 +132,7 @@ def had_other_code(view: ServiceView, version: int, code: str) -> str:
 def free_number(service: ServiceStatus) -> int:
     """Return a replica number above those of all replicas that the leader knows."""
     numbers = [one.replica for one in service.connected or ()] + [one.replica for one in service.replicas]
-    return max((number + 1 for number in numbers if number < 2**31), default=0)
+    return max((number + 1 for number in (*numbers, *service.diverged) if number < 2**31), default=0)
 
 
 def next_version(view: ServiceView) -> int:
@@ -143,9 +153,10 @@ def start_words(service: ServiceStatus, version: int, *, verb: str = "canary sta
 
 
 def step(service: ServiceStatus, purpose: str, words: str) -> Step:
-    """Return a step, given the words behind `sequencer service`. NAME stands for the service, and ends the command."""
-    verb, _, rest = words.partition(" NAME")
-    return Step(purpose, f"service {verb}", (service.name, *f"{rest}{id_option(service)}".split()))
+    """Return a step, given the words behind `sequencer service`. NAME stands for the service."""
+    given = [service.name if one == "NAME" else one for one in shlex.split(words + id_option(service))]
+    count = 2 if given[0] == "canary" else 1
+    return Step(purpose, " ".join(["service", *given[:count]]), tuple(given[count:]))
 
 
 def command(service: ServiceStatus, words: str) -> str:

@@ -148,10 +148,12 @@ class Advice:
             if path not in _INSTEAD:
                 return command, str(refusal)
             service = self.owner.service(given["name"], given["service_id"])
-            return (
-                f"{_INSTEAD[path].format(cluster=cluster, service=service and service.name)}{place}",
-                "",
-            )
+            instead = _INSTEAD[path].format(cluster=cluster, service=service and service.name)
+            if "--may-lose" not in words.split():
+                return instead + place, ""
+            if path == "service canary rollback":
+                return f"{instead} --may-lose{place}", ""
+            return instead + place, "list status.canary.lost in spec.canary.mayLose"
         return command, ""
 
     def _values(self, path: str, arguments: str) -> dict[str, Any] | None:

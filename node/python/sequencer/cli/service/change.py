@@ -54,7 +54,7 @@ def force_promote(
     """Promote a version without the checks of `canary promote`: it answers all messages from one position on.
 
     Start the replicas of the version first. Those of `canary start` get the present state, if they can convert it.
-    Others answer with the state that they have computed, which repairs a service that has diverged. The previous
+    Others answer with the state that they have computed, as the active version does after a divergence. The previous
     version then answers all messages before that position; if it cannot, run `take-over` afterwards. A lower version is
     refused if a higher one has continued the state, or has taken over.
 

@@ -1,0 +1,139 @@
+"""Decides when a replica begins and ends a `Dispute`, and tells the leader and the operator about it.
+
+A replica that is the first to report a difference ends, because its process may be at fault. All others stay when the
+service halts, and so does that one once it is started again: a switch needs a process with the code of the epoch.
+"""
+
+import logging
+from collections.abc import Mapping
+
+from sequencer import _native
+from sequencer._switch_records import SWITCH_CLUSTER_VERSION
+from sequencer.service._dispute import Dispute
+from sequencer.service._divergence import DivergenceError, halt_error
+from sequencer.service._follower import Follower
+from sequencer.service._leader_requests import LeaderRequests
+from sequencer.service._log_reader import LogReader
+from sequencer.service._mode import Mode, Stage
+from sequencer.service._settings import ServiceSettings
+from sequencer.service._snapshots import ReplicaSnapshots
+from sequencer.service.diverged_state import save_diverged_state
+from sequencer.state_machine import Divergence, Kernel
+from sequencer.types import Position
+from sequencer.verdict.service_facts import DISPUTED
+
+_LOG = logging.getLogger(__name__)
+_STATES = {
+    Mode.HALTED: "it computes the state again from the last agreed one",
+    Mode.RECOMPUTED: "it has computed the state again up to here, with the same answers as the log",
+    Mode.CONTRADICTING: "it has computed the state again up to here, with other answers than the log",
+}
+
+
+class Recovery:
+    """The way of one replica out of a divergence."""
+
+    def __init__(
+        self,
+        native: _native.Client,
+        settings: ServiceSettings,
+        follower: Follower,
+        *,
+        snapshots: ReplicaSnapshots,
+        reader: LogReader,
+        requests: LeaderRequests,
+    ) -> None:
+        self._native = native
+        self._settings = settings
+        self._follower = follower
+        self._snapshots = snapshots
+        self._reader = reader
+        self._requests = requests
+        self._given_up = 0
+        """Epoch of the last dispute that has ended without a switch of the state."""
+        self._what = ""
+        self._told: object = None
+
+    @property
+    def may_stay(self) -> bool:
+        """Whether the replica must not end at a difference yet, because the service has halted or may have."""
+        return self._follower.dispute is not None or (self._is_possible and not self._reader.has_read_all)
+
+    @property
+    def _is_possible(self) -> bool:
+        # Changed code would book the past by its own rules.
+        found = self._follower.start.found
+        return (
+            self._settings.replicas > 0
+            and (found is not None and found.cluster_version >= SWITCH_CLUSTER_VERSION)
+            and not self._snapshots.code.names_other_code
+            and self._follower.kernel.epoch > self._given_up
+        )
+
+    def turn(self) -> None:
+        """Begin, continue or end a dispute.
+
+        Raises:
+            DivergenceError: A frame has promoted other replicas, which need no state from this one.
+        """
+        follower = self._follower
+        if (dispute := follower.dispute) is None:
+            reported = follower.kernel.reported if follower.ahead is None else follower.ahead.reported
+            if (reported or follower.kernel.divergence) and self._reader.has_read_all:
+                self._consider(reported)
+        elif dispute.is_hopeless:
+            _LOG.error("the state cannot be computed again: the log behind the last agreed one is gone")
+            self._give_up(dispute)
+        elif self._reader.has_read_all and dispute.announced:
+            if not all(one and follower.start.is_own(one) for one in dispute.announced.values()):
+                raise dispute.error
+            self._give_up(dispute)
+        elif self._reader.has_read_all and follower.stage is Stage.HOLDING:
+            dispute.read_through = follower.ahead
+            if follower.kernel.position < dispute.answered_to:
+                dispute.limit = dispute.answered_to
+                follower.resume()
+
+    def _consider(self, reported: Mapping[int, Divergence]) -> None:
+        follower, kernel, own = self._follower, self._follower.kernel, self._settings.replica
+        if not (kernel.is_in_charge and self._is_possible):
+            return
+        if follower.mode is Mode.DIVERGED and (found := kernel.divergence) is not None:
+            if not self._requests.is_reported:
+                return
+            reported = {own: found, **reported} if found.epoch == kernel.epoch else reported
+        differs_again = kernel.divergence is not None and not self._requests.is_report_new
+        error = halt_error(reported, replica=None if differs_again else own, replicas=self._settings.replicas)
+        if error is not None:
+            self._begin(reported, error)
+
+    def _begin(self, reported: Mapping[int, Divergence], error: DivergenceError) -> None:
+        follower, kernel = self._follower, self._follower.kernel
+        _LOG.error("%s", error)
+        if isinstance(kernel, Kernel) and kernel.stopped is None:
+            save_diverged_state(self._settings.state, kernel)
+        # If the log turns out to be correct, this version continues from here.
+        self._snapshots.save()
+        self._requests.forget_report()
+        first = Position(min(self._reader.position, *(one.cause for one in reported.values())))
+        self._what = f"{DISPUTED} ({', '.join(map(str, sorted(reported)))}), first at position {first}"
+        follower.dispute = Dispute(self._settings.service, kernel.epoch, first, error)
+        follower.try_again()
+
+    def _give_up(self, dispute: Dispute) -> None:
+        self._given_up, self._follower.dispute = dispute.epoch, None
+        self._follower.restart()
+
+    def report(self) -> None:
+        """Report a dispute to the leader as a halt, if there is news; the replica has made its offer."""
+        dispute, kernel = self._follower.dispute, self._follower.kernel
+        if dispute is None or kernel.stopped is not None:
+            return
+        mode = self._follower.mode
+        position = kernel.position if mode.exports else dispute.first
+        if (told := (kernel, mode, position)) != self._told:
+            self._told, state = told, _STATES.get(mode, _STATES[Mode.HALTED])
+            self._native.report_halt(position, f"{self._what}; {state}")
+            if mode.exports:
+                text = "this replica waits for a switch to other code: %s"
+                _LOG.warning(text, state, extra={"facts": {"position": position}})

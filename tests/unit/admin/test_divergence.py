@@ -1,0 +1,182 @@
+"""After a divergence, other code continues from the last agreed state, by the steps that the status advises.
+
+Real: the core, replicas and the command line, on a stepped cluster. The faulty version 2 charges a fee that version 1
+did not, so any recomputation of the past by later rules shows in the balance.
+Checked: each deposit has one answer, and the balance is that of the rules of each deposit's time.
+"""
+
+import itertools
+
+import pytest
+from sequencer._bodies import NO_SKIP
+from sequencer.service import Mode
+from sequencer.service._divergence import DivergenceError
+from sequencer.state_machine import Context, handles
+from sequencer.types import FrameKind
+from sequencer.verdict.service_facts import DISPUTED, DISPUTED_ANSWERS
+from support.machines.bank import Balance, Deposit
+from support.machines.switching_bank import FeeTill, FreeTill
+from support.stepped.desk import open_desk
+
+ODD = 13
+TWO = {"replicas": 2}
+
+
+def odd_till(extra):
+    """Return a version 2 that answers a deposit of 13 cents with further outputs, which `extra` chooses."""
+
+    class OddTill(FeeTill, name="Till"):
+        @handles(Deposit)
+        def deposit(self, deposit: Deposit, ctx: Context) -> None:
+            for cents in extra() if deposit.cents == ODD else ():
+                ctx.emit(Balance(cents))
+            super().deposit(deposit, ctx)
+
+    return OddTill
+
+
+@pytest.fixture
+def desk(tmp_path, monkeypatch, capsys):
+    with open_desk(tmp_path, monkeypatch, capsys) as found:
+        yield found
+
+
+def promote(desk, *machines):
+    """Bring the service to version 2 with the replicas 2, 3, ..., and a balance of 199. Version 1's log is gone."""
+    desk.start(FreeTill, 1, 1)
+    desk.deposit(100)
+    floor, desk.hosts = desk.cluster.end_segment(), {}
+    for number, machine in enumerate(machines, 2):
+        desk.hosts[number] = desk.start(
+            machine, 2, number, settings={"replicas": len(machines)}, may_fail=True
+        )
+    desk.run("force-promote till --version 2")
+    desk.cluster.trim(floor)
+    assert desk.deposit(100) == 199
+
+
+def diverge(desk, *deposits):
+    """Let replica 2 answer deposits before replica 3 sees them, and send one more behind the halt."""
+    desk.programs[3].is_paused = True
+    for cents in deposits:
+        desk.bank.deposit(cents)
+    desk.cluster.run(0.3)
+    desk.programs[3].is_paused = False
+    desk.cluster.run_until(lambda: desk.service.status().diverged)
+    desk.cluster.run(0.3)
+    answered = desk.bank.balances()
+    desk.deposit(1000)
+    assert (desk.bank.balances(), desk.programs[2].error) == (answered, None)
+
+
+def steps(desk):
+    problem = desk.service.health().problem
+    assert problem.code == "service_diverged"
+    return {one.command: one for one in problem.steps}
+
+
+def promote_corrected(desk):
+    assert "--version 3" in steps(desk)["service canary start"].words
+    desk.start(FeeTill, 3, 9)
+    return desk.follow(steps(desk)["service canary promote"])
+
+
+def answers(desk):
+    """Return the number of positive balances in the log, and the number of deposits."""
+    deposits = [one for one in desk.bank.log.frames(kind=FrameKind.MESSAGE) if one.schema_id == 401]
+    return sum(one > 0 for one in desk.bank.balances()), len(deposits)
+
+
+@pytest.mark.parametrize(("way", "balance"), [("promote", 1229), ("rollback", 1231)])
+def test_other_code_continues_behind_the_last_answer_and_rewrites_no_past(desk, way, balance):
+    promote(desk, odd_till(lambda: [-1]), odd_till(lambda: [-2, -3]))
+    diverge(desk, ODD, 20)
+    assert isinstance(desk.programs[3].error, DivergenceError)
+    assert desk.hosts[2].mode is Mode.RECOMPUTED
+    said = (
+        promote_corrected(desk) if way == "promote" else desk.follow(steps(desk)["service canary rollback"])
+    )
+    assert DISPUTED_ANSWERS not in said
+    assert desk.deposit(1) == balance
+    assert answers(desk) == (6, 6)
+    assert (desk.service.health().state, desk.hosts[2].mode) == ("up", Mode.STANDBY)
+
+
+@pytest.mark.parametrize("outputs", [0, 1, 3])
+def test_a_state_that_contradicts_the_log_crosses_only_with_consent(desk, outputs):
+    counter, is_first = itertools.count(1), iter([True])
+    never_equal = odd_till(lambda: [-next(counter) for _ in range(1 if next(is_first, False) else outputs)])
+    promote(desk, never_equal, never_equal)
+    diverge(desk, ODD, 20)
+    # The replica that has reported is started again, and is then the only one.
+    desk.stop(2)
+    desk.stop(3)
+    assert "service run" in steps(desk)
+    assert desk.start(never_equal, 2, 3, settings=TWO).mode is Mode.CONTRADICTING
+    desk.start(FeeTill, 3, 9)
+    assert f"would lose {DISPUTED_ANSWERS}" in desk.refused("canary promote till")
+    assert DISPUTED_ANSWERS in desk.follow(steps(desk)["service canary promote"])
+    assert desk.deposit(1) == 1229
+    assert answers(desk) == (6, 6)
+
+
+def test_a_replica_that_reproduces_the_log_goes_first_and_a_fresh_one_needs_only_the_base(desk):
+    right, wrong = odd_till(lambda: [-1]), odd_till(lambda: [-2])
+    promote(desk, right, wrong)
+    diverge(desk, ODD)
+    desk.stop(2)
+    desk.stop(3)
+    words = steps(desk)["service run"].arguments
+    number, replicas = (int(words[words.index(flag) + 1]) for flag in ("--replica", "--replicas"))
+    assert desk.start(right, 2, number, settings={"replicas": replicas}).mode is Mode.RECOMPUTED
+    assert desk.start(wrong, 2, 7, settings=TWO).mode is Mode.CONTRADICTING
+    assert DISPUTED_ANSWERS not in promote_corrected(desk)
+    assert desk.deposit(1) == 1210
+
+
+@pytest.mark.parametrize("has_marker", [False, True])
+def test_a_state_that_has_gone_wrong_in_memory_is_not_handed_over_from_any_later_snapshot(desk, has_marker):
+    promote(desk, FeeTill, FeeTill)
+    if has_marker:
+        desk.service.snapshot()
+    desk.programs[3].is_paused = True
+    desk.hosts[2].kernel.machine(FeeTill).ballast = b"a bit has flipped"
+    desk.cluster.requester.publish(b"any message")
+    desk.cluster.run(0.2)
+    desk.hosts[2].save()
+    # The difference shows only in the digest at this marker.
+    desk.service.snapshot()
+    desk.programs[3].is_paused = False
+    desk.cluster.run_until(lambda: desk.hosts[2].mode is Mode.RECOMPUTED)
+    corrected = desk.start(FeeTill, 3, 9)
+    assert DISPUTED_ANSWERS not in desk.follow(steps(desk)["service canary promote"])
+    assert (desk.deposit(1), corrected.kernel.machine(FeeTill).ballast) == (199, b"")
+
+
+def test_the_same_version_goes_on_if_the_log_is_correct_and_can_diverge_again(desk):
+    extra = [-1]
+    promote(desk, odd_till(lambda: extra), odd_till(lambda: [-2]))
+    diverge(desk, ODD)
+    desk.follow(steps(desk)["service force-promote"])
+    assert desk.deposit(1) == 1210
+    desk.bank.report(4, desk.bank.log.end, epoch=3)
+    desk.cluster.run_until(lambda: desk.hosts[2].mode is Mode.RECOMPUTED)
+    promote_corrected(desk)
+    assert desk.deposit(1) == 1210
+
+
+def test_inputs_that_a_digest_has_overtaken_get_their_answers_before_the_switch(desk):
+    promote(desk, FeeTill, FeeTill)
+    desk.stop(3)
+    desk.programs[2].is_paused = True
+    desk.bank.deposit(20)
+    desk.bank.report(3, desk.bank.log.end, epoch=2)
+    desk.stop(2)
+    desk.start(FeeTill, 2, 2, settings=TWO)
+    promote_corrected(desk)
+    assert desk.deposit(1) == 218
+    assert answers(desk) == (4, 4)
+
+
+def test_the_operator_advises_no_skip_after_a_divergence():
+    assert DISPUTED.startswith(NO_SKIP)
