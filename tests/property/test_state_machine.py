@@ -142,7 +142,7 @@ def times_of(log: list[twin.Entry]) -> bytes:
 def emitted(kernel: Kernel) -> dict[int, list[tuple[int, int, str, int] | None]]:
     """Return all pending outputs by epoch; without admission, these are all outputs."""
     found: dict[int, list[tuple[int, int, str, int] | None]] = {}
-    for number, version, _, dropped, records, end_at, _, _ in kernel._native.place()[4]:
+    for number, version, _, dropped, records, end_at, *_ in kernel._native.place()[4]:
         if version != kernel.version:
             continue
         assert dropped == 0

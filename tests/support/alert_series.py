@@ -65,10 +65,15 @@ def member(metric: str, number: str = "1", **labels: str) -> str:
     return series(f"sequencer_{metric}", sequencer_cluster="main", pod=f"main-{number}-0", **labels)
 
 
-def replica(metric: str, number: str = "0") -> str:
+def replica(metric: str, number: str = "0", **labels: str) -> str:
     """Return the name of a series of one replica of the service `risk`."""
     return series(
-        f"sequencer_service_{metric}", sequencer_cluster="main", service="risk", version="1", replica=number
+        f"sequencer_service_{metric}",
+        sequencer_cluster="main",
+        service="risk",
+        version="1",
+        replica=number,
+        **labels,
     )
 
 
@@ -160,6 +165,7 @@ def healthy() -> dict[str, str]:
             replica("lag_bytes", number): always(100),
             replica("save_is_failing", number): always(0),
             gateway("save_is_failing", number): always(0),
+            replica("bad_inputs_total", number, reason="undecodable"): always(0),
             member("replica_behind_seconds", service="risk", replica=number): always(0),
             gateway("state", number, state="active"): always(number == "0"),
             gateway("lag_bytes", number): always(100),

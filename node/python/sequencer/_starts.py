@@ -12,6 +12,10 @@ from sequencer._reader_records import OrderKind, encode_order, reader_group
 from sequencer.errors import ConfigError
 from sequencer.types import FrameKind, Position, service_id
 
+STRICT_CLUSTER_VERSION: Final = 5
+"""First cluster version with strict epochs."""
+STRICT_EPOCH: Final = 1
+"""Schema version in the header of a frame that begins a strict epoch."""
 _NAME_BYTES_MAX: Final = 64
 _NAMES_BYTES_MAX: Final = 1024
 
@@ -23,17 +27,21 @@ class ServiceStart(NamedTuple):
         first: Position of the first frame that its state depends on: the announcement, or 0 with history.
         at: End of the announcement. Earlier frames cause no outputs.
         version: Version of its first epoch.
+        is_strict: Whether that epoch is strict; False in the answer of a leader, which lists such epochs apart.
     """
 
     first: Position
     at: Position
     version: int
+    is_strict: bool = False
 
     @classmethod
-    def of(cls, body: bytes, *, sequence: int, cause: int) -> "ServiceStart | None":
+    def of(cls, body: bytes, *, sequence: int, cause: int, schema_version: int) -> "ServiceStart | None":
         """Decode a registration; None if the service begins at that frame, or has begun before."""
         fields = decode_body(FrameKind.SERVICE_REGISTRATION, body) if cause else None
-        return None if fields is None else cls(Position(sequence), Position(cause), fields["version"])
+        if fields is None:
+            return None
+        return cls(Position(sequence), Position(cause), fields["version"], schema_version == STRICT_EPOCH)
 
     @property
     def has_history(self) -> bool:

@@ -17,7 +17,7 @@ import msgspec
 from msgspec import Struct
 
 from sequencer import _native
-from sequencer._starts import ServiceStart
+from sequencer._starts import STRICT_EPOCH, ServiceStart
 from sequencer.types import FrameKind, Position
 
 SWITCH_CLUSTER_VERSION: Final = 3
@@ -203,6 +203,7 @@ class Converted(Struct, frozen=True, kw_only=True):
         version: As in the `SwitchRecord`.
         start: First position of the new epoch: the position in `Exported`.
         digest: Digest of the converted state.
+        is_strict: Whether the new epoch is strict. The leader decides that, and says so in the header of the frame.
     """
 
     request: int
@@ -210,6 +211,7 @@ class Converted(Struct, frozen=True, kw_only=True):
     version: int
     start: int
     digest: int
+    is_strict: bool = False
 
 
 class Void(Struct, frozen=True, kw_only=True):
@@ -287,6 +289,7 @@ def encode(record: Record) -> bytes:
         ValueError: A value does not fit into its field.
     """
     values = msgspec.structs.asdict(record)
+    values.pop("is_strict", None)
     for name in values.keys() & {"text", "problem"}:
         values[name] = values[name].encode(errors="replace")[:TEXT_BYTES_MAX].decode(errors="ignore")
     if isinstance(record, SwitchRecord):
@@ -320,7 +323,9 @@ def read_frame(frame: _native.Frame) -> Record | None:
     if frame.kind != FrameKind.CLUSTER_VERSION:
         return None
     found = _native.decode_record(frame.kind, frame.payload, epoch=frame.epoch, sequence=0)
-    return _decode(*found) if found is not None and found[0] in _TYPES else None
+    if found is None or found[0] not in _TYPES:
+        return None
+    return _decode(found[0], found[1] | {"is_strict": frame.schema_version == STRICT_EPOCH})
 
 
 class Base(NamedTuple):
@@ -369,6 +374,8 @@ class Whereabouts(Struct, frozen=True, kw_only=True):
         epochs: The epoch whose outputs are admitted, and those that `promote` and `rollback` frames have announced.
         pending: Position of the `switch` record that waits for its decision; 0 for none.
         schemas: All schemas of the cluster.
+        strict: Numbers of the strict epochs among the first one and `epochs`.
+        skips: Position and timer of the newest skips in strict epochs.
     """
 
     end: Position
@@ -379,6 +386,8 @@ class Whereabouts(Struct, frozen=True, kw_only=True):
     pending: Position
     schemas: tuple[SchemaRow, ...]
     start: ServiceStart | None = None
+    strict: tuple[int, ...] = ()
+    skips: tuple[tuple[Position, int], ...] = ()
 
 
 def find_base_request() -> bytes:

@@ -134,6 +134,12 @@ CASES: list[tuple[str, Changes, dict[str, str], str]] = [
         "Service trading/risk has stopped at a message that its code cannot process.",
     ),
     (
+        "SequencerServiceSkipsInputs",
+        {replica("bad_inputs_total", reason="undecodable"): f"0+0x44 1+0x{STEPS}"},
+        SERVICE,
+        "Service trading/risk has skipped inputs without handling them.",
+    ),
+    (
         # Replicas that differ end, so only the operator knows.
         "SequencerServiceDiverged",
         {

@@ -65,7 +65,7 @@ class World(Bank):
         return [one.code for one in found.findings if one.verdict == "warning"]
 
     def failing(self):
-        problem = self.service.health().unsaved
+        problem = next(iter(self.service.health().warnings), None)
         return [] if problem is None else problem.facts["replicas"]
 
 

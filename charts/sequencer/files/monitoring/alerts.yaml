@@ -126,6 +126,16 @@ groups:
             process.
           runbook_url: docs/guides/alerts.md#sequencerservicestopped
 
+      - alert: SequencerServiceSkipsInputs
+        expr: |
+          max by (namespace, service) (
+            sum without (reason) (increase(sequencer_service_bad_inputs_total[15m])) * sequencer_service_is_in_charge
+          ) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Service {{ $labels.namespace }}/{{ $labels.service }} has skipped inputs without handling them.
+          runbook_url: docs/guides/alerts.md#sequencerserviceskipsinputs
+
       - alert: SequencerServiceDiverged
         expr: |
           max by (namespace, service) (max_over_time(

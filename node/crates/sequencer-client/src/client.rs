@@ -264,6 +264,11 @@ impl<S: System> Client<S> {
         self.engine.open_outputs(settings)
     }
 
+    /// Changes [`Settings::supported`] for the connections from now on.
+    pub fn announce(&mut self, supported: ClusterVersion) {
+        self.settings.supported = supported;
+    }
+
     /// Queues the output with output sequence `k` in an epoch. The next [`Client::poll`] sends consecutive outputs in one batch; the payload is copied.
     /// Returns false when there is no room or no leader: the output was not queued, and the caller may retry after the next poll. Outputs are not
     /// acknowledged, so the caller keeps each one until it has read it in the log.
@@ -600,7 +605,7 @@ fn hello(settings: &Settings, system: &mut impl System) -> Result<Hello, Disconn
     system.fill_random(&mut nonce).map_err(Disconnect::Connect)?;
     Ok(Hello {
         role: settings.role,
-        supported: ClusterVersion::NEWEST,
+        supported: settings.supported,
         cluster: settings.cluster,
         node: NodeId(0),
         data: [0; 16],

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use sequencer_protocol::{ADDRESS_BYTES_MAX, IDENTITY_BYTES_MAX, Role, SECRET_BYTES_MIN};
-use sequencer_wire::{ClusterId, NAME_BYTES_MAX};
+use sequencer_wire::{ClusterId, ClusterVersion, NAME_BYTES_MAX};
 
 use crate::error::ClientError;
 
@@ -36,6 +36,8 @@ pub struct Settings {
     pub role: Role,
     /// Timeout of replies, without any message from the node; then the client tries another node. It doubles with each consecutive timeout, up to eightfold.
     pub answer_timeout: Duration,
+    /// Newest cluster version whose rules the program knows. A replica whose state machine was built for an earlier release lowers it.
+    pub supported: ClusterVersion,
 }
 
 impl Settings {
@@ -52,6 +54,7 @@ impl Settings {
             secret: None,
             role: Role::Client,
             answer_timeout: Duration::from_secs(2),
+            supported: ClusterVersion::NEWEST,
         }
     }
 

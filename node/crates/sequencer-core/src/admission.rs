@@ -35,7 +35,10 @@ mod retention;
 mod sessions;
 mod starts;
 mod stores;
+mod strict;
 mod switches;
+
+pub use strict::ReplicaBuild;
 
 /// Result of the admission rules for one request.
 pub(crate) type Ruling = Result<Outcome, Refusal>;
@@ -122,7 +125,7 @@ impl Core {
             Request::Open(open) => self.admit_open(open, now),
             Request::Close { session, epoch } => self.admit_close(*session, *epoch, now),
             Request::KeepAlive { session, epoch } => self.hear_session(*session, *epoch, now),
-            Request::Output(output) => self.admit_output(output, self.commit, now),
+            Request::Output(output) => self.admit_output(output, self.commit, Position::START, now),
             Request::OutputAhead { output, basis } => self.admit_output_ahead(output, *basis, now),
             Request::OutputEnd(end) => self.admit_output_end(end, now),
             Request::Progress(progress) => {

@@ -49,6 +49,8 @@ pub(crate) struct Leadership {
     pub(crate) switches: switches::Switches,
     /// Newest cluster version that the archiver supports, according to its last report to this leader.
     pub(crate) archiver: Option<ClusterVersion>,
+    /// Builds of the connected replicas, as of the last request that could begin an epoch.
+    pub(crate) builds: Vec<crate::admission::ReplicaBuild>,
 }
 
 /// Copies of one output from different replicas.

@@ -240,6 +240,7 @@ impl Ledger {
                     progress: ServiceProgress::default(),
                     reports: Vec::new(),
                     skips: Vec::new(),
+                    skipped_at: Position::START,
                     verified: start.map_or(at, |it| it.from),
                     pending: None,
                     versions: Arc::new(Versions { start, ..Versions::default() }),
@@ -267,6 +268,13 @@ impl Ledger {
             }
             Body::ClusterVersion(_) if epoch == 0 => self.apply_record(at, end, fields, body),
             Body::NewTerm(_) | Body::Tick | Body::ClusterVersion(_) => {}
+        }
+        // Each frame with this mark has begun the newest epoch of its service, which is in the journal by now.
+        if fields.schema_version == sequencer_wire::STRICT_EPOCH
+            && self.version >= ClusterVersion::STRICT
+            && let Some(state) = self.services.get_mut(&source)
+        {
+            state.note_strict(state.newest_epoch);
         }
         Ok(())
     }
@@ -301,7 +309,12 @@ impl Ledger {
             Body::Divergence(report) => {
                 push_bounded(&mut state.reports, (epoch, report.replica), REPORTS_MAX)
             }
-            Body::Skip => push_bounded(&mut state.skips, fields.cause, SKIPS_MAX),
+            Body::Skip => {
+                push_bounded(&mut state.skips, fields.cause, SKIPS_MAX);
+                if self.version >= ClusterVersion::STRICT {
+                    state.note_skip(at, fields.cause, fields.source_sequence);
+                }
+            }
             Body::SnapshotMarker(marker) => state.verified = state.verified.max(marker.position),
             _ => unreachable!("the caller passes only frames of services"),
         }

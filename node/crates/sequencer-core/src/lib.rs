@@ -37,6 +37,7 @@ mod transfer;
 mod versions;
 mod voting;
 
+pub use crate::admission::ReplicaBuild;
 pub use crate::claim::ClaimMismatch;
 pub use crate::config::{Config, ConfigError, VOTERS_MAX};
 pub use crate::control_frames::{Admitted, Proposal};

@@ -175,6 +175,18 @@ pub enum Refusal {
     )]
     StartUnsupported { service: u32 },
     #[error(
+        "service {service} is strict, so a replica of a release before 0.4.0 would drop messages without a notice; run it with this release"
+    )]
+    StrictUnsupported { service: u32 },
+    #[error(
+        "service {service} has already handled the input at position {position}, so a skip cannot take it back; `sequencer service status` shows where it has halted"
+    )]
+    SkipTooLate { service: u32, position: Position },
+    #[error(
+        "service {service} has a skip at position {at}; read the log up to there, and send the outputs again"
+    )]
+    SkipUnknown { service: u32, at: Position },
+    #[error(
         "a service with history needs the log before position {floor}, which is trimmed; find that part in an object store first"
     )]
     HistoryTrimmed { floor: Position },
@@ -305,6 +317,7 @@ impl Refusal {
                 | Self::EpochNotOpen { .. }
                 | Self::NotCommitted { .. }
                 | Self::BasisReplaced { .. }
+                | Self::SkipUnknown { .. }
                 | Self::SwitchPending { .. }
                 | Self::TrimHeld { .. }
                 | Self::ChangePending { .. }

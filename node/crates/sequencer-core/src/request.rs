@@ -40,11 +40,11 @@ pub enum Request<'a> {
     },
     /// An output of a service.
     Output(Output<'a>),
-    /// An output of a replica that runs ahead, so its cause may be uncommitted.
+    /// An output of a replica that runs ahead, so its cause may be uncommitted, or of one that names the skips that it knows.
     OutputAhead {
         /// The output.
         output: Output<'a>,
-        /// Term and end of the last frame that the replica has applied.
+        /// Term and end of the last frame that the replica has applied. With the term 0, a committed position up to which it obeys all skips.
         basis: LogEnd,
     },
     /// The last output of an epoch.
@@ -118,6 +118,8 @@ pub enum Request<'a> {
         service: u32,
         /// Position of the frame.
         position: Position,
+        /// In a strict epoch, the id of the timer whose firing at that frame is skipped; 0 for the message in it.
+        timer: u64,
     },
     /// Requests a snapshot of a service at the frame's position, or reports that a snapshot was verified.
     Snapshot {

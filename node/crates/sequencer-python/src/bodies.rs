@@ -160,7 +160,11 @@ pub(crate) fn find_records<'py>(
             && head.source_id() == service
             && let Some(record) = Record::of(&Body::ClusterVersion(head.payload()), head.epoch(), 0)
         {
-            found.push((at.0, end.0, record.variant().name, to_dict(py, record.values())?));
+            let values = to_dict(py, record.values())?;
+            if head.schema_version() == sequencer_wire::STRICT_EPOCH {
+                values.set_item("is_strict", true)?;
+            }
+            found.push((at.0, end.0, record.variant().name, values));
         }
         (rest, at) = (behind, end);
     }

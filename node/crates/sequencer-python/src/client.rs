@@ -13,7 +13,7 @@ use sequencer_client::{
     ClientError, Command, Content, Expected, Filter, Os, OutputSettings, Query, QueryAnswer, QueryOutcome,
     Record, Role, SessionSettings, Settings, SubscribeAt, System, Waker, split_record,
 };
-use sequencer_wire::{ClusterId, LogEnd, Position, Term};
+use sequencer_wire::{ClusterId, ClusterVersion, LogEnd, Position, Term};
 
 use crate::client_event::Heard;
 use crate::direct_call::{OpenCall, wait_for_answer};
@@ -40,6 +40,8 @@ struct State {
     client: AnyClient,
     heard: Heard,
     open_call: Option<OpenCall>,
+    /// Basis of the outputs that have none: see `name_skips`.
+    skips_basis: Option<LogEnd>,
 }
 
 /// Services, schema id and version of the message, whether it is a query, whether the answer may be early, and the accepted schemas.
@@ -190,7 +192,7 @@ impl Client {
     ) -> PyResult<Option<Bound<'py, PyTuple>>> {
         let (py, is_lent) = (token.py(), || self.is_lent.load(Ordering::SeqCst));
         let Some(mut state) = is_lent().then(|| self.state().ok()).flatten() else { return Ok(None) };
-        let State { client, heard, open_call: open_call @ None } = &mut *state else { return Ok(None) };
+        let State { client, heard, open_call: open_call @ None, .. } = &mut *state else { return Ok(None) };
         // The event loop repeats a call that cannot start, and reports the reason.
         let Ok(number) = start_call(client, route, payload, timeout_s, takes_first) else { return Ok(None) };
         *open_call = Some((number, token.clone().unbind()));
@@ -242,6 +244,19 @@ impl Client {
         end_at: Option<u64>,
     ) -> PyResult<usize> {
         self.send_batch(epoch, first_k, records, end_at, None)
+    }
+
+    /// Say in further outputs that they obey all skips in front of a position; 0 says nothing.
+    fn name_skips(&self, before: u64) -> Result<(), Error> {
+        self.state()?.skips_basis =
+            (before > 0).then_some(LogEnd { term: Term::NONE, position: Position(before) });
+        Ok(())
+    }
+
+    /// Tell the nodes that this program knows the rules of cluster versions only up to this one. Call it before the first poll.
+    fn announce(&self, cluster_version: u8) -> Result<(), Error> {
+        self.state()?.client.announce(ClusterVersion(cluster_version));
+        Ok(())
     }
 
     fn send_pending(&self, engine: &Bound<'_, PyAny>) -> PyResult<usize> {
@@ -451,6 +466,7 @@ impl Client {
         basis: Option<LogEnd>,
     ) -> PyResult<usize> {
         let mut state = self.state()?;
+        let basis = basis.or(state.skips_basis);
         let (taken, is_all) = match records.cast::<PyBytes>() {
             Ok(records) => send_records(&mut state.client, epoch, first_k, records.as_bytes(), basis)?,
             Err(_) => send_tuples(&mut state.client, epoch, first_k, records.cast::<PyList>()?, basis)?,
@@ -486,7 +502,7 @@ impl From<AnyClient> for Client {
             Either::Os(os) => Some(os.waker()),
             Either::Memory(_) => None,
         };
-        let state = Mutex::new(State { client, heard: Heard::default(), open_call: None });
+        let state = Mutex::new(State { client, heard: Heard::default(), open_call: None, skips_basis: None });
         Self { state, is_lent: AtomicBool::new(false), waker }
     }
 }

@@ -3,6 +3,7 @@
 
 mod context;
 mod machines;
+mod nesting;
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, TryLockError};
@@ -11,12 +12,10 @@ use pyo3::exceptions::{PyRuntimeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyTuple, PyType};
 use sequencer_service::python::{
-    BadInputs, Batch, Differs, Figures, HandlerGauge, PythonCopying, Told, differs, told,
+    BadInputs, Batch, Differs, Figures, HandlerGauge, PythonCopying, Skipping, Skips, Told, differs,
+    settings, told,
 };
-use sequencer_service::{
-    BadInputPolicy, Divergence, Epoch, Halt, Head, KernelSettings, Outbox, Place, Schema, Stop, Trouble,
-    Unfit,
-};
+use sequencer_service::{Divergence, Epoch, Halt, Head, Outbox, Place, Schema, Stop, Trouble, Unfit};
 use sequencer_wire::{Diverged, FrameKind};
 
 pub(crate) use context::{MachineContext, ServiceClock};
@@ -26,8 +25,9 @@ use machines::{Machines, Routes};
 
 /// Schema id, schema version, cause and payload of an output.
 type Record = (u16, u16, u64, Vec<u8>);
-/// Number, version, start, number of outputs before the records, records, end, sequence of the last output in the log, whether the log contains the end.
-type SavedEpoch = (u32, u64, u64, u64, Vec<Record>, Option<u64>, u64, bool);
+/// Number, version, start, number of outputs before the records, records, end, sequence of the last output in the log, whether the log contains the end,
+/// whether it is strict.
+type SavedEpoch = (u32, u64, u64, u64, Vec<Record>, Option<u64>, u64, bool, bool);
 /// Position, schema id, schema version, whether a timer ran, the reason, and the exception or the detail.
 type PyStop<'py> = (u64, u16, u16, bool, &'static str, Option<Bound<'py, PyAny>>);
 
@@ -58,7 +58,7 @@ impl Engine {
 }
 
 fn stop<'py>(py: Python<'py>, outcome: Result<(), Halt<PyErr>>) -> PyResult<Option<PyStop<'py>>> {
-    let Stop { position, schema, is_timer, trouble } = match outcome {
+    let Stop { position, schema, timer, trouble } = match outcome {
         Ok(()) => return Ok(None),
         Err(Halt::Frame(error)) => return Err(Error::from(error).into()),
         Err(Halt::Stopped(stop)) => stop,
@@ -71,7 +71,7 @@ fn stop<'py>(py: Python<'py>, outcome: Result<(), Halt<PyErr>>) -> PyResult<Opti
         Trouble::Recomputes => ("recomputes", None),
         Trouble::StartsEarlier => ("starts_earlier", None),
     };
-    Ok(Some((position, schema.id, schema.version, is_timer, reason, detail)))
+    Ok(Some((position, schema.id, schema.version, timer != 0, reason, detail)))
 }
 
 /// Returns the payloads of inputs.
@@ -133,18 +133,9 @@ impl Engine {
         replica: u32,
         bad_input: &str,
         progress_bytes: u64,
-        skips: BTreeSet<u64>,
+        skips: Skips,
     ) -> PyResult<Self> {
-        let bad_input = match bad_input {
-            "skip" => BadInputPolicy::Skip,
-            "stop" => BadInputPolicy::Stop,
-            other => {
-                return Err(PyValueError::new_err(format!(
-                    "bad_input must be 'skip' or 'stop', not {other:?}"
-                )));
-            }
-        };
-        let settings = KernelSettings { service, version, replica, bad_input, progress_bytes, skips };
+        let settings = settings((service, version, replica), bad_input, progress_bytes, skips)?;
         let routes = Routes::read(&runner)?;
         let (handled, answered) = routes.schemas();
         let (undecodable, reject, leak) = errors;
@@ -204,8 +195,23 @@ impl Engine {
         Ok(sequencer_service::python::begin_at(&mut *self.engine()?, start))
     }
 
-    fn skips(&self) -> PyResult<Vec<u64>> {
-        Ok(self.engine()?.settings().skips.iter().copied().collect())
+    fn skips(&self) -> PyResult<Skips> {
+        Ok(sequencer_service::python::skips(&*self.engine()?))
+    }
+
+    /// Say that an epoch is strict; return False if the state has a part of it by other rules.
+    fn expect_strict(&self, epoch: u32) -> PyResult<bool> {
+        Ok(self.engine()?.expect_strict(epoch))
+    }
+
+    fn skipping(&self) -> PyResult<Skipping> {
+        Ok(sequencer_service::python::skipping(&*self.engine()?))
+    }
+
+    /// Return the next id, if the next frame would otherwise repeat one; 0 if not.
+    fn next_id(&self) -> PyResult<u64> {
+        let engine = self.engine()?;
+        Ok(engine.program.clock.get().ids().carried_to(engine.position()))
     }
 
     fn figures(&self) -> PyResult<Figures> {
@@ -329,6 +335,7 @@ impl Engine {
                 it.end_at,
                 it.admitted,
                 it.is_closed,
+                it.is_strict,
             ))?;
         }
         let reported = place.reported.iter().map(differs).collect();
@@ -347,8 +354,9 @@ impl Engine {
         index: usize,
         epochs: Vec<SavedEpoch>,
         reported: Vec<Differs>,
+        next_id: u64,
     ) -> PyResult<Option<u32>> {
-        let epoch = |(number, version, start, dropped, records, end_at, admitted, is_closed): SavedEpoch| {
+        let epoch = |(number, version, start, dropped, records, end_at, admitted, is_closed, is_strict): SavedEpoch| {
             let mut outbox = Outbox::default();
             for (id, version, cause, payload) in records {
                 outbox.push(Schema { id, version }, cause, &payload);
@@ -359,6 +367,7 @@ impl Engine {
                 version,
                 start,
                 is_own,
+                is_strict,
                 records: outbox,
                 dropped,
                 head,
@@ -375,7 +384,16 @@ impl Engine {
         };
         let epochs = epochs.into_iter().map(epoch).collect();
         let reported = reported.into_iter().map(report).collect();
-        match self.engine()?.start_at(Place { version, position, time_ns, mark, index, epochs, reported }) {
+        match self.engine()?.start_at(Place {
+            version,
+            position,
+            time_ns,
+            mark,
+            index,
+            epochs,
+            reported,
+            next_id,
+        }) {
             Ok(()) => Ok(None),
             Err(Unfit::Owes(epoch)) => Ok(Some(epoch)),
             Err(Unfit::Damaged) => {

@@ -143,6 +143,11 @@ impl<D: Disk> Replica<D> {
         self.core.note_archiver(version);
     }
 
+    /// See [`Core::note_builds`].
+    pub fn note_builds(&mut self, builds: Vec<sequencer_core::ReplicaBuild>) {
+        self.core.note_builds(builds);
+    }
+
     /// Cluster version that a release must support to open the data of this member.
     pub fn required_version(&self) -> ClusterVersion {
         self.log.required_version()

@@ -3,12 +3,11 @@
 use sequencer_wire::FrameKind;
 
 use crate::failure::Failure;
+use crate::ids::Ids;
 use crate::machine::Schema;
 use crate::outbox::Outbox;
 use crate::random::Random;
 use crate::timers::{NEVER_NS, Timers};
-
-const IDS_PER_INPUT_BITS: u32 = 10;
 
 /// Sender of an input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,8 +43,7 @@ pub struct Moment {
 pub(crate) struct Means {
     pub(crate) timers: Timers,
     pub(crate) random: Random,
-    pub(crate) ids_at: u64,
-    pub(crate) ids: u64,
+    pub(crate) ids: Ids,
 }
 
 /// Context of a handler: emits outputs, sets timers, and provides time, ids and random numbers. All values are the same on every replica.
@@ -109,14 +107,7 @@ impl Context<'_> {
     /// # Errors
     /// [`Failure`]: more than 1024 ids are requested for one input.
     pub fn new_id(&mut self) -> Result<u64, Failure> {
-        let Self { moment: Moment { position, .. }, means, .. } = self;
-        if means.ids_at != *position {
-            (means.ids_at, means.ids) = (*position, 0);
-        }
-        if means.ids >> IDS_PER_INPUT_BITS != 0 {
-            return Err(Failure::new("a handler can create at most 1024 ids for one input"));
-        }
-        means.ids += 1;
-        Ok(*position << IDS_PER_INPUT_BITS | (means.ids - 1))
+        let id = self.means.ids.take(self.moment.position);
+        id.ok_or_else(|| Failure::new("a handler can create at most 1024 ids for one input"))
     }
 }

@@ -5,17 +5,18 @@
 
 mod apply;
 mod progress;
+mod skips;
 mod starts;
 mod versions;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use sequencer_wire::{ServiceStart, WireError};
+use sequencer_wire::ServiceStart;
 
 use crate::epochs::{Awaited, Epoch, Epochs, NOWHERE, runner_of};
 use crate::failure::{BadInput, BadInputPolicy, BadInputReason};
-use crate::frame_header::Walk;
+use crate::ids::Ids;
 use crate::machine::Schema;
 use crate::meter::{Gauge, Meter};
 use crate::outbox::OutputBatch;
@@ -52,14 +53,37 @@ pub struct KernelSettings {
     pub progress_bytes: u64,
     /// Known positions of inputs that the log skips; see [`Engine::look_ahead`].
     pub skips: BTreeSet<u64>,
+    /// Known firings of timers that the log skips in strict epochs: position, and number of the timer.
+    pub timer_skips: BTreeSet<(u64, u64)>,
 }
 
 impl KernelSettings {
     /// Returns the settings of replica 0, which skips undecodable messages and measures progress only on request.
     #[must_use]
     pub fn new(service: u32, version: u64) -> Self {
-        let skips = BTreeSet::new();
-        Self { service, version, replica: 0, bad_input: BadInputPolicy::Skip, progress_bytes: 0, skips }
+        let (skips, timer_skips) = (BTreeSet::new(), BTreeSet::new());
+        Self {
+            service,
+            version,
+            replica: 0,
+            bad_input: BadInputPolicy::Skip,
+            progress_bytes: 0,
+            skips,
+            timer_skips,
+        }
+    }
+
+    /// Adds the skip of a timer's firing at a position; of the input there if `timer` is 0.
+    pub fn add_skip(&mut self, at: u64, timer: u64) {
+        if timer == 0 {
+            self.skips.insert(at);
+        } else {
+            self.timer_skips.insert((at, timer));
+        }
+    }
+
+    fn has_skip(&self, at: u64, timer: u64) -> bool {
+        if timer == 0 { self.skips.contains(&at) } else { self.timer_skips.contains(&(at, timer)) }
     }
 }
 
@@ -91,6 +115,23 @@ pub struct Place {
     pub epochs: Vec<Epoch>,
     /// Divergence reports of the current epoch, so that a halted service stays halted after a restart.
     pub reported: Vec<Divergence>,
+    /// See [`Ids::carried_to`].
+    pub next_id: u64,
+}
+
+/// The input that a state machine handles, for the report if it fails.
+#[derive(Debug, Clone, Copy)]
+struct Acting {
+    at: u64,
+    schema: Schema,
+    /// Number of the timer that runs; 0 for none.
+    timer: u64,
+}
+
+impl Acting {
+    fn frame(at: u64, schema: Schema) -> Self {
+        Self { at, schema, timer: 0 }
+    }
 }
 
 /// Reason why this version cannot start from a place.
@@ -130,8 +171,7 @@ pub struct Engine<P: Program> {
     alarm: u64,
     /// The next regular progress is measured at the first input from this position on.
     mark: u64,
-    /// Current input, for the report if a state machine fails: position, schema, and whether a timer runs.
-    acting: (u64, Schema, bool),
+    acting: Acting,
     taken: Option<Progress>,
     told: Option<Progress>,
     copying: Option<Box<dyn Copying>>,
@@ -145,6 +185,13 @@ pub struct Engine<P: Program> {
     meter: Option<Meter>,
     /// Start of a service that was announced; it matters only until epoch 1 has begun.
     start: Option<ServiceStart>,
+    /// Whether that epoch is strict.
+    is_first_strict: bool,
+    /// Position of the snapshot or export from which the engine has started; 0 for none.
+    began_at: u64,
+    /// The engine has searched the log for skips up to here, after its stop.
+    looked_to: u64,
+    overtaken_at: Option<u64>,
 }
 
 impl<P: Program> Engine<P> {
@@ -165,7 +212,7 @@ impl<P: Program> Engine<P> {
             // Check every frame until the service is registered.
             alarm: 0,
             mark,
-            acting: (0, Schema { id: 0, version: 0 }, false),
+            acting: Acting::frame(0, Schema { id: 0, version: 0 }),
             taken: None,
             told: None,
             copying: None,
@@ -177,6 +224,10 @@ impl<P: Program> Engine<P> {
             failed_ahead: BTreeSet::new(),
             meter: None,
             start: None,
+            is_first_strict: false,
+            began_at: 0,
+            looked_to: 0,
+            overtaken_at: None,
         }
     }
 
@@ -227,6 +278,12 @@ impl<P: Program> Engine<P> {
         !self.state.epochs.known.is_empty()
     }
 
+    /// Returns the number of the timer at which the engine has stopped; 0 if it has stopped at a message, or not at all.
+    #[must_use]
+    pub fn stopped_timer(&self) -> u64 {
+        if self.is_stopped { self.acting.timer } else { 0 }
+    }
+
     /// Returns the epoch at `position`; 0 before the registration.
     #[must_use]
     pub fn epoch(&self) -> u32 {
@@ -256,12 +313,12 @@ impl<P: Program> Engine<P> {
         self.state.epochs.current().is_some_and(|epoch| epoch.is_own)
     }
 
-    /// Returns the newest messages that could not be decoded, at most 16.
+    /// Returns the newest inputs that were not handled, at most 16.
     pub fn bad_inputs(&self) -> impl Iterator<Item = &BadInput> {
         self.bad_inputs.iter()
     }
 
-    /// Returns the numbers of undecodable messages since the engine was created, by reason in the order of [`BadInputReason::ALL`].
+    /// Returns the numbers of such inputs since the engine was created, by reason in the order of [`BadInputReason::ALL`].
     #[must_use]
     pub fn bad_input_counts(&self) -> &[u64] {
         &self.bad_input_counts
@@ -363,15 +420,6 @@ impl<P: Program> Engine<P> {
         self.state.reported()
     }
 
-    /// While stopped, looks for skips further on in the log. Returns whether the log skips the input at which the engine stopped. If so, create an engine
-    /// from the newest snapshot (or a new one) with the skips of this one, and apply the log again from there.
-    ///
-    /// # Errors
-    /// [`WireError`]: the bytes are not whole frames.
-    pub fn look_ahead(&mut self, frames: &[u8], at: u64) -> Result<bool, WireError> {
-        self.look_ahead_in(&mut Walk::new(frames, at))
-    }
-
     // Starting.
 
     /// Returns the place of the replica in the log, for a snapshot.
@@ -385,6 +433,7 @@ impl<P: Program> Engine<P> {
             index: self.state.epochs.index,
             epochs: self.state.epochs.known.clone(),
             reported: self.state.reported().copied().collect(),
+            next_id: self.program.ids().carried_to(self.position),
         }
     }
 
@@ -417,7 +466,8 @@ impl<P: Program> Engine<P> {
         }
         self.state.epochs.index = place.index;
         self.state.load_reported(place.reported);
-        (self.position, self.time_ns) = (place.position, place.time_ns);
+        (self.position, self.began_at, self.time_ns) = (place.position, place.position, place.time_ns);
+        self.program.set_ids(Ids::from(place.next_id));
         if self.is_registered() {
             if self.settings.progress_bytes > 0 {
                 self.mark = place.mark.min(self.mark_after(place.position));
@@ -427,22 +477,14 @@ impl<P: Program> Engine<P> {
         Ok(())
     }
 
-    fn skip_bad_input(&mut self, position: u64, schema: Schema, reason: BadInputReason, detail: String) {
-        self.bad_input_counts[reason as usize] += 1;
-        if self.bad_inputs.len() == BAD_INPUTS_KEPT {
-            self.bad_inputs.pop_front();
-        }
-        self.bad_inputs.push_back(BadInput { position, schema, reason, detail });
-    }
-
     /// Stops at an input, and keeps the outputs that were emitted before it.
     fn stop(&mut self, trouble: crate::program::Trouble<P::Fault>) -> Stop<P::Fault> {
-        let (position, schema, is_timer) = self.acting;
+        let Acting { at: position, schema, timer } = self.acting;
         let epochs = &mut self.state.epochs;
         if let Some(epoch) = epochs.known.get_mut(epochs.index) {
             epoch.records.take_back(position);
         }
         (self.position, self.is_stopped) = (position, true);
-        Stop { position, schema, is_timer, trouble }
+        Stop { position, schema, timer, trouble }
     }
 }

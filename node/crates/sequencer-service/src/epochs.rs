@@ -37,6 +37,8 @@ pub struct Epoch {
     pub start: u64,
     /// Whether it belongs to the version of this replica, also after a return to the code of a previous one.
     pub is_own: bool,
+    /// Whether it is strict: see `engine::skips`.
+    pub is_strict: bool,
     /// Outputs that are still needed.
     pub records: Outbox,
     /// Number of outputs before `records`.
@@ -77,6 +79,8 @@ impl Epoch {
             self.records.truncate(self.records.len() - 1);
             self.end_at = None;
         }
+        self.sent = self.sent.min(self.records.len());
+        self.head = self.head.min(self.sent);
     }
 
     /// Returns whether a position lies in this epoch or behind it. The history of a service belongs to its first epoch.
@@ -241,9 +245,9 @@ impl Epochs {
     }
 
     /// Adds an epoch that the log announces.
-    pub(crate) fn begin(&mut self, number: u32, version: u64, start: u64) {
+    pub(crate) fn begin(&mut self, number: u32, version: u64, start: u64, is_strict: bool) {
         let is_own = runner_of(version) == runner_of(self.version);
-        self.known.push(Epoch { number, version, start, is_own, ..Epoch::default() });
+        self.known.push(Epoch { number, version, start, is_own, is_strict, ..Epoch::default() });
     }
 
     /// Returns whether an epoch is newer than all known ones. An engine that continues an export may meet the announcements of others behind its start.
@@ -252,9 +256,9 @@ impl Epochs {
     }
 
     /// Closes all epochs without sending their outputs, and begins one of no version at a `converted` record.
-    pub(crate) fn pass_to(&mut self, number: u32, start: u64) {
+    pub(crate) fn pass_to(&mut self, number: u32, start: u64, is_strict: bool) {
         self.known.truncate(self.index + 1);
-        self.begin(number, NOBODY, start);
+        self.begin(number, NOBODY, start, is_strict);
         self.end_current();
         for epoch in &mut self.known[..self.index] {
             (epoch.head, epoch.sent, epoch.is_closed) = (epoch.records.len(), epoch.records.len(), true);
@@ -308,8 +312,8 @@ mod tests {
     #[test]
     fn an_epoch_of_another_version_is_awaited_until_its_end_is_read_and_its_outputs_are_kept_on_request() {
         let mut epochs = Epochs::new(2);
-        epochs.begin(1, 1, 0);
-        epochs.begin(2, 2, 100);
+        epochs.begin(1, 1, 0, false);
+        epochs.begin(2, 2, 100, false);
         let schema = crate::machine::Schema { id: 3, version: 1 };
         epochs.known[0].records.push(schema, 8, b"forgotten");
         epochs.compact();
@@ -334,11 +338,11 @@ mod tests {
     #[test]
     fn an_epoch_called_off_leaves_the_one_to_return_to() {
         let mut epochs = Epochs::new(1);
-        epochs.begin(1, 1, 0);
-        epochs.begin(2, 2, 100);
+        epochs.begin(1, 1, 0, false);
+        epochs.begin(2, 2, 100, false);
         epochs.end_current();
         epochs.known[0].is_closed = true;
-        epochs.begin(3, 3, 900);
+        epochs.begin(3, 3, 900, false);
         epochs.prune();
         epochs.cancel(3, 200);
         assert_eq!(epochs.version_before(), Some(1));
@@ -347,9 +351,9 @@ mod tests {
     #[test]
     fn a_version_that_is_promoted_again_and_again_remembers_only_the_one_that_it_continues() {
         let mut epochs = Epochs::new(3);
-        epochs.begin(1, 1, 0);
+        epochs.begin(1, 1, 0, false);
         for number in 2..50 {
-            epochs.begin(number, u64::from(number.min(3)), u64::from(number) * 100);
+            epochs.begin(number, u64::from(number.min(3)), u64::from(number) * 100, false);
             epochs.known[epochs.index].is_closed = true;
             epochs.end_current();
             epochs.prune();

@@ -26,16 +26,16 @@ pub struct Rejection {
     pub payload: Vec<u8>,
 }
 
-/// Treatment of messages that cannot be decoded; must be the same on every replica.
+/// Treatment of messages that cannot be decoded; must be the same on every replica. In a strict epoch, it concerns only the messages of clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BadInputPolicy {
-    /// Every replica skips the message, and counts and reports it.
+    /// Every replica skips the message, and counts and reports it. In a strict epoch, it gets a notice.
     Skip,
     /// The service stops at the message until an operator skips it.
     Stop,
 }
 
-/// Reason why a message cannot be decoded.
+/// Reason why an input reached no handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum BadInputReason {
@@ -47,11 +47,14 @@ pub enum BadInputReason {
     NoUpcaster,
     /// The message is a query to this service, and the state machine does not answer its schema.
     NoAnswer,
+    /// The log skips the input.
+    Skipped,
 }
 
 impl BadInputReason {
     /// All reasons, in the order of their numbers.
-    pub const ALL: [Self; 4] = [Self::Undecodable, Self::TooNew, Self::NoUpcaster, Self::NoAnswer];
+    pub const ALL: [Self; 5] =
+        [Self::Undecodable, Self::TooNew, Self::NoUpcaster, Self::NoAnswer, Self::Skipped];
 
     /// Returns the name of the reason in metrics and logs.
     #[must_use]
@@ -61,18 +64,19 @@ impl BadInputReason {
             Self::TooNew => "too_new",
             Self::NoUpcaster => "no_upcaster",
             Self::NoAnswer => "no_answer",
+            Self::Skipped => "skipped",
         }
     }
 }
 
-/// Message that could not be decoded and reached no handler.
+/// Input that reached no handler.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BadInput {
     /// Position of the message.
     pub position: u64,
     /// Schema of the message.
     pub schema: crate::Schema,
-    /// Reason why it could not be decoded.
+    /// Reason why it was not handled.
     pub reason: BadInputReason,
     /// Description of the error.
     pub detail: String,

@@ -138,11 +138,11 @@ fn lacking(version: u64, position: u64) -> Stop<Fault> {
         "the service returns to the code of version {code}, which a state machine in Rust cannot run"
     );
     let trouble = Trouble::Failed(Fault { step: "promote", why });
-    Stop { position, schema: Schema { id: 0, version: 0 }, is_timer: false, trouble }
+    Stop { position, schema: Schema { id: 0, version: 0 }, timer: 0, trouble }
 }
 
 fn poison(stop: Stop<Fault>, service: u32) -> Poison {
-    let Stop { position, schema, is_timer, trouble } = stop;
+    let Stop { position, schema, timer, trouble } = stop;
     let (step, why) = match trouble {
         Trouble::Failed(Fault { step, why }) => (step, why),
         Trouble::BadInput(reason, detail) => ("decode", format!("{}: {detail}", reason.word())),
@@ -153,7 +153,7 @@ fn poison(stop: Stop<Fault>, service: u32) -> Poison {
         }
         Trouble::Recomputes => unreachable!("a state machine in Rust runs the code of only one version"),
     };
-    let what = if is_timer {
+    let what = if timer != 0 {
         "a timer".to_owned()
     } else {
         format!("schema {} version {}", schema.id, schema.version)

@@ -12,11 +12,13 @@ mod engine;
 mod epochs;
 mod failure;
 mod frame_header;
+mod ids;
 mod kernel;
 mod lookahead;
 mod machine;
 mod meter;
 mod native;
+mod notice;
 mod outbox;
 mod program;
 #[cfg(feature = "python")]
@@ -32,6 +34,7 @@ pub use engine::{Change, Copying, Engine, Halt, InputCounts, KernelSettings, Pla
 pub use epochs::{Awaited, Epoch};
 pub use failure::{BadInput, BadInputPolicy, BadInputReason, Failure, Poison, Rejection, Undecodable};
 pub use frame_header::Head;
+pub use ids::Ids;
 pub use kernel::{ApplyError, Continued, Export, Kernel, StateFacts, TransferError, Unanswered};
 pub use lookahead::{Lookahead, Replaced, ordinary_prefix};
 pub use machine::{BadState, Handled, Invariant, Message, Schema, StateMachine};

@@ -6,6 +6,7 @@ use crate::context::{Context, Means, Moment, NO_SOURCE};
 use crate::epochs::{Epoch, NOWHERE};
 use crate::failure::{BadInputReason, Failure};
 use crate::frame_header::Head;
+use crate::ids::Ids;
 use crate::machine::{Handled, Message, StateMachine};
 use crate::outbox::Outbox;
 use crate::program::{Program, Trouble};
@@ -35,7 +36,7 @@ pub struct Native<M> {
 impl<M: StateMachine> Native<M> {
     pub(crate) fn new(service: u32) -> Self {
         let random = Random::of(service, M::NAME);
-        let means = Means { timers: Timers::new(Vec::new(), 1), random, ids_at: NOWHERE, ids: 0 };
+        let means = Means { timers: Timers::new(Vec::new(), 1), random, ids: Ids::default() };
         Self { machine: M::new(), means, step: "", scratch: Vec::new() }
     }
 
@@ -84,6 +85,14 @@ impl<M: StateMachine> Program for Native<M> {
 
     fn take_due(&mut self, time_ns: u64, barrier: u64) -> Option<Timer> {
         self.means.timers.take_due(time_ns, barrier)
+    }
+
+    fn ids(&self) -> Ids {
+        self.means.ids
+    }
+
+    fn set_ids(&mut self, ids: Ids) {
+        self.means.ids = ids;
     }
 
     fn on_timer(&mut self, timer: &Timer, at: u64, time_ns: u64, outbox: &mut Outbox) -> Result<(), Fault> {

@@ -3,6 +3,7 @@
 use crate::epochs::Epoch;
 use crate::failure::BadInputReason;
 use crate::frame_header::Head;
+use crate::ids::Ids;
 use crate::outbox::Outbox;
 use crate::timers::Timer;
 
@@ -30,8 +31,8 @@ pub struct Stop<F> {
     pub position: u64,
     /// Schema of the input; 0 for a timer.
     pub schema: crate::Schema,
-    /// Whether a timer failed.
-    pub is_timer: bool,
+    /// Number of the timer that failed; 0 for none.
+    pub timer: u64,
     /// Reason of the stop.
     pub trouble: Trouble<F>,
 }
@@ -51,6 +52,18 @@ pub trait Program {
     fn next_timer(&self) -> u64;
     /// Removes and returns the first timer that is due at `time_ns` and has a number below `barrier`.
     fn take_due(&mut self, time_ns: u64, barrier: u64) -> Option<Timer>;
+    /// Returns the source of ids.
+    fn ids(&self) -> Ids;
+    /// Replaces the source of ids.
+    fn set_ids(&mut self, ids: Ids);
+
+    /// Says before each call of a state machine whether the epoch is strict.
+    fn set_strict(&mut self, _is_strict: bool) {}
+
+    /// Returns whether the handlers of a schema want a notice, instead of a stop, for an output of a service that they cannot decode.
+    fn wants_notice(&self, _schema: u16) -> bool {
+        false
+    }
 
     /// Runs a timer at a frame.
     ///

@@ -50,6 +50,11 @@ pub type Facts = (&'static str, Option<u32>, u64, bool, u64, u64, u64);
 /// Fields of [`Export`](crate::Export).
 pub type Exported<'py> = (Bound<'py, PyBytes>, Facts, bool);
 
+/// Known skips. Each has the position of its input in the lower 64 bits, and above them the number of a timer, or 0.
+pub type Skips = BTreeSet<u128>;
+/// [`Engine::is_strict`], [`Engine::skips_obeyed_to`], [`Engine::overtaken_at`] and [`Engine::stopped_timer`].
+pub type Skipping = (bool, u64, Option<u64>, u64);
+
 /// Fields of [`ServiceStart`].
 pub type Start = (u64, u64, u64);
 
@@ -98,19 +103,10 @@ impl<M: StateMachine> Hosted<M> {
         (service, version, replica): (u32, u64, u32),
         bad_input: &str,
         progress_bytes: u64,
-        skips: BTreeSet<u64>,
+        skips: Skips,
         snapshot: Option<&[u8]>,
     ) -> PyResult<Self> {
-        let bad_input = match bad_input {
-            "skip" => BadInputPolicy::Skip,
-            "stop" => BadInputPolicy::Stop,
-            other => {
-                return Err(PyValueError::new_err(format!(
-                    "bad_input must be 'skip' or 'stop', not {other:?}"
-                )));
-            }
-        };
-        let settings = KernelSettings { service, version, replica, bad_input, progress_bytes, skips };
+        let settings = settings((service, version, replica), bad_input, progress_bytes, skips)?;
         let kernel = match snapshot {
             None => Kernel::new(settings),
             Some(snapshot) => {
@@ -153,10 +149,21 @@ impl<M: StateMachine> Hosted<M> {
         begin_at(&mut self.kernel, start)
     }
 
-    /// Returns the known positions of inputs that the log skips.
+    /// Returns the known skips.
     #[must_use]
-    pub fn skips(&self) -> Vec<u64> {
-        self.kernel.settings().skips.iter().copied().collect()
+    pub fn skips(&self) -> Skips {
+        skips(&self.kernel)
+    }
+
+    /// Tells the kernel that an epoch is strict; see [`Engine::expect_strict`].
+    pub fn expect_strict(&mut self, epoch: u32) -> bool {
+        self.kernel.expect_strict(epoch)
+    }
+
+    /// Returns where the kernel stands with skips.
+    #[must_use]
+    pub fn skipping(&self) -> Skipping {
+        skipping(&self.kernel)
     }
 
     /// Returns the numbers of the engine.
@@ -339,6 +346,41 @@ fn refused(py: Python<'_>, error: &TransferError) -> PyErr {
 
 fn stop(poison: &Poison) -> Stop {
     (poison.position, poison.schema.id, poison.schema.version, poison.step, poison.to_string())
+}
+
+/// Converts plain values to the settings of an engine.
+///
+/// # Errors
+/// `ValueError`: the policy is unknown.
+pub fn settings(
+    (service, version, replica): (u32, u64, u32),
+    bad_input: &str,
+    progress_bytes: u64,
+    skips: Skips,
+) -> PyResult<KernelSettings> {
+    let bad_input = match bad_input {
+        "skip" => BadInputPolicy::Skip,
+        "stop" => BadInputPolicy::Stop,
+        other => {
+            return Err(PyValueError::new_err(format!("bad_input must be 'skip' or 'stop', not {other:?}")));
+        }
+    };
+    let mut settings =
+        KernelSettings { replica, bad_input, progress_bytes, ..KernelSettings::new(service, version) };
+    skips.into_iter().for_each(|skip| settings.add_skip(skip as u64, (skip >> 64) as u64));
+    Ok(settings)
+}
+
+/// Returns the known skips of an engine.
+pub fn skips<P: Program>(engine: &Engine<P>) -> Skips {
+    let KernelSettings { skips, timer_skips, .. } = engine.settings();
+    let all = skips.iter().map(|at| (*at, 0)).chain(timer_skips.iter().copied());
+    all.map(|(at, timer)| u128::from(timer) << 64 | u128::from(at)).collect()
+}
+
+/// Returns where an engine stands with skips.
+pub fn skipping<P: Program>(engine: &Engine<P>) -> Skipping {
+    (engine.is_strict(), engine.skips_obeyed_to(), engine.overtaken_at(), engine.stopped_timer())
 }
 
 /// Tells an engine where its service starts; see [`Engine::begin_at`].

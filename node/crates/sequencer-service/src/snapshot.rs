@@ -7,7 +7,9 @@
 //!    u64 count and text of its records; reports
 //!  timers: u64 next number, u64 count, and for each: u64 number, u64 due in ns, u32 kind, text payload
 //!  reports, which format 1 does not have: u64 count, and for each: u32 epoch, u64 k, u64 cause, u32 replica, u8 what, u64 expected, u64 actual
+//!  behind them in format 3: u64 next id, and for each epoch: u8 strict
 //! ```
+//! Only a state with a strict epoch or a carried id has format 3, so earlier releases read all others.
 
 use sequencer_wire::Diverged;
 use xxhash_rust::xxh3::xxh3_64;
@@ -18,7 +20,9 @@ use crate::replica_state::Divergence;
 use crate::timers::{Timer, Timers};
 
 const MAGIC: &[u8; 8] = b"seqnativ";
-const FORMAT: u32 = 2;
+const FORMAT: u32 = 3;
+/// Newest format without strict epochs.
+const FORMAT_WITHOUT_STRICT: u32 = 2;
 /// Newest format without divergence reports.
 const FORMAT_WITHOUT_REPORTS: u32 = 1;
 const HEAD_BYTES: usize = 32;
@@ -93,7 +97,7 @@ impl Saved {
     pub(crate) fn pack(&self) -> Vec<u8> {
         let mut body = Vec::with_capacity(self.state.len() + 1024);
         body.extend(self.service.to_le_bytes());
-        let Place { version, position, time_ns, mark, index, ref epochs, ref reported } = self.place;
+        let Place { version, position, time_ns, mark, index, ref epochs, ref reported, next_id } = self.place;
         for number in [version, position, time_ns, mark, self.random, index as u64] {
             body.extend(number.to_le_bytes());
         }
@@ -121,9 +125,14 @@ impl Saved {
             body.push(report.what as u8);
             body.extend([report.expected, report.actual].map(u64::to_le_bytes).as_flattened());
         }
+        let needs_newest = next_id > 0 || epochs.iter().any(|epoch| epoch.is_strict);
+        if needs_newest {
+            body.extend(next_id.to_le_bytes());
+            body.extend(epochs.iter().map(|epoch| u8::from(epoch.is_strict)));
+        }
         let mut whole = Vec::with_capacity(HEAD_BYTES + body.len());
         whole.extend_from_slice(MAGIC);
-        whole.extend(FORMAT.to_le_bytes());
+        whole.extend(if needs_newest { FORMAT } else { FORMAT_WITHOUT_STRICT }.to_le_bytes());
         whole.extend([0; 4]);
         whole.extend((body.len() as u64).to_le_bytes());
         whole.extend(xxh3_64(&body).to_le_bytes());
@@ -149,6 +158,9 @@ impl Saved {
         let mut saved = reader.saved().ok_or(damaged("its end is missing"))?;
         if found > FORMAT_WITHOUT_REPORTS {
             saved.place.reported = reader.reports().ok_or(damaged("its end is missing"))?;
+        }
+        if found > FORMAT_WITHOUT_STRICT {
+            reader.strictness(&mut saved.place).ok_or(damaged("its end is missing"))?;
         }
         if reader.0.is_empty() { Ok(saved) } else { Err(damaged("it has extra bytes at its end")) }
     }
@@ -204,6 +216,7 @@ impl<'a> Reader<'a> {
             index: 0,
             epochs: Vec::new(),
             reported: Vec::new(),
+            next_id: 0,
         };
         let random = self.u64()?;
         place.index = usize::try_from(self.u64()?).ok()?;
@@ -212,6 +225,11 @@ impl<'a> Reader<'a> {
         let timers = self.timers()?;
         place.epochs = (0..self.u64()?).map(|_| self.epoch()).collect::<Option<_>>()?;
         Some(Saved { service, place, name, random, state, timers })
+    }
+
+    fn strictness(&mut self, place: &mut Place) -> Option<()> {
+        place.next_id = self.u64()?;
+        place.epochs.iter_mut().try_for_each(|epoch| self.take(1).map(|flag| epoch.is_strict = flag != [0]))
     }
 
     fn reports(&mut self) -> Option<Vec<Divergence>> {

@@ -85,7 +85,7 @@ frames! {
     /// Report of a replica whose output or digest differs from the log, or the decision to abandon an epoch.
     6 DivergenceReport "divergence_report" Service ("service; epoch; output sequence; the cause") => Divergence(body: Divergence);
     /// Order of an operator to the services to skip one frame.
-    7 Skip "skip" Service ("service; –; –; skipped frame") => Skip;
+    7 Skip "skip" Service ("service; –; in a strict epoch, the id of a skipped timer or 0; skipped frame") => Skip;
     /// Query that a service answers from its state at exactly this position.
     8 SequencedQuery "sequenced_query" Service ("as `message`") => Query(body: Query<'a>);
     /// Opening of a client's session, for the first time or again with a higher epoch.

@@ -2,6 +2,11 @@
 
 use std::fmt;
 
+/// Schema version in the header of a frame that begins a strict epoch: the first registration, `promote`, `rollback` or `converted`.
+///
+/// Earlier releases ignore that field. `docs/internals/strict-epochs.md` has the rules of such an epoch.
+pub const STRICT_EPOCH: u16 = 1;
+
 /// Version of the formats and rules that the members of a cluster share. `docs/internals/compatibility.md` lists the versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 pub struct ClusterVersion(pub u8);
@@ -13,8 +18,10 @@ impl ClusterVersion {
     pub const SWITCHES: Self = Self(3);
     /// First version with a hold for each store, and with the record of a restore.
     pub const STORES: Self = Self(4);
+    /// First version with strict epochs; see [`STRICT_EPOCH`].
+    pub const STRICT: Self = Self(5);
     /// Newest version that this software supports.
-    pub const NEWEST: Self = Self(4);
+    pub const NEWEST: Self = Self(5);
 
     /// Reads the byte of a handshake. The first release sends 0 there.
     #[must_use]

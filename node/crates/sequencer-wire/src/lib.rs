@@ -33,7 +33,7 @@ pub use body::{
     Retention, RoleGranted, Rollback, Schema, SchemaOwner, Service, SessionClose, SessionOpen,
     SnapshotMarker, SnapshotStep, Subject, TrimFloor, VOTERS_MAX,
 };
-pub use cluster_version::ClusterVersion;
+pub use cluster_version::{ClusterVersion, STRICT_EPOCH};
 pub use error::WireError;
 pub use frame::{
     ALIGNMENT, FRAME_BYTES_MAX, FRAME_VERSION, Frame, FrameFields, HEADER_BYTES, PAYLOAD_BYTES_MAX,

@@ -59,6 +59,7 @@ from sequencer.node.status import ServiceStatus
 from sequencer.state_machine.versions import VERSION_MAX, LogVersion
 from sequencer.types import FrameKind, service_id
 from sequencer.verdict.service_facts import RECORD_METHODS, read_replicas, runner_of, step
+from sequencer.verdict.unhandled import check_skip
 
 if TYPE_CHECKING:
     from sequencer.admin._admin import Admin
@@ -176,13 +177,23 @@ class Service:
         """
         return take_snapshot(self._log, wait_s=wait_s, stores=stores, on_progress=on_progress)
 
-    def skip(self, position: int) -> Appended:
-        """Skip the message at a position on every replica that fails at it, so that a halted service continues.
+    def skip(self, position: int, *, timer: int | None = None) -> Appended:
+        """Skip the message at a position, or one firing of a timer there, so that a halted service continues.
+
+        In a strict epoch, its handler never runs, and the log gets a notice. In any other, replicas skip whatever
+        fails at that position.
+
+        Args:
+            timer: Id of the timer that has failed there.
 
         Raises:
-            FailedError: No frame begins at that position.
+            FailedError: No frame begins at that position, or the service has halted at something else there.
+            RefusedError: The service is strict, and has already handled the input.
         """
-        check_numbers(position=position)
+        check_numbers(position=position, timer=timer)
+        view = self._view(is_needed=False)
+        if view is not None and (problem := check_skip(view, position, timer or 0)) is not None:
+            raise ProblemError(problem)
         try:
             next(self._admin.log.read_to_end(position))
         except SubscriptionEndedError as error:
@@ -196,7 +207,7 @@ class Service:
                     f"No message begins at position {position}. `sequencer service status` shows where {self.name} "
                     "has halted."
                 ) from error
-        return self._log.send(FrameKind.SKIP, cause=position)
+        return self._log.send(FrameKind.SKIP, cause=position, sequence=timer or 0)
 
     def force_promote(
         self,

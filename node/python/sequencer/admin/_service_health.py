@@ -30,6 +30,7 @@ from sequencer.verdict.service_facts import (
     step,
     trusted_replicas,
 )
+from sequencer.verdict.unhandled import find_warnings, halted_timer
 
 State = Literal["up", "switching", "halted", "diverged", "down", "unknown"]
 _HANGS_S: Final = 10.0
@@ -55,7 +56,8 @@ class ServiceHealth(msgspec.Struct, frozen=True, kw_only=True):
         pending: The switch that is in the log and has not taken effect, as a sentence; empty for none.
         last_void: Why the newest switch did not happen, as a sentence; empty if it did, or if there is none.
         runs_ahead: Number of the replica that gets frames before they are committed; None if none does.
-        unsaved: Which replicas cannot save their state, and why; None if no replica reports that.
+        is_strict: Whether its current epoch is strict, so that it drops no input without a notice.
+        warnings: Problems that do not stop it, each with `code`, `text`, `facts` and `steps`.
     """
 
     name: str
@@ -70,7 +72,8 @@ class ServiceHealth(msgspec.Struct, frozen=True, kw_only=True):
     pending: str = ""
     last_void: str = ""
     runs_ahead: int | None = None
-    unsaved: Problem | None = None
+    is_strict: bool = False
+    warnings: list[Problem] = []
 
     def lines(self) -> list[str]:
         """Return the problem and its remedies as lines of text; none if there is no problem."""
@@ -141,7 +144,8 @@ def judge_service(service: ServiceStatus, options: str = "") -> ServiceHealth:
         pending=_describe_pending(service),
         last_void=_describe_last_void(service),
         runs_ahead=next((one.replica for one in active if one.runs_ahead), None),
-        unsaved=find_save_problem(service),
+        is_strict=service.is_strict,
+        warnings=[*filter(None, [find_save_problem(service)]), *find_warnings(service)],
     )
 
 
@@ -243,7 +247,10 @@ def _remedies_for_halt(service: ServiceStatus, halted: ConnectedReplica, *, is_u
 
     name = shlex.quote(service.name)
     if not halted.reason.startswith(NO_SKIP):
-        remedies = {"If the message is wrong": f"skip {name} {halted.halted_at}"}
+        position = halted.halted_at or 0
+        timer = halted_timer(service, position)
+        case = "To drop this firing of the timer" if timer else "If the message is wrong"
+        remedies = {case: f"skip {name} {position}" + (f" --timer {timer}" if timer else "")}
         return remedies if is_up else remedies | _other_versions(service)
     version = (service.next_run_by if service.is_taken_over else None) or runner_of(service)
     remedies = {"Correct its code or options, and restart it": _run(service, version, halted.replica)}

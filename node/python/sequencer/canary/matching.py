@@ -22,6 +22,7 @@ from sequencer.state_machine.inputs import (
     SEQUENCE,
     SOURCE_ID,
 )
+from sequencer.state_machine.notices import read_notice
 from sequencer.types import FrameKind
 
 _JUDGING = (FrameKind.OUTPUT, FrameKind.OUTPUT_END, FrameKind.PROGRESS)
@@ -86,6 +87,8 @@ class Matching:
     def take(self, inputs: Sequence[Input], computed: Sequence[Record]) -> Iterator[Judged]:
         """Process a part of the log and the outputs that were computed for it; return what can be judged now."""
         for record in computed:
+            if _is_notice(record):
+                continue
             self._computed.setdefault(record[2], []).append(record)
         for item in inputs:
             self._inputs[item[AT]] = item
@@ -102,7 +105,11 @@ class Matching:
                 self._see_progress()
                 continue
             self._newest = max(self._newest, (item[EPOCH], item[SEQUENCE]))
-            if item[KIND] == FrameKind.OUTPUT and item[CAUSE] not in self._early:
+            if (
+                item[KIND] == FrameKind.OUTPUT
+                and item[CAUSE] not in self._early
+                and not _is_notice(item[SCHEMA_ID:])
+            ):
                 logged = self._logged.setdefault(item[CAUSE], [])
                 logged.append(item)
                 computed = self._computed.get(item[CAUSE], ())
@@ -140,6 +147,11 @@ class Matching:
         self._done &= self._early
         while self._inputs and (first := next(iter(self._inputs))) < self.upto:
             del self._inputs[first]
+
+
+def _is_notice(record: Record) -> bool:
+    """Return whether an output is a notice. Only strict epochs have them, so they say nothing about the code."""
+    return record[0] == 0 and read_notice(record[0], record[1], record[3]) is not None
 
 
 def difference_of(judged: Judged, read: Read) -> Difference:

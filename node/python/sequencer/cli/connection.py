@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from sequencer._cluster_file import CLUSTER_FILE, DEFAULT_DIRECTORY, default_stores
+from sequencer._problems import ProblemError
 from sequencer._text_files import marked_encoding
 from sequencer.admin import Admin, Connection, Profile, Profiles
 from sequencer.admin._selection import (
@@ -23,7 +24,7 @@ from sequencer.admin._selection import (
     split_addresses,
 )
 from sequencer.cli.old_spellings import without_variable
-from sequencer.cli.output import print_note
+from sequencer.cli.output import print_note, spelling
 from sequencer.errors import ConfigError, NotAuthorizedError, RejectedError, SequencerError
 
 if TYPE_CHECKING:
@@ -195,6 +196,8 @@ class ConnectionOptions:
 
     def with_advice(self, error: SequencerError) -> str:
         """Return the message of an error, with a sentence on credentials or a default profile that did not apply."""
+        if isinstance(error, ProblemError):
+            return error.problem.render(spelling(self.flags()))
         text = str(error)
         if text.startswith(f"{DEFAULT_DIRECTORY / CLUSTER_FILE} does not exist") and (
             name := Profiles().default()

@@ -16,6 +16,7 @@ import msgspec
 import typer
 
 from sequencer._printable import printable, printable_lines
+from sequencer._problems import Spelling, in_shell
 from sequencer.errors import RefusedError
 
 if TYPE_CHECKING:
@@ -28,6 +29,7 @@ _WIDE = 10_000
 
 _rewrite: Callable[[str], str] = str
 _advice_by_code: Mapping[str, str] = {}
+_spell: Spelling | None = None
 
 
 class Output(StrEnum):
@@ -44,15 +46,21 @@ OutputOption = Annotated[
 ]
 
 
-def rewrite_advice(rewrite: Callable[[str], str], by_code: Mapping[str, str]) -> None:
+def rewrite_advice(rewrite: Callable[[str], str], by_code: Mapping[str, str], spell: Spelling) -> None:
     """Adapt all further advice to another program.
 
     Args:
         rewrite: Adapts the commands in a text for people. It must be idempotent.
         by_code: Advice that replaces that of the findings with these codes.
+        spell: Spells the commands in the steps of problems.
     """
-    global _rewrite, _advice_by_code  # set once by the program
-    _rewrite, _advice_by_code = rewrite, by_code
+    global _rewrite, _advice_by_code, _spell  # set once by the program
+    _rewrite, _advice_by_code, _spell = rewrite, by_code, spell
+
+
+def spelling(flags: str) -> Spelling:
+    """Return how the users of this program type a step; in a shell, `flags` select their cluster."""
+    return _spell or in_shell(flags)
 
 
 def advice_for(code: str, advice: str) -> str:

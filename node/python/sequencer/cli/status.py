@@ -36,9 +36,8 @@ def status(options: ConnectionOptions, output: OutputOption = Output.TEXT) -> No
     """
     admin = options.admin()
     cluster = admin.status()
-    services = (
-        read_health(admin, cluster, advice_flags(options, leader)) if (leader := cluster.leader) else []
-    )
+    flags = advice_flags(options, leader) if (leader := cluster.leader) else ""
+    services = read_health(admin, cluster, flags)
     if output is Output.JSON:
         print_json(
             to_json(cluster)
@@ -55,7 +54,7 @@ def status(options: ConnectionOptions, output: OutputOption = Output.TEXT) -> No
         print_table(make_table(COLUMNS, rows(cluster), right=NUMBERS))
         if services:
             print_text("")
-            print_health(services)
+            print_health(services, flags)
         if readers := cluster.readers():
             print_text("")
             print_table(reader_table(readers))

@@ -94,13 +94,12 @@ def _named(answer: Answer | None, types: CatalogueTypes) -> Answer | None:
 
 
 def _describe_skipped(kernel: AnyKernel, names: Mapping[int, str]) -> str:
-    count = sum(
-        count for why, count in kernel.bad_input_counts.items() if why is not BadInputReason.NO_ANSWER
-    )
+    harmless = (BadInputReason.NO_ANSWER, BadInputReason.SKIPPED)
+    count = sum(count for why, count in kernel.bad_input_counts.items() if why not in harmless)
     if not count:
         return ""
     text = f"Warning: this code cannot decode {count} of the inputs in the log, so its state lacks them."
-    skipped = (one for one in kernel.bad_inputs if one.reason is not BadInputReason.NO_ANSWER)
+    skipped = (one for one in kernel.bad_inputs if one.reason not in harmless)
     for (schema, version), last in {(one.schema_id, one.schema_version): one for one in skipped}.items():
         name = names.get(schema, f"schema {schema}")
         text += f"\n  {name}, version {version}, at {last.position}: {printable(last.detail or last.reason)}"

@@ -228,6 +228,9 @@ class ServiceSkip(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     """Skip the message at which the service has halted."""
 
     position: Annotated[int, Meta(ge=0, le=EXACT_MAX, description="`halted_at` of a replica.")]
+    timer: Annotated[
+        int, Meta(ge=0, le=EXACT_MAX, description="Id of the timer that has failed there; 0 for the message.")
+    ] = 0
     lease: Lease | None = None
 
 

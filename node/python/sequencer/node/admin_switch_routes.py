@@ -51,6 +51,7 @@ from sequencer.node.service_view import (
 from sequencer.verdict import Terms, Verdict, judge
 from sequencer.verdict.service_facts import read_report
 from sequencer.verdict.switch_record import plan_switch
+from sequencer.verdict.unhandled import check_skip
 
 
 def get_service(surface: Surface, service_id: ServiceId) -> ServiceView:
@@ -139,7 +140,9 @@ def skip_message(surface: Surface, service_id: ServiceId, data: ServiceSkip) -> 
         where = f"They have halted at {', '.join(map(str, halts))}." if halts else "None has halted."
         text = f"No replica of {view.name} has halted at position {data.position}. {where}"
         raise _refusal("not_halted", text, positions=halts)
-    return run_command(surface, skip_command(service_id, data.position) | {"lease": data.lease})
+    if (problem := check_skip(view, data.position, data.timer)) is not None:
+        raise _refusal(problem.code, problem.render(), **problem.facts)
+    return run_command(surface, skip_command(service_id, data.position, data.timer) | {"lease": data.lease})
 
 
 SWITCH_ROUTES: Final = (

@@ -123,9 +123,9 @@ def record_command(service: int, record: Record) -> dict[str, object]:
     return {"do": "service_record", "id": service, "body": encode(record).hex()}
 
 
-def skip_command(service: int, position: int) -> dict[str, object]:
-    """Return the argument of `Node.command` that makes a service skip a frame."""
-    return {"do": "service_skip", "id": service, "position": position}
+def skip_command(service: int, position: int, timer: int = 0) -> dict[str, object]:
+    """Return the argument of `Node.command` that makes a service skip a frame, or the firing of a timer there."""
+    return {"do": "service_skip", "id": service, "position": position, "timer": timer}
 
 
 def decode_view(data: bytes) -> ServiceView:

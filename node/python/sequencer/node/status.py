@@ -391,6 +391,12 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
         Meta(description="Seconds for which this leader has had no working replica of the active version."),
     ] = None
     is_deleted: Annotated[bool, Meta(description="Whether an operator has deleted the service.")] = False
+    is_strict: Annotated[
+        bool,
+        Meta(
+            description="Whether the current epoch is strict, so that no input is dropped without a notice."
+        ),
+    ] = False
     switch: Annotated[
         PendingSwitch | None, Meta(description="Null if none is pending; a `promote` frame sets `until`.")
     ] = None

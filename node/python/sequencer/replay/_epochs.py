@@ -149,7 +149,12 @@ class Epochs:
         if kind == FrameKind.SERVICE_REGISTRATION:
             # Only the first registration begins an epoch, and a survey that begins later may see a repeated one.
             if not self.all and frame.epoch <= 1 and (body := decode_body(kind, frame.payload)) is not None:
-                early = ServiceStart.of(frame.payload, sequence=frame.source_sequence, cause=frame.cause)
+                early = ServiceStart.of(
+                    frame.payload,
+                    sequence=frame.source_sequence,
+                    cause=frame.cause,
+                    schema_version=frame.schema_version,
+                )
                 start = frame.at if early is None else early.first
                 self.all.append(Epoch(1, LogVersion.read(body["version"]), start, Entry.OWN))
         elif kind == FrameKind.PROMOTE:

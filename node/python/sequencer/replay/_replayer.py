@@ -164,4 +164,6 @@ class Replayer:
 def _start_of(registrations: Sequence[Frame]) -> ServiceStart | None:
     """Return the start that the first registration names, if the service was announced."""
     first = next(iter(registrations), None)
-    return first and ServiceStart.of(first.payload, sequence=first.source_sequence, cause=first.cause)
+    return first and ServiceStart.of(
+        first.payload, sequence=first.source_sequence, cause=first.cause, schema_version=first.schema_version
+    )

@@ -31,6 +31,7 @@ from sequencer.replay._shadow import Shadow
 from sequencer.replay._slices import decode, input_at, slices
 from sequencer.replay._stops import find_continuation, skips_in_effect
 from sequencer.state_machine import (
+    BadInputReason,
     Diverged,
     HandoverError,
     Kernel,
@@ -156,7 +157,9 @@ class Run:
             end=kernel.position,
             epoch=kernel.epoch,
             messages=kernel.messages,
-            bad_inputs=sum(kernel.bad_input_counts.values()),
+            bad_inputs=sum(
+                count for why, count in kernel.bad_input_counts.items() if why is not BadInputReason.SKIPPED
+            ),
             waiting=waiting if last is None or last.closed_at is None else 0,
             outputs={epoch: max(k - self._first_k.get(epoch, 0), 0) for epoch, k in self._last_k.items()},
             taken_over={one.epoch.number: one.compared for one in self._taken},

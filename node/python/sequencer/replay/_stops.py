@@ -7,12 +7,12 @@ from sequencer.hosting.service_frames import frames_of_service
 from sequencer.replay._epochs import Epoch
 from sequencer.replay._log_history import LogHistory, Survey
 from sequencer.state_machine.inputs import AT, CAUSE, KIND
-from sequencer.state_machine.query_failures import skipped_positions
+from sequencer.state_machine.skips import find_skip_keys, skip_key, skipped_position
 from sequencer.types import FrameKind, Position
 
 
 def find_skips(log: LogHistory, survey: Survey, service: int) -> dict[int, Position]:
-    """Return the inputs that the log skips, each with the position of its first skip frame.
+    """Return the skips in the log, each with the position of its first skip frame.
 
     This reads the log again if it contains skip frames.
     """
@@ -24,17 +24,20 @@ def find_skips(log: LogHistory, survey: Survey, service: int) -> dict[int, Posit
         inputs, _ = decode_inputs(
             part, at=at, previous_term=previous_term, kinds=kinds, schemas=frozenset(), service=service
         )
-        found |= skipped_positions(inputs, service, failed)
-    return {frame.cause: frame.at for frame in reversed(frames) if frame.cause in found}
+        found |= find_skip_keys(inputs, service, failed)
+    keys = {skip_key(frame.cause, frame.source_sequence): frame.at for frame in reversed(frames)}
+    return {key: at for key, at in keys.items() if key in found}
 
 
 def skips_in_effect(skips: dict[int, Position], abandoned: Iterable[Epoch]) -> frozenset[int]:
     """Return the skips without those that follow the take-over of their epoch: of the two, the earlier frame wins."""
     late = {
-        cause
+        key
         for epoch in abandoned
-        for cause, at in skips.items()
-        if epoch.contains(cause) and epoch.abandoned_at is not None and epoch.abandoned_at < at
+        for key, at in skips.items()
+        if epoch.contains(skipped_position(key))
+        and epoch.abandoned_at is not None
+        and epoch.abandoned_at < at
     }
     return frozenset(skips.keys() - late)
 

@@ -1,24 +1,34 @@
-"""Logs warnings about messages that could not be decoded, at a limited rate."""
+"""Tells of inputs that reached no handler: in the log of the process at a limited rate, and in reports."""
 
 import logging
 from typing import Final
 
 from sequencer.service._native_kernel import NativeKernel
-from sequencer.state_machine import Kernel
+from sequencer.state_machine import BadInputReason, Kernel
 from sequencer.types import Position
+from sequencer.verdict._values import UnhandledInputs
 
 _LOG = logging.getLogger(__name__)
 EVERY_S: Final = 1.0
 """Minimum time between two groups of warnings. Each group has at most 16, since a kernel keeps no more."""
+_REPORTED_S: Final = 86_400.0
+"""Time for which a replica reports such inputs, after the newest one."""
 
 
 class BadInputLog:
-    """Rate limit for warnings about undecodable messages. Times are in seconds of a monotonic clock."""
+    """Inputs of one replica that reached no handler. Times are in seconds of a monotonic clock."""
 
     def __init__(self) -> None:
         self._told = 0
         self._upto = Position(-1)
         self._not_before_s = 0.0
+        self._recent: UnhandledInputs | None = None
+
+    def recent(self, now_s: float) -> UnhandledInputs | None:
+        """Return the inputs since the last whole day without one; None if there are none."""
+        if now_s > self._not_before_s + _REPORTED_S:
+            self._recent = None
+        return self._recent
 
     def turn(self, kernel: Kernel | NativeKernel, now_s: float) -> None:
         """Log the messages that were skipped since the last group."""
@@ -35,13 +45,21 @@ class BadInputLog:
                 "reason": one.reason.value,
                 "detail": one.detail,
             }
-            _LOG.warning("a message that cannot be decoded is skipped", extra={"facts": facts})
+            if one.reason is not BadInputReason.SKIPPED:
+                _LOG.warning("a message that cannot be decoded is skipped", extra={"facts": facts})
         if found:
             unnamed = count - self._told - len(found)
             if unnamed > 0:
                 _LOG.warning(
                     "more undecodable messages were skipped before these", extra={"facts": {"count": unnamed}}
                 )
-            self._upto = found[-1].position
+            last, before = found[-1], self.recent(now_s)
+            self._recent = UnhandledInputs(
+                count=len(found) + max(0, unnamed) + (0 if before is None else before.count),
+                position=last.position,
+                schema_id=last.schema_id,
+                reason=last.reason.value,
+            )
+            self._upto = last.position
             self._not_before_s = now_s + EVERY_S
         self._told = count

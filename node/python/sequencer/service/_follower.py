@@ -15,7 +15,7 @@ from sequencer import _native
 from sequencer._anchors import OTHER_HISTORY
 from sequencer._bodies import NO_SERVICE, OwnerKind, SchemaOwner
 from sequencer._starts import ServiceStart
-from sequencer._switch_records import Base
+from sequencer._switch_records import Base, Whereabouts
 from sequencer.errors import SubscriptionEndedError
 from sequencer.hosting.service_frames import frames_of_service
 from sequencer.service._check_extent import CheckExtent
@@ -36,7 +36,8 @@ from sequencer.service._starting_point import StartingPoint
 from sequencer.service._stops import StopResolver
 from sequencer.service._whereabouts import Located, WhereaboutsQuestion
 from sequencer.state_machine import HandoverError, Kernel, MisuseError, StoppedError
-from sequencer.state_machine.inputs import AT, CAUSE, KIND, PAYLOAD, SEQUENCE, SOURCE_ID
+from sequencer.state_machine.inputs import AT, CAUSE, KIND, PAYLOAD, SCHEMA_VERSION, SEQUENCE, SOURCE_ID
+from sequencer.state_machine.skips import skip_key, skipped_position
 from sequencer.types import FrameKind, Position
 
 _LOG = logging.getLogger(__name__)
@@ -252,7 +253,7 @@ class Follower:
         for row in () if found is None else found.schemas:
             self._requests.schemas[row.id] = SchemaOwner(row.version, OwnerKind(row.owner_kind), row.owner)
         if found is not None:
-            is_loaded &= self._follow_start(found.start)
+            is_loaded &= self._follow_rules(found) & self._follow_start(found.start)
         origin = start.origin
         # Changed code may have to begin its check at the base.
         is_valid = origin is None or (
@@ -269,6 +270,14 @@ class Follower:
             self.restart()
         _LOG.info("following the log", extra={"facts": {"position": self._reader.position}})
 
+    def _follow_rules(self, found: Whereabouts) -> bool:
+        """Take the strict epochs and their skips from the leader; return False if the kernel has missed one."""
+        kernel = self.kernel
+        skips = {skip_key(*one) for one in found.skips if kernel.knows_strict} - kernel.skips
+        self._skips |= skips
+        is_ahead = any(skipped_position(one) >= kernel.position for one in skips)
+        return self._snapshots.expect_strict(found.strict) and not is_ahead
+
     def _follow_start(self, start: ServiceStart | None) -> bool:
         """Take the start of the service from the log; return False if the kernel has missed it."""
         logged = "history" if start is not None and start.has_history else "registration"
@@ -284,7 +293,9 @@ class Follower:
         kind = FrameKind.SERVICE_REGISTRATION
         for one in frames_of_service(frames, at, service=self._settings.service, kind=kind)[:1]:
             return not self._follow_start(
-                ServiceStart.of(one[PAYLOAD], sequence=one[SEQUENCE], cause=one[CAUSE])
+                ServiceStart.of(
+                    one[PAYLOAD], sequence=one[SEQUENCE], cause=one[CAUSE], schema_version=one[SCHEMA_VERSION]
+                )
             )
         return False
 
@@ -408,7 +419,7 @@ class Follower:
 
     @property
     def skips(self) -> frozenset[int]:
-        """Known positions of inputs that the log skips."""
+        """Known skips: see `sequencer.state_machine.skips`."""
         return self._skips | self.kernel.skips
 
     def release(self) -> None:
@@ -584,7 +595,10 @@ class Follower:
         if self.dispute is not None:
             self.dispute.read(self.kernel, frames, at)
         if self.stops.read_ahead(self.kernel, frames, at):
-            self.restart()
+            # A later snapshot may include an input that is skipped now.
+            restart, overtaken_at = self.takeover.restart, self.kernel.skipping.overtaken_at
+            is_earlier = overtaken_at is not None and (restart.upto is None or overtaken_at < restart.upto)
+            self.restart(Restart(overtaken_at) if is_earlier else restart)
         elif self.kernel.stopped is not None:
             self._listener.on_passed(frames, at)
 

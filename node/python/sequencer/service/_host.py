@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING
 
 from sequencer import _native
 from sequencer._anchors import OTHER_HISTORY
+from sequencer._starts import STRICT_CLUSTER_VERSION
 from sequencer._switch_records import read_records
 from sequencer.backup import ArchivedLog, LogArchive
 from sequencer.canary import Expectation, OutsideGate
@@ -97,6 +98,7 @@ class Host(ReplicaView):
         watch: Stops it at a handler that does not return.
         timing: Processing times of messages.
         sending: Queue of outputs.
+        bad_inputs: Inputs that reached no handler.
         runs: Native runs, and running ahead.
         queries: Queue of queries.
         outputs: Number of outputs sent so far, repeats included.
@@ -183,7 +185,7 @@ class Host(ReplicaView):
             queries=self.queries.sample,
             on_export=self._on_export,
         )
-        self._bad_inputs = BadInputLog()
+        self.bad_inputs = BadInputLog()
         self._readiness = Readiness(self._clock())
         self._reports = StatusReports(native, settings, self.requests, self._clock(), keeper.previous)
         self._replica_reports = ReplicaReports(native, self, recomputes=recomputes)
@@ -227,6 +229,8 @@ class Host(ReplicaView):
     def begin(self) -> None:
         """Open the stream for outputs, and ask the leader where to begin; `turn` does the rest."""
         settings = self.settings
+        if not self.kernel.knows_strict:
+            self._native.announce(STRICT_CLUSTER_VERSION - 1)
         self._native.open_outputs(
             settings.service, replica=settings.replica, window_bytes=settings.window_bytes
         )
@@ -318,7 +322,7 @@ class Host(ReplicaView):
             mode = self.mode
         is_current = reader.has_read_all and self.term > 0
         self.switches.turn(now_s, mode, is_current=is_current)
-        self._bad_inputs.turn(self.kernel, now_s)
+        self.bad_inputs.turn(self.kernel, now_s)
         if self.canary is not None and now_s >= self._canary_due_s:
             self.canary.turn(now_s)
             # A version costs the same whether it has been a canary or not.
@@ -486,6 +490,12 @@ class Host(ReplicaView):
             ):
                 self.sending.retry_later(now_s)
                 return
+        if kind == "skip_unknown":
+            # Invariant: a kernel names a skip only once it has checked that its state lacks the skipped input.
+            if isinstance(at := facts_of(why)["at"], int) and self.kernel.skipping.obeyed_to > at:
+                self._native.name_skips(at + 1)
+            self.sending.retry_later(now_s)
+            return
         if kind == "cause_outside" and (self.switches.is_pending or not self.reader.has_read_all):
             # Other replicas have halted at an input that this one has handled, and a switch continues their state.
             self.sending.retry_later(now_s)
@@ -499,6 +509,7 @@ class Host(ReplicaView):
     # News from the follower and from switches.
 
     def _on_kernel(self) -> None:
+        self._native.name_skips(0)
         if self.kernel is not self.gauged[0]:
             self.gauged = self.kernel, self.kernel.gauge()
         self._canary_due_s = self._duties_due_s = -math.inf

@@ -44,7 +44,14 @@ class ReplicaReports:
         """Send a report if one is due; the replica has made an offer for this version."""
         host = self._host
         canary = None if host.canary is None else host.canary.report
-        news = mode, host.kernel.epoch, offered, host.snapshots.saved, host.snapshots.failed_at
+        news = (
+            mode,
+            host.kernel.epoch,
+            offered,
+            host.kernel.stopped,
+            host.snapshots.saved,
+            host.snapshots.failed_at,
+        )
         if now_s < self._due_s and news == self._news and canary is self._canary:
             return
         self._due_s, self._news, self._canary = now_s + _EVERY_S, news, canary
@@ -81,6 +88,8 @@ class ReplicaReports:
             ),
             halted_at=None if halt is None else halt.position,
             snapshot_at=next(iter(host.snapshots.directory.positions()), 0) if host.is_standby else 0,
+            halted_timer=host.kernel.skipping.timer,
+            unhandled=host.bad_inputs.recent(now_s),
             problem=(host.problem if halt is None else str(halt))[:_TEXT_MAX],
             p99_us=self._p99_us(now_s),
             canary=canary,

@@ -67,6 +67,7 @@ class SnapshotLoader:
 
     Attributes:
         start: Start of the service, once it is known to lie before the registration.
+        strict: Numbers of the epochs that are known to be strict.
     """
 
     def __init__(
@@ -77,6 +78,7 @@ class SnapshotLoader:
         self._previous = previous
         self._saved = saved
         self.start: ServiceStart | None = None
+        self.strict: set[int] = set()
         self._checked_to: Position | None = None
         """Position of the newest snapshot, if the first start used an older one to check the code."""
 
@@ -242,9 +244,13 @@ class SnapshotLoader:
         """Create a kernel from the bytes of a snapshot, or a blank one.
 
         Raises:
-            RejectedError: The snapshot lacks the inputs that the service has had before its registration.
+            RejectedError: The snapshot lacks the inputs that the service has had before its registration, or a
+                release without strict epochs has written it in such an epoch.
         """
         kernel = self._create(snapshot, skips)
+        if not all(map(kernel.expect_strict, self.strict)):
+            text = "A release before 0.4.0 has computed its state in a strict epoch, so it may lack messages."
+            raise RejectedError(text, kind="strict_unsupported")
         if self.start is not None and not kernel.begin_at(self.start):
             text = f"Its state lacks the log from {self.start.first} on, where the service starts."
             raise RejectedError(text, kind="starts_earlier")

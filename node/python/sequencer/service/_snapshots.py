@@ -10,7 +10,7 @@ Behind each switch, the active replicas request a marker. So the new state is co
 import contextlib
 import logging
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from functools import partial
 from types import MappingProxyType
 from typing import Final
@@ -209,6 +209,11 @@ class ReplicaSnapshots:
         """Let all kernels begin before the registration; return False if the present one is useless for that."""
         self._loader.start = start
         return self._kernel.begin_at(start)
+
+    def expect_strict(self, epochs: Collection[int]) -> bool:
+        """Let all kernels know strict epochs; return False if the present one has applied one by other rules."""
+        self._loader.strict.update(epochs)
+        return all(map(self._kernel.expect_strict, epochs))
 
     def follow(self, kernel: Kernel | NativeKernel) -> None:
         """Continue with a kernel from an export or a conversion. Snapshots that are being written are not awaited."""

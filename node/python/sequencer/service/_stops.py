@@ -136,6 +136,7 @@ class StopResolver:
             )
         else:
             command = f"sequencer service skip {name} {error.position}"
+            command += f" --timer {timer}" if (timer := kernel.skipping.timer) else ""
             text = f"stopped at an input: fix the code, or skip the input with `{command}`"
         self._native.report_halt(error.position, why)
         facts = {"position": error.position, "why": why}

@@ -330,6 +330,8 @@ class Switches:
                 raise
             follower.fall_back(str(error))
             return
+        if converted.is_strict:
+            continued.kernel.expect_strict(converted.epoch)
         origin = Base(Position(converted.start), converted.epoch, converted.version, pending.at)
         frames = pending.between(continued.kernel.position, at)
         follower.adopt(continued.kernel, origin if pending.is_transfer else None, frames=frames)

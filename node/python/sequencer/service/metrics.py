@@ -140,7 +140,7 @@ class ServiceCollector(Collector):
         yield refusals
         bad = CounterMetricFamily(
             "sequencer_service_bad_inputs",
-            "Undecodable messages and unsupported queries, by reason.",
+            "Inputs that reached no handler, by reason: undecodable messages, unsupported queries, and skips.",
             labels=[*_LABELS, "reason"],
         )
         for reason, count in dict(self._host.kernel.bad_input_counts).items():

@@ -368,6 +368,7 @@ class Kernel(Switching):
             body.epoch_index,
             [msgspec.structs.astuple(epoch) for epoch in body.epochs],
             body.reported,
+            body.next_id,
         )
         if owed is not None:
             raise RejectedError(

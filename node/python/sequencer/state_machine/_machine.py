@@ -7,7 +7,7 @@ Marks and class attributes are checked when the class is defined. Types that may
 from collections.abc import Callable
 from functools import cache
 from types import FunctionType
-from typing import Any, ClassVar, NamedTuple, TypeVar
+from typing import Any, ClassVar, Literal, NamedTuple, TypeVar
 
 import msgspec
 
@@ -44,6 +44,7 @@ class Mark(NamedTuple):
     """Name of the decorator."""
     what: Any
     """Message class, or name of the timer."""
+    wants_notice: bool = False
 
 
 class MachineSpec(NamedTuple):
@@ -57,6 +58,8 @@ class MachineSpec(NamedTuple):
     migrations: dict[tuple[str, int], str]
     """By `from_version` or `to_version`, and the other version."""
     invariants: list[str]
+    noticed: set[type[msgspec.Struct]]
+    """Messages whose handler wants a notice, and no halt, for an output that cannot be decoded."""
 
 
 class StateMachine:
@@ -78,7 +81,7 @@ class StateMachine:
         path = cls.__qualname__
         check_no_shared_defaults(cls, StateMachine)
         check_snapshot_hooks(cls)
-        spec = MachineSpec(name or cls.__name__, {}, {}, {}, {}, {}, [])
+        spec = MachineSpec(name or cls.__name__, {}, {}, {}, {}, {}, [], set())
         for attribute, mark in marks_of(cls, path):
             _note(spec, attribute, mark, f"{path}.{attribute}")
         for attribute in spec.invariants:
@@ -87,10 +90,17 @@ class StateMachine:
 
 
 def handles(
-    message: type[Msg],
+    message: type[Msg], *, bad_input: Literal["halt", "notice"] = "halt"
 ) -> Callable[[Callable[[S, Msg, Context], None]], Callable[[S, Msg, Context], None]]:
-    """Mark the method that handles a message: `def method(self, message, ctx) -> None`."""
-    return _marker(Mark("handles", message))
+    """Mark the method that handles a message: `def method(self, message, ctx) -> None`.
+
+    Args:
+        bad_input: What a strict service does if another service emits this message in a form that it cannot decode.
+            With `notice` it goes on without the message, if all its handlers of the message say so.
+    """
+    if bad_input not in ("halt", "notice"):
+        raise MisuseError(f'bad_input must be "halt" or "notice", not {bad_input!r}', path="@handles")
+    return _marker(Mark("handles", message, wants_notice=bad_input == "notice"))
 
 
 def validates(
@@ -220,6 +230,8 @@ def _note(spec: MachineSpec, attribute: str, mark: Mark, path: str) -> None:
                 path=path,
             )
     _enter(table, mark.what, attribute, mark.what.__qualname__, path)
+    if mark.wants_notice:
+        spec.noticed.add(mark.what)
 
 
 def _enter(table: dict[Any, str], key: object, attribute: str, what: str, path: str) -> None:

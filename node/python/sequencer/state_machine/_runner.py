@@ -22,6 +22,7 @@ from sequencer.state_machine._running_context import RunningContext
 from sequencer.state_machine._running_machines import RunningMachines
 from sequencer.state_machine._snapshot import KeptMachines
 from sequencer.state_machine.inputs import Record
+from sequencer.state_machine.messages import schema_of
 from sequencer.state_machine.query_failures import failure_record
 
 _FAILURES_LOGGED = 64
@@ -73,6 +74,16 @@ class Runner:
         routes = self._machines.routes
         route = routes.messages.get(schema_id) or routes.queries[schema_id]
         return route.older.get(version)
+
+    def wants_notice(self, schema_id: int) -> bool:
+        """Return whether all handlers of a schema want a notice for an output that they cannot decode."""
+        wishes = [
+            struct in cls._spec.noticed
+            for cls in self._machines.classes
+            for struct in cls._spec.handlers
+            if schema_of(struct, cls._spec.name).schema_id == schema_id
+        ]
+        return bool(wishes) and all(wishes)
 
     def watch(self) -> None:
         """Enable the guard on this thread, if the service has one."""

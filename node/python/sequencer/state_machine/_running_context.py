@@ -3,12 +3,12 @@
 Its native base class has the parts that handlers use for every message: position, time, `emit` and `cancel`.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from datetime import datetime
-from typing import Any, Self, TypeVar
+from typing import Any, NoReturn, Self, TypeVar
 
 import msgspec
-from msgspec.msgpack import Encoder
+from msgspec.msgpack import Decoder, Encoder
 
 from sequencer._native import MachineContext, ServiceClock
 from sequencer.state_machine._context import Source
@@ -22,6 +22,8 @@ from sequencer.types import FrameKind, Position
 M = TypeVar("M", bound=StateMachine)
 
 _IDS_PER_INPUT = 1024
+_NEVER_NS = 2**63 - 1
+"""In the year 2262. No frame has this time."""
 
 encode = Encoder().encode
 """Encodes payloads."""
@@ -89,12 +91,26 @@ class RunningContext(MachineContext):
             )
         return made
 
-    def _learn(self, struct: type[msgspec.Struct]) -> tuple[int, int]:
-        """Return the schema id and version of a message class that is emitted for the first time."""
+    def _learn(self, struct: type[msgspec.Struct]) -> tuple[int, int, Callable[[bytes], object]]:
+        """Return schema id, version and decoder of a message class that is emitted for the first time."""
         schema = schema_of(struct, f"{self._path}: ctx.emit")
         check_fields(struct, self._path)
         found = self._shared.schemas[struct] = (schema.schema_id, schema.version)
-        return found
+        try:
+            return *found, Decoder(struct).decode
+        except (TypeError, NameError):
+            # Only a strict epoch decodes outputs, and then gets this error.
+            return *found, lambda _: Decoder(struct)
+
+    def _refuse(self, message: msgspec.Struct, error: BaseException) -> NoReturn:
+        """Raise the error for an output that its own class does not decode."""
+        if isinstance(error, MemoryError) or not isinstance(error, Exception):
+            raise error
+        raise MisuseError(
+            f"ctx.emit got a {type(message).__qualname__} that does not match its class, so nobody could read it: "
+            f"{error}",
+            path=self._path,
+        ) from error
 
     def schedule(self, name: str, *, at: int | datetime, payload: object = None) -> int:
         if name not in self._payloads:
@@ -122,6 +138,8 @@ class RunningContext(MachineContext):
                 )
             at = to_ns(at)
         wished: object = at
+        if isinstance(wished, int) and self._is_strict:
+            at = min(at, _NEVER_NS)
         if not isinstance(wished, int) or at >= 2**63:
             raise MisuseError(f"`at` must be an int in ns, below 2**63, not {at!r}", path=self._path)
         return self._schedule(self._names[name], max(at, 0), encode(payload))

@@ -10,8 +10,9 @@
              `versions`, if the state or a timer may hold messages
 ```
 A release that only knows format 2 would misread state in the exact form, so it must reject such a snapshot. One that
-does not know format 4 would apply the rules of the new version too early. These releases ignore `versions`. All
-other snapshots are byte for byte as they write them.
+does not know format 4 would apply the rules of the new version too early. These releases ignore `versions`, the
+`next_id` behind it, and the mark of a strict epoch; they must read such an export at a rollback. All other
+snapshots are byte for byte as they write them.
 """
 
 import hashlib
@@ -60,7 +61,7 @@ class SavedTimer(msgspec.Struct, frozen=True, array_like=True):
     payload: bytes
 
 
-class SavedEpoch(msgspec.Struct, frozen=True, array_like=True):
+class SavedEpoch(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
     """Saved epoch; `records` are the outputs not yet read back from the log, from output `dropped + 1` on."""
 
     number: int
@@ -71,6 +72,7 @@ class SavedEpoch(msgspec.Struct, frozen=True, array_like=True):
     end_at: int | None
     admitted: int
     is_closed: bool
+    is_strict: bool = False
 
 
 class Body(msgspec.Struct, frozen=True, array_like=True):
@@ -98,6 +100,8 @@ class ExactBody(Body, frozen=True, array_like=True):
     """Exact form of the state, one entry for each state machine."""
     versions: dict[str, dict[int, int]] = msgspec.field(default_factory=dict)
     """`RunningMachines.message_versions` of the code that has written the snapshot."""
+    next_id: int = 0
+    """Next id, if the timers at the last frames have taken more ids than their positions give; otherwise 0."""
 
 
 _ENCODER = Encoder()
@@ -112,7 +116,8 @@ def pack(body: ExactBody, *, is_continued: bool = False) -> bytes:
     """
     layout = _FORMAT_CONTINUED if is_continued else _FORMAT_EXACT if any(body.exact) else _FORMAT
     parts = msgspec.structs.astuple(body)
-    data = _ENCODER.encode(parts if body.versions else parts[:-2] if layout == _FORMAT else parts[:-1])
+    omitted = 0 if body.next_id else 1 if body.versions else 3 if layout == _FORMAT else 2
+    data = _ENCODER.encode(parts[: len(parts) - omitted])
     return _HEAD.pack(_MAGIC, layout, len(data), _digest(data)) + data
 
 

@@ -164,7 +164,7 @@ class Switching(Applying):
         with converting(export.version, version, export.position, has_guard=kernel._has_guard):
             converted, lost = continue_state(state, kernel._machines, version, former)
             digest = converted_digest(kernel._machines, converted)
-        place = (body.position, body.time_ns, body.mark, body.epoch_index)
+        place = (body.position, body.time_ns, body.mark, body.epoch_index, body.next_id)
         kernel._begin(epoch, place, body.epochs, export.number)
         return Continued(kernel, digest, lost)
 
@@ -194,9 +194,8 @@ class Switching(Applying):
                 state = lower_state(state, self._machines, new, kernel._machines.classes)
             _, lost = continue_state(state, kernel._machines, new, self._machines.classes)
         position, time_ns, mark, index, epochs, _ = self._native.place()
-        kernel._begin(
-            epoch, (position, time_ns, mark, index), [SavedEpoch(*it) for it in epochs], self._acting
-        )
+        place = (position, time_ns, mark, index, self._native.next_id())
+        kernel._begin(epoch, place, [SavedEpoch(*it) for it in epochs], self._acting)
         return Continued(kernel, 0, lost)
 
     def _run_code_of(self, number: int, position: Position) -> int:
@@ -210,16 +209,20 @@ class Switching(Applying):
         return self.acting.version
 
     def _begin(
-        self, epoch: int | None, place: tuple[int, int, int, int], epochs: Sequence[SavedEpoch], before: int
+        self,
+        epoch: int | None,
+        place: tuple[int, int, int, int, int],
+        epochs: Sequence[SavedEpoch],
+        before: int,
     ) -> None:
         """Start a new kernel whose state machines have continued a state.
 
         Args:
-            place: Position, time, mark and index of the current epoch in the kernel whose state it was.
+            place: Position, time, mark, index of the current epoch, and next id in the kernel whose state it was.
             epochs: Epochs of that kernel.
             before: Number of the version whose state it was.
         """
-        position, time_ns, mark, index = place
+        position, time_ns, mark, index, next_id = place
         if epoch is None:
             # None of these epochs is this kernel's, also in its snapshots, and no promotion makes it answer.
             epochs = [
@@ -237,7 +240,7 @@ class Switching(Applying):
                 1,
             )
         rows = [msgspec.structs.astuple(it) for it in epochs]
-        self._native.start_at(self._acting, position, time_ns, mark, index, rows, [])
+        self._native.start_at(self._acting, position, time_ns, mark, index, rows, [], next_id)
         self._native.reload()
         self._start()
 
@@ -259,5 +262,6 @@ class Switching(Applying):
             reported=[Divergence(*report) for report in reported],
             exact=kept.exact,
             versions=versions,
+            next_id=self._native.next_id(),
         )
         return pack(body, is_continued=is_continued)

@@ -44,6 +44,19 @@ class EncodedBatch(NamedTuple):
     """See `OutputBatch`."""
 
 
+class Skipping(NamedTuple):
+    """Where an engine stands with the skips of the log."""
+
+    is_strict: bool
+    """Whether the current epoch is strict."""
+    obeyed_to: Position
+    """The state obeys all skips in front of this position."""
+    overtaken_at: Position | None
+    """First input that the engine has run although it is skipped; the next engine must begin in front of it."""
+    timer: int
+    """Id of the timer at which the engine has stopped; 0 for none."""
+
+
 class EngineView:
     """Engine of one replica; its numbers are attributes.
 
@@ -65,8 +78,8 @@ class EngineView:
         following: Number of differences after the first one.
         observed_difference: First difference between the log and the other version's code that this replica runs.
         reported: Divergence reports of the current epoch in the log: the first one of each replica, by its number.
-        bad_inputs: Newest messages that could not be decoded, at most 16.
-        bad_input_counts: Number of messages that could not be decoded since the engine was created, by reason.
+        bad_inputs: Newest inputs that reached no handler, at most 16.
+        bad_input_counts: Number of such inputs since the engine was created, by reason.
     """
 
     position = Position(0)
@@ -123,7 +136,7 @@ class EngineView:
 
     @property
     def skips(self) -> frozenset[int]:
-        """Known positions of inputs that the log skips."""
+        """Known skips: see `sequencer.state_machine.skips`."""
         return frozenset(self._native.skips())
 
     def begin_at(self, start: "ServiceStart") -> bool:
@@ -138,7 +151,21 @@ class EngineView:
                 "0.2.0 cannot do. Rebuild it with the crate sequencer-service of this release.",
                 path="machines",
             )
-        return bool(self._native.begin_at(tuple(start)))
+        return bool(self._native.begin_at(start[:3])) and (not start.is_strict or self.expect_strict(1))
+
+    @property
+    def knows_strict(self) -> bool:
+        """Whether the engine has the rules of strict epochs; a state machine in Rust built before 0.4.0 lacks them."""
+        return hasattr(self._native, "expect_strict")
+
+    def expect_strict(self, epoch: int) -> bool:
+        """Say that an epoch is strict; return False if this state has a part of that epoch by other rules."""
+        return not self.knows_strict or bool(self._native.expect_strict(epoch))
+
+    @property
+    def skipping(self) -> Skipping:
+        """Where the engine stands with the skips of the log."""
+        return Skipping(*self._native.skipping()) if self.knows_strict else Skipping(False, 0, None, 0)
 
     def pass_over(self, upto: Position) -> None:
         """Continue at a later position, because the log has no frames before it."""

@@ -109,16 +109,16 @@ class Divergence(NamedTuple):
 
 
 class BadInputPolicy(StrEnum):
-    """Treatment of messages that cannot be decoded."""
+    """Treatment of messages that cannot be decoded. In a strict epoch, it concerns only the messages of clients."""
 
     SKIP = "skip"
-    """Every replica skips the message, and counts and reports it."""
+    """Every replica skips the message, and counts and reports it. In a strict epoch, its sender gets a notice."""
     STOP = "stop"
     """Every replica stops at the message until an operator skips it."""
 
 
 class BadInputReason(StrEnum):
-    """Reason why a message cannot be decoded."""
+    """Reason why an input reached no handler."""
 
     UNDECODABLE = "undecodable"
     """The payload does not match its schema and version."""
@@ -128,10 +128,12 @@ class BadInputReason(StrEnum):
     """The version is below the one that the handler knows, and has no upcaster."""
     NO_ANSWER = "no_answer"
     """The message is a query to this service, and no state machine answers its schema."""
+    SKIPPED = "skipped"
+    """An administrator has skipped the message, or the firing of a timer."""
 
 
 class BadInput(NamedTuple):
-    """Message that could not be decoded and reached no handler."""
+    """Input that reached no handler."""
 
     position: Position
     schema_id: int

@@ -4,23 +4,12 @@ Every replica must write the same bytes. So the output names the method and the 
 which may contain addresses, paths, or a set in arbitrary order.
 """
 
-from collections.abc import Iterable
 from typing import Final
 
 import msgspec
 
 from sequencer.state_machine._guard import LeakError
-from sequencer.state_machine.inputs import (
-    CAUSE,
-    KIND,
-    PAYLOAD,
-    SCHEMA_ID,
-    SCHEMA_VERSION,
-    SOURCE_ID,
-    Input,
-    Record,
-)
-from sequencer.types import FrameKind
+from sequencer.state_machine.inputs import Record
 
 NO_SCHEMA: Final = (0, 0)
 """Schema id and version of this output: 0, so that nobody has to register a schema."""
@@ -51,30 +40,6 @@ def read_failure(schema_id: int, version: int, payload: bytes) -> QueryFailure |
         return _DECODER.decode(payload)
     except msgspec.MsgspecError:
         return None
-
-
-def skipped_positions(inputs: Iterable[Input], service: int, failed: set[int] | None = None) -> set[int]:
-    """Return the positions that the log skips for a service.
-
-    A failure that the log contains before the skip of its query is final: such a skip has no effect.
-
-    Args:
-        inputs: Part of the log, in order.
-        failed: Positions of queries that were answered with a failure in earlier parts; this call adds those of this
-            part.
-    """
-    failed = set() if failed is None else failed
-    found: set[int] = set()
-    for item in inputs:
-        if item[SOURCE_ID] != service:
-            continue
-        if item[KIND] == FrameKind.SKIP and item[CAUSE] not in failed:
-            found.add(item[CAUSE])
-        elif item[KIND] == FrameKind.OUTPUT and read_failure(
-            item[SCHEMA_ID], item[SCHEMA_VERSION], item[PAYLOAD]
-        ):
-            failed.add(item[CAUSE])
-    return found
 
 
 _ENCODER = msgspec.msgpack.Encoder()

@@ -6,6 +6,7 @@ import msgspec
 
 from sequencer._bodies import promote_body
 from sequencer._native import encode_body, encode_record
+from sequencer._starts import STRICT_EPOCH
 from sequencer.errors import RejectedError
 from sequencer.state_machine import (
     Input,
@@ -14,7 +15,7 @@ from sequencer.state_machine import (
     StoppedError,
 )
 from sequencer.state_machine.inputs import KIND, SOURCE_ID
-from sequencer.state_machine.query_failures import skipped_positions
+from sequencer.state_machine.skips import find_skip_keys
 from sequencer.state_machine.versions import LogVersion
 from sequencer.testing._frames import LoggedFrame, make_input
 from sequencer.testing._reading import TestedReader
@@ -96,6 +97,7 @@ class MemoryLeader:
             promote_body(version=to.number, at=0),
             source=service,
             epoch=self._next_epoch(service),
+            schema=(0, STRICT_EPOCH),
             sequence=encode_record("continuation", version=1, at=0)[1] if continues else 0,
         )
 
@@ -263,7 +265,7 @@ class MemoryLeader:
         self._settle()
 
     def _skipped(self, replicas: Replicas) -> frozenset[int]:
-        return frozenset(skipped_positions(self._inputs, replicas.service))
+        return frozenset(find_skip_keys(self._inputs, replicas.service))
 
     def _learn_messages(self) -> None:
         for replicas in self._services:

@@ -10,7 +10,7 @@ import msgspec
 
 from sequencer._bodies import service_body
 from sequencer._native import encode_body
-from sequencer._starts import ServiceStart, expectation_body
+from sequencer._starts import STRICT_EPOCH, ServiceStart, expectation_body
 from sequencer.errors import NoAnswerError, RejectedError
 from sequencer.reader import Reader
 from sequencer.state_machine import (
@@ -20,10 +20,11 @@ from sequencer.state_machine import (
     schema_of,
 )
 from sequencer.state_machine._machine import START
-from sequencer.state_machine.inputs import CAUSE, SCHEMA_ID, SOURCE_ID
+from sequencer.state_machine.inputs import CAUSE, KIND, PAYLOAD, SCHEMA_ID, SCHEMA_VERSION, SOURCE_ID
 from sequencer.state_machine.log_time import duration_ns
 from sequencer.state_machine.message_check import encode_checked
 from sequencer.state_machine.messages import message_classes
+from sequencer.state_machine.notices import read_notice
 from sequencer.state_machine.query_failures import read_failure
 from sequencer.state_machine.sent_messages import sent_schemas, shared_outputs
 from sequencer.state_machine.versions import LogVersion
@@ -194,7 +195,7 @@ class MemoryLog(MemoryLeader):
             self._append(
                 FrameKind.CLUSTER_VERSION, expectation_body({added.kernels[0].name: service}, stored_to=0)
             )
-            self._starts[service] = ServiceStart(Position(0), self.end, version)
+            self._starts[service] = ServiceStart(Position(0), self.end, version, is_strict=True)
         added.begin_at(self._starts.get(service))
         self._services.append(added)
         if service not in self._registered:
@@ -207,6 +208,7 @@ class MemoryLog(MemoryLeader):
                 FrameKind.SERVICE_REGISTRATION,
                 body,
                 source=service,
+                schema=(0, STRICT_EPOCH),
                 cause=added.start.at if added.start else 0,
             )
             if not self._is_deploying and any(START in machine._spec.timers for machine in machines):
@@ -337,7 +339,7 @@ class MemoryLog(MemoryLeader):
         # Timers may have caused an earlier output at the same frame.
         answers = (it for it in reversed(self._inputs) if (it[CAUSE], it[SOURCE_ID]) == (at, service.id))
         answer = next(answers, None)
-        if answer is None:
+        if answer is None or read_notice(answer[SCHEMA_ID], answer[SCHEMA_VERSION], answer[PAYLOAD]):
             name = getattr(reply, "__name__", reply)
             raise RejectedError(
                 f"service {service.name} did not answer {what} with {name}", kind="unknown_query"
@@ -392,8 +394,22 @@ class MemoryLog(MemoryLeader):
     # Operator commands.
 
     def skip(self, service: TestedService, position: Position) -> None:
-        """Make a service skip an input that has stopped it, and restart the service. As `publish`."""
-        self._append(FrameKind.SKIP, b"", source=service.id, cause=position, is_quiet=True)
+        """Make a service skip the message, or the one firing of a timer, that has stopped it at a position.
+
+        Its handler never runs, also in later versions, and the log gets a notice. As `publish`.
+
+        Raises:
+            RejectedError: The service has already answered that input or a later one.
+        """
+        outputs = (it for it in self._inputs if (it[KIND], it[SOURCE_ID]) == (FrameKind.OUTPUT, service.id))
+        if any(item[CAUSE] >= position for item in outputs):
+            raise RejectedError(
+                f"service {service.name} has already handled the input at {position}, so a skip cannot take it back",
+                kind="skip_too_late",
+            )
+        kernel = service._replicas.kernels[0]
+        timer = kernel.skipping.timer if kernel.position == position else 0
+        self._append(FrameKind.SKIP, b"", source=service.id, sequence=timer, cause=position, is_quiet=True)
         for replicas in self._services:
             if replicas.service == service.id:
                 self._restart(replicas)

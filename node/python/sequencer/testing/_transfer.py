@@ -72,5 +72,7 @@ def transfer(
                 f"the replicas of version {version} converted the same state differently: {found}; {CAUSES}",
                 position=source.position,
             )
+    for one in continued:
+        one.kernel.expect_strict(epoch)
     new.begin_with([one.kernel for one in continued])
     return new, first.lost

@@ -28,6 +28,21 @@ class HandledSchema(msgspec.Struct, frozen=True, kw_only=True):
     version: int
 
 
+class UnhandledInputs(msgspec.Struct, frozen=True, kw_only=True):
+    """Inputs that reached no handler of a replica, since its start or its last whole day without one.
+
+    Attributes:
+        position: Position of the newest one.
+        schema_id: Its schema; 0 for a timer.
+        reason: Its `BadInputReason`.
+    """
+
+    count: int
+    position: int
+    schema_id: int
+    reason: str
+
+
 class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
     """What one replica tells the leader about itself, once per second and after news.
 
@@ -49,6 +64,8 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
         p99_us: 99th percentile of its time for one message while it is active, in microseconds; None without samples.
         halted_at: Position of an input that it cannot process; None for none.
         snapshot_at: Position of the newest snapshot in the directory of a standby; 0 for none, and for other replicas.
+        halted_timer: Id of the timer that has failed there; 0 if the message has.
+        unhandled: Recent inputs that reached no handler; None for none.
         problem: Error at that input, or why it can take part in no switch; empty for none.
         canary: Results of its comparisons and rehearsals; None if it makes none.
         saved_at: Position of its newest snapshot that is complete on its disk; 0 for none, and None before release
@@ -73,6 +90,8 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
     p99_us: float | None = None
     halted_at: int | None = None
     snapshot_at: int = 0
+    halted_timer: int = 0
+    unhandled: UnhandledInputs | None = None
     problem: str = ""
     canary: CanaryReport | None = None
     saved_at: int | None = None

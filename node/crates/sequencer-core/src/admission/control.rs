@@ -5,7 +5,6 @@ use sequencer_wire::{
     SchemaOwner, Service,
 };
 
-use super::conversion::check_not_pending;
 use super::sessions::check_range;
 use super::{Head, Ruling};
 use crate::core::Core;
@@ -35,7 +34,7 @@ impl Core {
             }
             Request::Cancel { service, epoch } => self.admit_cancel(service, epoch, now),
             Request::Rollback { service, at } => self.admit_rollback(service, at, now),
-            Request::Skip { service, position } => self.admit_skip(service, position, now),
+            Request::Skip { service, position, timer } => self.admit_skip(service, position, timer, now),
             Request::Snapshot { service, marker } => self.admit_marker(service, marker, now),
             Request::Retain(retention) => self.admit_retention(&retention, now),
             Request::Trim { floor } => self.admit_trim(floor, now),
@@ -110,20 +109,10 @@ impl Core {
             _ => {}
         }
         check_range("agree", u64::from(service.agree), 1, AGREE_MAX)?;
-        self.append_control(&self.registration_head(id, service.name), &Body::Service(*service), false, now)
-    }
-
-    fn admit_skip(&mut self, service: u32, position: Position, now: Now) -> Ruling {
-        let state = self.known_service(service)?;
-        if state.skips.contains(&position) {
-            return Ok(Outcome::AlreadyAdmitted { last: position.0 });
-        }
-        check_not_pending(state, service)?;
-        if position >= self.commit {
-            return Err(Refusal::NotCommitted { position, committed: self.commit });
-        }
-        let head = Head { cause: position, ..Head::of(FrameKind::Skip, service) };
-        self.append_control(&head, &Body::Skip, false, now)
+        let head = self.registration_head(id, service.name);
+        let head =
+            if self.ledger.service(id).is_none() { self.beginning(head, service.version) } else { head };
+        self.append_control(&head, &Body::Service(*service), false, now)
     }
 }
 
@@ -150,7 +139,7 @@ fn decode(
         }
         Body::Cancel => Request::Cancel { service: source_id, epoch },
         Body::Rollback(rollback) => Request::Rollback { service: source_id, at: rollback.at },
-        Body::Skip => Request::Skip { service: source_id, position: cause },
+        Body::Skip => Request::Skip { service: source_id, position: cause, timer: 0 },
         Body::SnapshotMarker(marker) => Request::Snapshot { service: source_id, marker },
         Body::Retention(retention) => Request::Retain(retention),
         Body::TrimFloor(floor) => Request::Trim { floor: floor.floor },

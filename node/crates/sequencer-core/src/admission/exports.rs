@@ -121,7 +121,8 @@ impl Core {
             None if is_base => {
                 // A replica that starts from the base would not read the frame that announces the switch.
                 check_no_switch(state, service)?;
-                fault_of_start(state, exported)
+                let is_unsure = state.may_lack_skip(exported.position);
+                fault_of_start(state, exported).or(is_unsure.then_some("a skip lies behind the state"))
             }
             None => None,
         };

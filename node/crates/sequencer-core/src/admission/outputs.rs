@@ -1,10 +1,11 @@
 //! Admission rules for outputs of services: order, duplicates, epoch, cause, and the number of matching replicas.
 
 use sequencer_wire::mutations::{self, Bug};
-use sequencer_wire::{Body, EndSequence, FrameKind, LogEnd, Position, SchemaOwner};
+use sequencer_wire::{Body, EndSequence, FrameKind, LogEnd, Position, SchemaOwner, Term};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::abandonment::check_writer;
+use super::strict::check_knows_skips;
 use super::{Head, Ruling};
 use crate::core::Core;
 use crate::event::Now;
@@ -30,17 +31,26 @@ impl Core {
     ///
     /// Two logs with the same term at a position are equal up to there. That is checked before repeats: an output of another history repeats nothing.
     pub(super) fn admit_output_ahead(&mut self, output: &Output<'_>, basis: LogEnd, now: Now) -> Ruling {
+        if basis.term == Term::NONE {
+            return self.admit_output(output, self.commit, basis.position, now);
+        }
         let end = basis.position.min(self.log.end());
         if self.log_end_at(end) != basis && !mutations::is_active(Bug::AdmitReplacedCause) {
             return Err(Refusal::BasisReplaced { term: basis.term, end: basis.position });
         }
         // Votes outlast this request, so they count only for committed causes.
         let is_voted = self.ledger.services.get(&output.service).is_some_and(|state| state.agree > 1);
-        self.admit_output(output, if is_voted { self.commit } else { end }, now)
+        self.admit_output(output, if is_voted { self.commit } else { end }, end, now)
     }
 
-    /// Admits an output whose cause must lie before `known`.
-    pub(super) fn admit_output(&mut self, output: &Output<'_>, known: Position, now: Now) -> Ruling {
+    /// Admits an output whose cause must lie before `known`. Its sender obeys all skips in front of `basis`.
+    pub(super) fn admit_output(
+        &mut self,
+        output: &Output<'_>,
+        known: Position,
+        basis: Position,
+        now: Now,
+    ) -> Ruling {
         let service = output.service;
         let state = self.ledger.services.get(&service).ok_or(Refusal::UnknownService { service })?;
         if let Some(repeat) = check_order(state, service, output.epoch, output.k)? {
@@ -49,6 +59,7 @@ impl Core {
         // A version that was passed over may still end its epoch without an output.
         check_writer(state, service, output.replica, state.is_abandoned() || state.is_passed_over())?;
         check_cause(state, output, known)?;
+        check_knows_skips(state, service, output.cause, basis)?;
         let needed = state.agree;
         let is_early = output.k > state.last_k + 1;
         let owned = self.check_schema(output.schema_id, output.schema_version, SchemaOwner::Service(service));
@@ -174,7 +185,8 @@ impl Core {
         let state = self.ledger.services.get(&service).ok_or(Refusal::UnknownService { service })?;
         check_epoch(state, service, epoch)?;
         let last = state.progress;
-        if last.epoch == epoch && applied <= last.applied {
+        // Later progress follows, so none is refused for a skip.
+        if (last.epoch == epoch && applied <= last.applied) || state.may_lack_skip(applied) {
             return Ok(Outcome::AlreadyAdmitted { last: last.applied.0 });
         }
         let until = state.pending.map(|pending| pending.exported.unwrap_or(pending.at));

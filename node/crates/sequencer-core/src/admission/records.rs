@@ -58,6 +58,7 @@ impl Core {
     ) -> Ruling {
         let payload = record.encode().body;
         let head = Head::of(FrameKind::ClusterVersion, service);
+        let head = if let Record::Converted(it) = record { self.beginning(head, it.version) } else { head };
         self.append_encoded(&head, &Body::ClusterVersion(&payload), &payload, is_ingress, now)
     }
 

@@ -105,6 +105,7 @@ impl Core {
             sequence: start.number(),
             ..Head::of(FrameKind::Promote, service)
         };
+        let head = self.beginning(head, version);
         self.append_control(&head, &Body::Promote(sequencer_wire::Promote { version, at }), false, now)
     }
 
@@ -115,10 +116,9 @@ impl Core {
         if newest.at >= end || state.switches.len() >= SWITCHES_MAX {
             return Err(Refusal::SwitchPending { service, epoch: newest.epoch, at: newest.at });
         }
-        if state.version_before_newest().is_none() {
-            return Err(Refusal::NothingToRollBack { service });
-        }
+        let version = state.version_before_newest().ok_or(Refusal::NothingToRollBack { service })?;
         let head = Head { epoch: state.newest_epoch + 1, ..Head::of(FrameKind::Rollback, service) };
+        let head = self.beginning(head, version);
         self.append_control(&head, &Body::Rollback(sequencer_wire::Rollback { at }), false, now)
     }
 

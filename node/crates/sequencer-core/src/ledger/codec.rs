@@ -9,10 +9,12 @@
 //!
 //! The version is that of the cluster, so older releases read all snapshots until an upgrade is finalized. Since version 3, each service is followed by
 //! its `versions`. Since version 4, `stores`, `readers` and the catalogue follow the retention, `starts` the services, and each schema has its newest output.
+//! Since version 5, `strict` follows the versions of each service.
 
 mod readers;
 mod starts;
 mod stores;
+mod strict;
 mod versions;
 
 use std::sync::Arc;
@@ -26,6 +28,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use self::readers::{put_readers, take_readers};
 use self::starts::{put_starts, take_starts};
 use self::stores::{put_stores, take_stores};
+use self::strict::{put_strict, take_strict};
 use self::versions::{put_versions, take_versions};
 use super::catalogue::{put_catalogue, take_catalogue};
 use super::groups::{GROUP_SESSIONS_MAX, Group};
@@ -165,6 +168,9 @@ fn put_ledger(writer: &mut Writer<'_>, ledger: &Ledger) {
         if ledger.version >= ClusterVersion::SWITCHES {
             put_versions(writer, service);
         }
+        if ledger.version >= ClusterVersion::STRICT {
+            put_strict(writer, service);
+        }
     }
     if ledger.version >= ClusterVersion::STORES {
         put_starts(writer, ledger);
@@ -216,6 +222,9 @@ fn take_snapshot(reader: &mut Reader<'_>, version: ClusterVersion) -> Option<Sna
         let mut service = take_service(reader)?;
         if version >= ClusterVersion::SWITCHES {
             take_versions(reader, &mut service)?;
+        }
+        if version >= ClusterVersion::STRICT {
+            take_strict(reader, &mut service)?;
         }
         ledger.services.insert(id, service);
     }
@@ -377,6 +386,7 @@ fn take_service(reader: &mut Reader<'_>) -> Option<ServiceState> {
         progress,
         reports,
         skips,
+        skipped_at: Position::START,
         verified: Position(reader.u64()?),
         pending: None,
         versions: Arc::default(),

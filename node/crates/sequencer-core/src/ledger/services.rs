@@ -13,6 +13,8 @@ pub const SWITCHES_MAX: usize = 4;
 pub(crate) const REPORTS_MAX: usize = 16;
 /// Number of skipped frames remembered for each service.
 pub(crate) const SKIPS_MAX: usize = 16;
+/// The same for skips in strict epochs. Replicas find older ones in the log, after they have run the handler once.
+pub(crate) const FINAL_SKIPS_MAX: usize = 64;
 
 /// Start of an epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,6 +69,8 @@ pub struct ServiceState {
     pub reports: Vec<(u32, u32)>,
     /// Positions of frames that the replicas skip, oldest request first.
     pub skips: Vec<Position>,
+    /// Position of the newest `skip` frame since cluster version 5; 0 for none.
+    pub skipped_at: Position,
     /// First position that the state depends on: the registration, or the `from` of an earlier start. Or else that of the newest snapshot that a marker in the log reports as verified.
     pub verified: Position,
     /// The switch that waits for `converted` or `void`. While there is one, `switches` is empty.
@@ -120,6 +124,51 @@ impl ServiceState {
     /// Whether a `converted` record has begun the current epoch. Replicas of releases before 0.3.0 know nothing of such an epoch.
     pub fn is_converted(&self) -> bool {
         self.versions.entry(self.current.epoch).is_some_and(|entry| !entry.method.is_frame())
+    }
+
+    /// Whether the current epoch is strict.
+    pub fn is_strict(&self) -> bool {
+        self.versions.strict.contains(&self.current.epoch)
+    }
+
+    /// Whether the epoch of the input at a position is strict. Inputs of ended epochs count for the current one.
+    pub(crate) fn is_strict_at(&self, position: Position) -> bool {
+        let epoch = self.switches.iter().rfind(|it| it.at <= position).unwrap_or(&self.current);
+        self.versions.strict.contains(&epoch.epoch)
+    }
+
+    /// Whether the log has an output, a progress frame or a base that was computed with the input at a position.
+    pub(crate) fn has_passed(&self, position: Position) -> bool {
+        let first =
+            self.versions.start.filter(|_| self.current.epoch == 1).map_or(self.current.at, |it| it.from);
+        position < first
+            || (self.last_k > 0 && position <= self.last_cause)
+            || position < self.progress.applied
+            || self.versions.base.is_some_and(|base| position < base.position)
+    }
+
+    /// Whether a replica that has read the log up to a position may have handled an input that a strict epoch skips.
+    #[inline]
+    pub(crate) fn may_lack_skip(&self, read_to: Position) -> bool {
+        read_to <= self.skipped_at && self.skipped_at > Position::START && self.is_strict()
+    }
+
+    /// Notes that a frame has announced a strict epoch.
+    pub(super) fn note_strict(&mut self, epoch: u32) {
+        let open: Vec<u32> = self.switches.iter().chain([&self.current]).map(|it| it.epoch).collect();
+        let strict = &mut Arc::make_mut(&mut self.versions).strict;
+        strict.retain(|known| *known == 1 || open.contains(known));
+        strict.push(epoch);
+    }
+
+    /// Notes a `skip` frame since cluster version 5.
+    pub(super) fn note_skip(&mut self, at: Position, position: Position, timer: u64) {
+        self.skipped_at = at;
+        // Of a take-over and a skip, the earlier frame decides. So replicas must meet this one in the log.
+        if self.is_strict_at(position) && !self.is_abandoned() {
+            let skips = &mut Arc::make_mut(&mut self.versions).final_skips;
+            super::push_bounded(skips, (position, timer), FINAL_SKIPS_MAX);
+        }
     }
 
     /// Whether a frame has begun the current epoch with the state of the one before, and the replicas of `version` have no part in it.

@@ -263,7 +263,7 @@ fn a_switch_names_the_active_version_and_excludes_other_switches_and_skips() {
         Request::Promote { service, version: 3, at },
         Request::Continue { service, version: 3, at, seen: 2 },
         Request::Rollback { service, at },
-        Request::Skip { service, position: input },
+        Request::Skip { service, position: input, timer: 0 },
     ] {
         assert_eq!(bank.desk.get(other), pending);
     }

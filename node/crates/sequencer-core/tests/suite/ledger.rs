@@ -65,7 +65,7 @@ fn request<'a>(kind: u8, [a, b, c]: [u16; 3], names: &'a [String], desk: &Leader
         }
         16 => match b % 3 {
             0 => Request::Progress(Progress { service, epoch: current, applied: position, k, digest: 3 }),
-            1 => Request::Skip { service, position },
+            1 => Request::Skip { service, position, timer: 0 },
             _ => {
                 let replica = u32::from(c % 4);
                 let report = Divergence { replica, what: Diverged::Digest, expected: 1, actual: 2 };

@@ -30,5 +30,6 @@ mod sessions;
 mod starts;
 mod storage_failure;
 mod stores;
+mod strict;
 mod transfer;
 mod versions;

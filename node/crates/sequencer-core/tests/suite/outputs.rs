@@ -162,9 +162,9 @@ fn reports_count_once_and_progress_goes_forward() {
     let committed = desk.node.core.status().commit;
     at(desk.get(progress(committed)));
     assert!(matches!(desk.get(progress(Position(1 << 40))), Err(Refusal::NotCommitted { .. })));
-    at(desk.get(Request::Skip { service: 7, position: input }));
+    at(desk.get(Request::Skip { service: 7, position: input, timer: 0 }));
     assert_eq!(
-        desk.get(Request::Skip { service: 7, position: input }),
+        desk.get(Request::Skip { service: 7, position: input, timer: 0 }),
         Ok(Outcome::AlreadyAdmitted { last: input.0 })
     );
 }

@@ -1,18 +1,17 @@
 //! Native part of a handler's context, for the operations of every message: position and time, outputs, ids and timers.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBytes, PyType};
-use sequencer_service::{Head, NEVER_NS, Outbox, Schema, Source, Timer, Timers};
+use sequencer_service::{Head, Ids, NEVER_NS, Outbox, Schema, Source, Timer, Timers};
 
 /// Number, due time, kind and payload.
 type PyTimer<'py> = (u64, u64, u32, Bound<'py, PyBytes>);
 
-const IDS_PER_INPUT_BITS: u32 = 10;
 /// Number of low bits in a timer's kind that encode its name; the other bits are the index of its state machine.
 const NAME_BITS: u32 = 16;
 
@@ -22,8 +21,9 @@ pub(crate) struct ServiceClock {
     timers: Mutex<Timers>,
     /// Due time of the first timer.
     due_ns: AtomicU64,
-    /// Position at which ids were last created, and their number there.
-    ids: Mutex<(u64, u64)>,
+    ids: Mutex<Ids>,
+    /// Whether the epoch of the current input is strict.
+    is_strict: AtomicBool,
 }
 
 pub(crate) fn locked<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -34,6 +34,24 @@ impl ServiceClock {
     #[inline]
     pub(crate) fn due_ns(&self) -> u64 {
         self.due_ns.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn ids(&self) -> Ids {
+        *locked(&self.ids)
+    }
+
+    pub(crate) fn set_ids(&self, ids: Ids) {
+        *locked(&self.ids) = ids;
+    }
+
+    #[inline]
+    pub(crate) fn is_strict(&self) -> bool {
+        self.is_strict.load(Ordering::Relaxed)
+    }
+
+    #[inline]
+    pub(crate) fn set_strict(&self, is_strict: bool) {
+        self.is_strict.store(is_strict, Ordering::Relaxed);
     }
 
     /// Gives exclusive access to the timers. `change` must not run Python code.
@@ -52,7 +70,8 @@ impl ServiceClock {
         Self {
             timers: Mutex::new(Timers::new(Vec::new(), 1)),
             due_ns: AtomicU64::new(NEVER_NS),
-            ids: Mutex::new((u64::MAX, 0)),
+            ids: Mutex::default(),
+            is_strict: AtomicBool::new(false),
         }
     }
 
@@ -88,8 +107,8 @@ pub(crate) struct MachineContext {
     /// Outputs of the current epoch, while a handler runs.
     outbox: Outbox,
     is_running: bool,
-    /// Schemas of emitted messages, by address of the class. Python keeps these classes alive.
-    schemas: Vec<(usize, Schema)>,
+    /// Schemas and decoders of emitted messages, by address of the class. Python keeps these classes alive.
+    schemas: Vec<(usize, Schema, Py<PyAny>)>,
 }
 
 /// Source of timers.
@@ -129,11 +148,17 @@ impl MachineContext {
         self.is_running = false;
     }
 
-    fn learned(slf: &Bound<'_, Self>, class: &Bound<'_, PyType>) -> PyResult<Schema> {
-        let (id, version) = slf.call_method1("_learn", (class,))?.extract()?;
-        let schema = Schema { id, version };
-        slf.borrow_mut().schemas.push((class.as_ptr() as usize, schema));
-        Ok(schema)
+    /// Returns the index of a class in `schemas`.
+    #[inline]
+    fn index_of(slf: &Bound<'_, Self>, class: &Bound<'_, PyType>) -> PyResult<usize> {
+        let key = class.as_ptr() as usize;
+        if let Some(index) = slf.borrow().schemas.iter().position(|known| known.0 == key) {
+            return Ok(index);
+        }
+        let (id, version, decode) = slf.call_method1("_learn", (class,))?.extract()?;
+        let schemas = &mut slf.borrow_mut().schemas;
+        schemas.push((key, Schema { id, version }, decode));
+        Ok(schemas.len() - 1)
     }
 }
 
@@ -163,6 +188,11 @@ impl MachineContext {
         self.time_ns
     }
 
+    #[getter]
+    fn _is_strict(&self) -> bool {
+        self.clock.get().is_strict()
+    }
+
     /// Return kind, id, epoch, sequence and cause of the input.
     fn _source(&self) -> (u8, u32, u32, u64, u64) {
         let Source { kind, id, epoch, sequence, cause } = self.source;
@@ -170,14 +200,18 @@ impl MachineContext {
     }
 
     fn emit(slf: &Bound<'_, Self>, message: &Bound<'_, PyAny>) -> PyResult<()> {
-        let class = message.get_type();
-        let key = class.as_ptr() as usize;
-        let known = slf.borrow().schemas.iter().find(|(known, _)| *known == key).map(|(_, schema)| *schema);
-        let schema = match known {
-            Some(schema) => schema,
-            None => Self::learned(slf, &class)?,
+        let py = slf.py();
+        let index = Self::index_of(slf, &message.get_type())?;
+        let (schema, decode) = {
+            let this = slf.borrow();
+            let (_, schema, decode) = &this.schemas[index];
+            (*schema, this._is_strict().then(|| decode.clone_ref(py)))
         };
-        let payload = encoder(slf.py())?.call1((message,))?;
+        let payload = encoder(py)?.call1((message,))?;
+        // Invariant: in a strict epoch, an output's own class decodes it.
+        if let Some(Err(error)) = decode.map(|decode| decode.bind(py).call1((&payload,))) {
+            slf.call_method1("_refuse", (message, error.into_value(py)))?;
+        }
         let payload = payload.cast::<PyBytes>()?;
         slf.borrow_mut()._append(schema.id, schema.version, payload.as_bytes())
     }
@@ -210,16 +244,7 @@ impl MachineContext {
 
     /// Return a new id; `None` if the input has requested too many.
     fn _new_id(&self) -> Option<u64> {
-        let mut ids = locked(&self.clock.get().ids);
-        if ids.0 != self.position {
-            *ids = (self.position, 0);
-        }
-        let number = ids.1;
-        if number >> IDS_PER_INPUT_BITS != 0 {
-            return None;
-        }
-        ids.1 += 1;
-        Some(self.position << IDS_PER_INPUT_BITS | number)
+        locked(&self.clock.get().ids).take(self.position)
     }
 
     /// Set a timer of this state machine; `name` is the number of its name.

@@ -6,8 +6,9 @@ use std::time::Instant;
 use pyo3::exceptions::{PyException, PyRuntimeError, PyUnicodeDecodeError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyType};
-use sequencer_service::{BadInputReason, Epoch, Head, Outbox, Program, Schema, Timer, Timers, Trouble};
+use sequencer_service::{BadInputReason, Epoch, Head, Ids, Outbox, Program, Schema, Timer, Timers, Trouble};
 
+use super::nesting::{DEPTH_MAX, is_too_deep};
 use super::{MachineContext, ServiceClock, records};
 
 /// Method of a state machine, with its context.
@@ -127,6 +128,10 @@ impl Machines {
             }
             &older
         };
+        if is_too_deep(payload) && self.clock.get().is_strict() {
+            let detail = format!("it has more than {DEPTH_MAX} levels");
+            return Err(Trouble::BadInput(BadInputReason::Undecodable, detail));
+        }
         decode.call1((PyBytes::new(py, payload),)).map_err(|error| {
             // msgspec reports text that is not UTF-8 with the interpreter's own exception.
             if error.is_instance(py, self.undecodable.bind(py))
@@ -225,6 +230,24 @@ impl Program for Machines {
 
     fn take_due(&mut self, time_ns: u64, barrier: u64) -> Option<Timer> {
         self.clock.get().with(|timers| timers.take_due(time_ns, barrier))
+    }
+
+    fn ids(&self) -> Ids {
+        self.clock.get().ids()
+    }
+
+    fn set_ids(&mut self, ids: Ids) {
+        self.clock.get().set_ids(ids);
+    }
+
+    #[inline]
+    fn set_strict(&mut self, is_strict: bool) {
+        self.clock.get().set_strict(is_strict);
+    }
+
+    fn wants_notice(&self, schema: u16) -> bool {
+        let ask = |py: Python<'_>| self.runner.bind(py).call_method1("wants_notice", (schema,))?.extract();
+        Python::attach(ask).unwrap_or(false)
     }
 
     fn on_timer(&mut self, timer: &Timer, at: u64, time_ns: u64, outbox: &mut Outbox) -> PyResult<()> {

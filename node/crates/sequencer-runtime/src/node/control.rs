@@ -68,7 +68,7 @@ enum Do {
     ServiceDelete { id: u32 },
     ServicePromote { id: u32, version: u32, run_by: Option<u32>, epoch: u32, at: u64 },
     ServiceRecord { id: u32, body: String },
-    ServiceSkip { id: u32, position: u64 },
+    ServiceSkip { id: u32, position: u64, timer: Option<u64> },
     ServiceView { id: u32 },
     TakeSamples {},
     GiveUpClaim { term: u64, position: u64 },
@@ -108,6 +108,9 @@ pub(crate) fn carry_out<D: Disk, N: Listener>(
                 return Ok(());
             }
         }
+    }
+    if matches!(command.what, Do::ServicePromote { .. } | Do::ServiceRecord { .. }) {
+        replica.note_builds(queries.builds().collect());
     }
     let answer = match &command.what {
         Do::Transfer { to } => {
@@ -159,8 +162,9 @@ pub(crate) fn carry_out<D: Disk, N: Listener>(
                 return Ok(());
             }
         },
-        Do::ServiceSkip { id, position } => {
-            replica.request(&Request::Skip { service: *id, position: Position(*position) }, now)
+        Do::ServiceSkip { id, position, timer } => {
+            let (position, timer) = (Position(*position), timer.unwrap_or(0));
+            replica.request(&Request::Skip { service: *id, position, timer }, now)
         }
         Do::ServiceView { id } => {
             let view = service_view::view(replica.core(), *id, shares, queries, now);

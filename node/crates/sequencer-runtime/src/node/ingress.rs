@@ -7,7 +7,9 @@
 //! Invariant: the memory of a connection is bounded: one message of the largest size and one read in its input, `OUTPUT_BYTES_MAX` and the replies to one
 //! message in its output.
 
-use sequencer_core::{Answer, Message, Now, Open, Outcome, Output, OutputEnd, Progress, Refusal, Request};
+use sequencer_core::{
+    Answer, Message, Now, Open, Outcome, Output, OutputEnd, Progress, Refusal, ReplicaBuild, Request,
+};
 use sequencer_protocol::{
     Ask, Batch, BatchKind, Command, LinkError, Role, decode_ask, decode_ask_again, encode_tell, peek_message,
 };
@@ -229,7 +231,16 @@ fn check_releases<'a, D: Disk>(
     client: &ClientLink,
     desk: &mut LeaderRequests<'_, D>,
 ) -> Result<Request<'a>, Refusal> {
+    let mut note_builds = |sender: Option<u32>| {
+        let sender =
+            sender.map(|service| ReplicaBuild { service, version: None, supported: client.supported });
+        desk.replica.note_builds(desk.queries.builds().chain(sender).collect());
+    };
     match request {
+        Request::Encoded { kind: FrameKind::ServiceRegistration, source_id, .. } => {
+            note_builds(Some(source_id))
+        }
+        Request::Encoded { kind: FrameKind::Promote | FrameKind::Rollback, .. } => note_builds(None),
         Request::Encoded { kind: kind @ FrameKind::Retention, body, .. } => {
             if let Ok(Body::Retention(report @ Retention::Archived { .. })) = Body::decode(kind, body)
                 && report != Retention::ARCHIVE_ENDED
@@ -242,6 +253,8 @@ fn check_releases<'a, D: Disk>(
                 Some(Record::StoreAdded(_) | Record::Stored(_)) => {
                     desk.replica.note_archiver(client.supported)
                 }
+                Some(Record::Switch(_)) => note_builds(None),
+                Some(Record::Converted(_)) => note_builds(Some(service)),
                 // Such a replica cannot start from a base, so the log that it needs must stay.
                 Some(Record::ExportWanted(wanted)) if wanted.purpose == ExportPurpose::Base => {
                     if let Some(replica) = desk.queries.outdated_replica(service) {
@@ -405,6 +418,10 @@ fn as_request<'a>(ask: &Ask<'a>, client: &ClientLink) -> Result<Request<'a>, Ref
                     || declaring_part(&command).is_some());
             if client.role != Role::Operator && !is_for_all {
                 return Err(Refusal::ReservedKind { kind });
+            }
+            if kind == FrameKind::Skip && command.body.is_empty() {
+                let Command { source_id: service, cause: position, sequence: timer, .. } = command;
+                return Ok(Request::Skip { service, position, timer });
             }
             if is_record {
                 let Command { source_id: service, replica, body: envelope, .. } = command;

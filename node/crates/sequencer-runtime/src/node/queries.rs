@@ -89,19 +89,27 @@ struct Offer {
     halt: Option<(Position, Box<str>)>,
     /// The log had a skip at the position of the halt before the replica reported it, so that skip has not helped.
     has_halted_after_skip: bool,
-    /// Whether the replica is of a release before 0.3.0, which knows no typed records.
-    is_outdated: bool,
+    /// Newest cluster version that its build supports.
+    supported: ClusterVersion,
     report: Option<health::Report>,
     steady: Option<runners::Steady>,
     runs_ahead: bool,
 }
 
 impl Offer {
+    /// Whether the replica is of a release before 0.3.0, which knows no typed records.
+    fn is_outdated(&self) -> bool {
+        self.supported < ClusterVersion::SWITCHES
+    }
+
     /// Whether the replica runs the active version of the service. An outdated replica has not noticed a `converted` record, so it would answer from the
-    /// state of an earlier epoch of its version. It also lacks the inputs that an announced service has had before its registration.
+    /// state of an earlier epoch of its version. It also lacks the inputs that an announced service has had before its registration. In a
+    /// strict epoch, the state of a replica before 0.4.0 may have inputs that the others have left out.
     fn has_active_version(&self, service: &ServiceState) -> bool {
         let needs_records = service.is_converted() || service.versions.start.is_some();
-        self.serve.version == service.current.version && !(self.is_outdated && needs_records)
+        let is_too_old = (self.is_outdated() && needs_records)
+            || (self.supported < ClusterVersion::STRICT && service.is_strict());
+        self.serve.version == service.current.version && !is_too_old
     }
 }
 
@@ -253,7 +261,6 @@ impl Queries {
     ) {
         self.withdraw(place);
         if serve.is_open {
-            let is_outdated = supported < ClusterVersion::SWITCHES;
             self.offers.push(Offer {
                 place,
                 serve,
@@ -261,7 +268,7 @@ impl Queries {
                 asked: 0,
                 halt: None,
                 has_halted_after_skip: false,
-                is_outdated,
+                supported,
                 report: None,
                 steady: None,
                 runs_ahead: false,

@@ -72,6 +72,7 @@ pub(crate) fn status(
         "replicas": replicas,
         "diverged": state.diverged().collect::<Value>(),
         "is_deleted": state.is_deleted(),
+        "is_strict": state.is_strict(),
         "switch": switch,
         "base": state.versions.base,
         "image": state.versions.image,
@@ -159,6 +160,8 @@ pub(crate) fn whereabouts(core: &Core, id: u32) -> Option<Value> {
         "base": base,
         "start": state.versions.start.map(|it| json!([it.from, it.at, it.version])),
         "epochs": std::iter::once(&state.current).chain(&state.switches).map(epoch).collect::<Value>(),
+        "strict": state.versions.strict,
+        "skips": state.versions.final_skips,
         "pending": state.pending.map_or(0, |pending| pending.at.0),
         "schemas": core.ledger().schemas().map(schema).collect::<Value>(),
     }))

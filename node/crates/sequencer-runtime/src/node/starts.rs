@@ -1,29 +1,46 @@
-//! What a node adds to the core's rules for announced services: it keeps out replicas of earlier releases, and shows the announcements in its status.
+//! What a node adds to the core's rules for announced and for strict services: it keeps out replicas of earlier releases, and shows the announcements in
+//! its status.
 
 use sequencer_core::{Ledger, Refusal};
 use sequencer_protocol::{Ask, BatchKind, Command};
 use sequencer_wire::{Body, ClusterVersion, EndSequence, FrameKind, NamedRequest, Record};
 use serde_json::{Value, json};
 
-/// Refuses all that a replica of an earlier release writes for an announced service. It would begin at the registration, and compute another state.
+/// Refuses all that a replica of an earlier release writes for an announced service or in a strict epoch. It would compute another state.
 #[inline]
 pub(crate) fn check_start(ask: &Ask<'_>, supported: ClusterVersion, ledger: &Ledger) -> Result<(), Refusal> {
-    if supported >= ClusterVersion::STORES {
+    if supported >= ClusterVersion::STRICT {
         return Ok(());
     }
-    let (service, name) = match ask {
-        Ask::Batch(batch) if batch.kind == BatchKind::Outputs => (batch.source, ""),
-        Ask::Command(command) => match name_of_replica(command) {
-            Some(name) => (command.source_id, name),
-            None => return Ok(()),
+    let (service, name, epoch) = match ask {
+        Ask::Batch(batch) if batch.kind == BatchKind::Outputs => (batch.source, "", batch.epoch),
+        Ask::Command(command) => match (name_of_replica(command), exported_epoch(command)) {
+            (Some(name), _) => (command.source_id, name, command.epoch),
+            (None, Some(epoch)) => (command.source_id, "", epoch),
+            (None, None) => return Ok(()),
         },
         _ => return Ok(()),
     };
+    // By the epoch that the replica names: it may still repeat outputs of the one before, and register as a standby.
+    if ledger.service(service).is_some_and(|known| known.versions.strict.contains(&epoch)) {
+        return Err(Refusal::StrictUnsupported { service });
+    }
+    if supported >= ClusterVersion::STORES {
+        return Ok(());
+    }
     let is_announced = match ledger.service(service) {
         Some(known) => known.versions.start.is_some(),
         None => ledger.retention().expected(service, name).is_some(),
     };
     if is_announced { Err(Refusal::StartUnsupported { service }) } else { Ok(()) }
+}
+
+/// Returns the epoch of the state in an `exported` record; `None` for any other command.
+fn exported_epoch(command: &Command<'_>) -> Option<u32> {
+    match Record::of(&Body::ClusterVersion(command.body), command.epoch, 0) {
+        Some(Record::Exported(it)) if command.kind == FrameKind::ClusterVersion as u8 => Some(it.epoch),
+        _ => None,
+    }
 }
 
 /// Returns the name in a registration, and an empty one for any other command of a replica; `None` for the commands of administrators.

@@ -5,7 +5,7 @@
 //! 2. Outputs belong to the epoch of the input that caused them. If this version is active in that epoch, they wait in the outbox until they are read back
 //!    from the log.
 //! 3. An input that cannot be handled stops the engine permanently, since the state may be partly changed. If the log skips the input, a new engine starts
-//!    from a snapshot and knows the skip. It saves the state before the input, and restores it if the input fails again.
+//!    from a snapshot and knows the skip: see `skips`.
 //!
 //! Invariant: the state depends only on the log and the state machines. Neither the division of the log into batches nor the position of a restore changes
 //! it.
@@ -14,16 +14,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use sequencer_wire::{FrameKind, Query, Subject, WireError};
 
-use super::{Engine, HANDLED, NOT_WANTED};
+use super::{Acting, Engine, HANDLED, NOT_WANTED};
 use crate::epochs::NOWHERE;
-use crate::failure::BadInputPolicy;
 use crate::frame_header::{Frames, Head, Listed, Walk};
-use crate::machine::Schema;
 use crate::meter::Work;
+use crate::notice::NO_SCHEMA;
 use crate::outbox::Outbox;
 use crate::program::{Program, Stop, Trouble};
-
-const NO_SCHEMA: Schema = Schema { id: 0, version: 0 };
 
 /// Kinds of frames that every engine reads, whatever its state machines handle.
 const ALWAYS_READ: u64 = Subject::Service.kinds() | 1 << FrameKind::SchemaRegistration as u8;
@@ -178,7 +175,7 @@ impl<P: Program> Engine<P> {
         let at = head.at;
         if let Some(start) = self.start_due(at) {
             // As at a registration, no timer runs at this frame.
-            self.state.epochs.begin(1, start.version, start.at.0);
+            self.state.epochs.begin(1, start.version, start.at.0, self.is_first_strict);
             self.mark = self.mark_after(at);
             self.set_alarm(at + 1);
             return Ok(());
@@ -207,10 +204,11 @@ impl<P: Program> Engine<P> {
             self.fire(at, head.time_ns)?;
         }
         self.set_alarm(at + 1);
-        if is_input && self.settings.skips.contains(&at) {
-            self.attempt(|engine| engine.dispatch(head, true))?;
-        } else if is_input {
-            self.dispatch(head, false)?;
+        match (is_input, self.settings.has_skip(at, 0)) {
+            (false, _) => {}
+            (true, false) => self.dispatch(head, false)?,
+            (true, true) if self.is_strict() => self.leave_out(head),
+            (true, true) => self.attempt(|engine| engine.dispatch(head, true))?,
         }
         self.finish_history(head)
     }
@@ -228,7 +226,7 @@ impl<P: Program> Engine<P> {
         }
         match head.kind {
             FrameKind::Output | FrameKind::OutputEnd => self.state.see_output(head),
-            FrameKind::Skip => return self.see_skip(head.cause),
+            FrameKind::Skip => return self.see_skip(head),
             FrameKind::Progress
             | FrameKind::DivergenceReport
             | FrameKind::ServiceRegistration
@@ -248,22 +246,6 @@ impl<P: Program> Engine<P> {
         Ok(())
     }
 
-    /// Returns to an input at which earlier releases stopped, if the log skips it before it contains outputs of it.
-    ///
-    /// Invariant: only the log decides whether the outputs of such an input count. Earlier releases have written logs with the skip and without the outputs.
-    /// Replicas of this release reach the same state there.
-    fn see_skip(&mut self, at: u64) -> Result<(), Trouble<P::Fault>> {
-        let known = &mut self.state.epochs.known;
-        if !self.program.is_doubtful(at) || !known.iter().any(|epoch| epoch.is_own && epoch.waits_for(at)) {
-            return Ok(());
-        }
-        for epoch in known {
-            epoch.take_back(at);
-        }
-        self.acting = (at, NO_SCHEMA, false);
-        Err(Trouble::Skipped)
-    }
-
     /// Finds the next position, starting at `from`, at which something happens in addition to the input there.
     pub(super) fn set_alarm(&mut self, from: u64) {
         if self.history_end(from).is_some() {
@@ -279,17 +261,23 @@ impl<P: Program> Engine<P> {
     pub(super) fn fire(&mut self, at: u64, time_ns: u64) -> Result<(), Trouble<P::Fault>> {
         // Timers set by these wait for a later frame.
         let barrier = self.program.next_timer();
+        let is_strict = self.is_strict();
         while let Some(timer) = self.program.take_due(time_ns, barrier) {
             let run = |engine: &mut Self| {
-                engine.acting = (at, NO_SCHEMA, true);
+                engine.acting = Acting { at, schema: NO_SCHEMA, timer: timer.number };
                 engine.call(Work::Timer(timer.kind), (at, time_ns), |program, outbox| {
                     program.on_timer(&timer, at, time_ns, outbox).map_err(Trouble::Failed)
                 })
             };
-            if self.settings.skips.contains(&at) {
-                self.attempt(run)?;
-            } else {
+            if !self.settings.has_skip(at, if is_strict { timer.number } else { 0 }) {
                 run(self)?;
+            } else if is_strict {
+                self.leave_out_timer(at, timer.number);
+            } else {
+                self.attempt(run)?;
+            }
+            if is_strict {
+                self.program.set_ids(self.program.ids().renewed());
             }
         }
         Ok(())
@@ -313,19 +301,22 @@ impl<P: Program> Engine<P> {
 
     #[inline]
     fn handle(&mut self, head: &Head<'_>, place: u16) -> Result<(), Trouble<P::Fault>> {
-        self.acting = (head.at, head.schema, false);
+        self.acting = Acting::frame(head.at, head.schema);
         let outcome = self.call(Work::Schema(head.schema.id), (head.at, head.time_ns), |program, outbox| {
             program.on_message(head, place, outbox)
         });
         if outcome.is_ok() { Ok(()) } else { self.judge(head, outcome) }
     }
 
+    /// Returns the request in a sequenced query, if it is for this service.
+    pub(super) fn request_of<'a>(&self, head: &Head<'a>) -> Option<&'a [u8]> {
+        let Query { service, request } = Query::decode(head.payload).ok()?;
+        (service == self.settings.service).then_some(request)
+    }
+
     fn dispatch_query(&mut self, head: &Head<'_>, is_tried: bool) -> Result<(), Trouble<P::Fault>> {
-        let Ok(Query { service, request }) = Query::decode(head.payload) else { return Ok(()) };
-        if service != self.settings.service {
-            return Ok(());
-        }
-        self.acting = (head.at, head.schema, false);
+        let Some(request) = self.request_of(head) else { return Ok(()) };
+        self.acting = Acting::frame(head.at, head.schema);
         let outcome = self.call(Work::Schema(head.schema.id), (head.at, head.time_ns), |program, outbox| {
             program.on_query(head, request, is_tried, outbox)
         });
@@ -340,6 +331,7 @@ impl<P: Program> Engine<P> {
         (at, time_ns): (u64, u64),
         run: impl FnOnce(&mut P, &mut Outbox) -> T,
     ) -> T {
+        self.program.set_strict(self.is_strict());
         let Self { program, state, meter, .. } = self;
         let call = meter.as_mut().map(|meter| meter.begin(work, at, time_ns));
         let outcome = run(program, state.outbox());
@@ -347,68 +339,5 @@ impl<P: Program> Engine<P> {
             meter.end(call);
         }
         outcome
-    }
-
-    /// Skips an input that cannot be decoded, if the policy of the service allows it.
-    fn judge(
-        &mut self,
-        head: &Head<'_>,
-        outcome: Result<(), Trouble<P::Fault>>,
-    ) -> Result<(), Trouble<P::Fault>> {
-        match outcome {
-            Err(Trouble::BadInput(reason, detail)) if self.settings.bad_input == BadInputPolicy::Skip => {
-                self.skip_bad_input(head.at, head.schema, reason, detail);
-                Ok(())
-            }
-            outcome => outcome,
-        }
-    }
-
-    /// Handles an input that the log skips if it fails: then it has no effect. Replicas that handled the input successfully, without knowing the skip, have
-    /// the same state.
-    fn attempt(
-        &mut self,
-        step: impl FnOnce(&mut Self) -> Result<(), Trouble<P::Fault>>,
-    ) -> Result<(), Trouble<P::Fault>> {
-        let kept = self.program.keep().map_err(Trouble::Failed)?;
-        let count = self.state.outbox().len();
-        let outcome = catch_unwind(AssertUnwindSafe(|| step(self)));
-        let outcome = outcome.unwrap_or_else(|panic| Err(Trouble::Failed(self.program.panicked(panic))));
-        if !self.program.finish(kept, outcome).map_err(Trouble::Failed)? {
-            self.state.outbox().truncate(count);
-        }
-        Ok(())
-    }
-
-    /// Looks for skips; see [`Self::look_ahead`].
-    ///
-    /// # Errors
-    /// [`WireError`].
-    pub(super) fn look_ahead_in<'a>(&mut self, frames: &mut impl Frames<'a>) -> Result<bool, WireError> {
-        while let Some(head) = frames.next()? {
-            if head.source != self.settings.service {
-                continue;
-            }
-            match head.kind {
-                // A failed query was answered with an output without a schema. That answer is final, so a later skip has no effect.
-                FrameKind::Output if head.schema == NO_SCHEMA => {
-                    self.failed_ahead.insert(head.cause);
-                }
-                // Skips before the stop have already had their effect.
-                FrameKind::Skip
-                    if head.cause >= self.position && !self.failed_ahead.contains(&head.cause) =>
-                {
-                    self.settings.skips.insert(head.cause);
-                }
-                _ => {}
-            }
-        }
-        Ok(self.is_stopped && self.settings.skips.contains(&self.position))
-    }
-
-    /// Looks for skips as [`Self::look_ahead`] does, in decoded frames.
-    pub fn look_ahead_listed(&mut self, frames: &[Head<'_>]) -> bool {
-        let mut frames = Listed { frames: frames.iter(), at: self.position };
-        self.look_ahead_in(&mut frames).unwrap_or(false)
     }
 }

@@ -9,7 +9,7 @@
 use sequencer_wire::mutations::{self, Bug};
 use sequencer_wire::{FrameKind, Position, ServiceStart, frame_bytes};
 
-use super::Engine;
+use super::{Acting, Engine};
 use crate::frame_header::Head;
 use crate::program::{Program, Trouble};
 
@@ -62,7 +62,7 @@ impl<P: Program> Engine<P> {
         if !is_early || (self.is_registered() && self.began_at(head.cause)) {
             return Ok(());
         }
-        self.acting = (head.at, head.schema, false);
+        self.acting = Acting::frame(head.at, head.schema);
         Err(Trouble::StartsEarlier)
     }
 }

@@ -68,10 +68,11 @@ impl<P: Program> Engine<P> {
         &mut self,
         version: u64,
         is_observer: bool,
-        program: P,
+        mut program: P,
         handled: &[u16],
         answered: &[u16],
     ) {
+        program.set_ids(self.program.ids());
         self.program = program;
         self.schemas = table(handled, answered);
         self.settings.version = version;
@@ -152,7 +153,7 @@ impl<P: Program> Engine<P> {
             }
             _ => return Ok(()),
         };
-        self.acting = (head.at, head.schema, false);
+        self.acting = super::Acting::frame(head.at, head.schema);
         Err(trouble)
     }
 }

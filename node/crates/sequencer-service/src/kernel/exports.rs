@@ -164,7 +164,11 @@ impl<M: StateMachine> Kernel<M> {
         let (random, timers) = (means.random.state, means.timers.clone());
         let mut facts = describe::<M>(&state, &timers, random)?;
         facts.format = facts.format.filter(|_| !is_lowered);
-        let place = Place { version: self.version, ..self.engine.place() };
+        let mut place = Place { version: self.version, ..self.engine.place() };
+        if is_lowered {
+            // The lower version may be a build of an earlier release, which must read the format. Its epoch gets rules of its own.
+            place.epochs.iter_mut().for_each(|epoch| epoch.is_strict = false);
+        }
         let service = self.engine.settings().service;
         let bytes = Saved { service, place, name: M::NAME.to_owned(), random, state, timers }.pack();
         Ok(Export { bytes, facts, is_lossy })

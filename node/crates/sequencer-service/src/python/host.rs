@@ -27,7 +27,7 @@ macro_rules! host {
                 replica: u32,
                 bad_input: &str,
                 progress_bytes: u64,
-                skips: ::std::collections::BTreeSet<u64>,
+                skips: $crate::python::Skips,
                 snapshot: ::std::option::Option<&[u8]>,
             ) -> ::pyo3::PyResult<Self> {
                 let who = (service, version, replica);
@@ -52,8 +52,16 @@ macro_rules! host {
                 self.0.look_ahead(frames, at)
             }
 
-            fn skips(&self) -> ::std::vec::Vec<u64> {
+            fn skips(&self) -> $crate::python::Skips {
                 self.0.skips()
+            }
+
+            fn expect_strict(&mut self, epoch: u32) -> bool {
+                self.0.expect_strict(epoch)
+            }
+
+            fn skipping(&self) -> $crate::python::Skipping {
+                self.0.skipping()
             }
 
             fn figures(&self) -> $crate::python::Figures {

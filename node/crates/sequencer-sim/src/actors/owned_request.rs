@@ -152,7 +152,7 @@ impl Control {
             }
             Control::Cancel { service, epoch } => Request::Cancel { service, epoch },
             Control::Rollback { service, at } => Request::Rollback { service, at },
-            Control::Skip { service, position } => Request::Skip { service, position },
+            Control::Skip { service, position } => Request::Skip { service, position, timer: 0 },
             Control::Snapshot { service, marker } => Request::Snapshot { service, marker },
             Control::Retain(retention) => Request::Retain(retention),
             Control::Trim { floor } => Request::Trim { floor },

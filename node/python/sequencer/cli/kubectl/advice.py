@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any
 
+from sequencer._problems import Step
 from sequencer.errors import FailedError
 from sequencer.kubernetes._ownership import Ownership
 
@@ -110,14 +111,18 @@ class Advice:
         """Return a text whose commands and settings refer to the cluster on Kubernetes."""
         for phrase, instead in PHRASES.items():
             text = text.replace(phrase, instead.format(cluster=self.owner.cluster.name))
-        return _REMEDY.sub(self._remedy, _QUOTED.sub(self._quoted, text))
+        return _REMEDY.sub(self._remedy, _QUOTED.sub(lambda found: self._in_quotes(found[1]), text))
 
-    def _quoted(self, found: re.Match[str]) -> str:
-        if found[1].startswith("backup archiver --store"):
+    def spell(self, step: Step) -> str:
+        """Return the command that does the work of a step on Kubernetes, in quotes."""
+        return self._in_quotes(step.words)
+
+    def _in_quotes(self, words: str) -> str:
+        if words.startswith("backup archiver --store"):
             return (
                 f"`kubectl edit seq {self.owner.cluster.name}{self.owner.kubectl.suffix}` and set spec.backup"
             )
-        command, first = self._command(found[1])
+        command, first = self._command(words)
         return f"`{command}` (not yet: {first})" if first else f"`{command}`"
 
     def _remedy(self, found: re.Match[str]) -> str:

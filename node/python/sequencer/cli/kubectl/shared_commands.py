@@ -166,7 +166,7 @@ def _on_kubernetes(command: Callable[..., None], path: str) -> Callable[..., Non
         if path not in {"subscribe", "query", "trace"} and not path.startswith("log "):
             # Those commands print the content of messages, which must stay as it is.
             advice = Advice(owner, CHECKS, is_selected=bool(selected), service=values.get("name"))
-            rewrite_advice(advice.adapt, advice.by_code())
+            rewrite_advice(advice.adapt, advice.by_code(), advice.spell)
         if "replica_address" in values:
             # The command needs an answer from each replica that it is given.
             owner = replace(owner, services=[found] if (found := _service(owner, values)) else [])

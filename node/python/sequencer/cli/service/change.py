@@ -1,5 +1,6 @@
 """`sequencer service force-promote|rewind|cancel|take-over|skip|snapshot|delete`: an operator changes a service."""
 
+import contextlib
 from functools import partial
 from typing import TYPE_CHECKING, Annotated
 
@@ -17,9 +18,11 @@ from sequencer.cli.service.options import (
     WaitOption,
 )
 from sequencer.cli.service.progress import describe_end, printing_progress, switch_as_json
+from sequencer.errors import SequencerError
+from sequencer.types import FrameKind
 
 if TYPE_CHECKING:
-    from sequencer.admin import Appended, ServiceSnapshot, Switch, TakeOver
+    from sequencer.admin import Appended, Service, ServiceSnapshot, Switch, TakeOver
 
 DiscardOption = Annotated[
     bool,
@@ -155,9 +158,13 @@ def skip(
     ],
     options: ServiceOptions,
     name: Annotated[str | None, old_option("--name", now="NAME")] = None,
+    timer: Annotated[
+        int | None,
+        typer.Option("--timer", metavar="ID", help="Skip this timer's firing there, not the message.", min=1),
+    ] = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Skip one message on every replica that fails at it. This unblocks a service that has halted there.
+    """Drop one message, or one firing of a timer, for good. This unblocks a service that has halted there.
 
     Example: sequencer service skip ledger 1136
     """
@@ -168,8 +175,23 @@ def skip(
         )
     service = options.service(names[0] if names else name)
     with printing_refusal(output):
-        done = service.skip(int(last))
-    _print(done, f"Replicas of {service.name} skip the message at {int(last)} if they fail at it.", output)
+        done = service.skip(int(last), timer=timer)
+    _print(done, _describe_skip(options, service, int(last), timer), output)
+
+
+def _describe_skip(options: ServiceOptions, service: "Service", position: int, timer: int | None) -> str:
+    """Say what a skip drops, as far as the cluster tells."""
+    what = f"the message at {position}" if timer is None else f"the firing of timer {timer} at {position}"
+    text = f"Replicas of {service.name} skip {what} if they fail at it."
+    # The skip is in the log, so nothing here may fail the command.
+    with contextlib.suppress(SequencerError):
+        if service.status().is_strict:
+            text = f"Replicas of {service.name} skip {what}. It never runs, and the log gets a notice."
+            if timer is None:
+                frame = options.admin().log.find(position, lambda _: True, what="The message")
+                sender = "service" if frame.kind == FrameKind.OUTPUT else "session"
+                text += f" It has schema {frame.schema_id}, and comes from {sender} {frame.source_id}."
+    return text
 
 
 def snapshot(

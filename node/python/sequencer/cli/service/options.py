@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from sequencer._problems import ProblemError
 from sequencer.admin import Admin
 from sequencer.admin._selection import split_addresses
 from sequencer.cli.connection import ConnectionOptions
@@ -83,7 +84,8 @@ class ServiceOptions(ConnectionOptions):
 
     def with_advice(self, error: SequencerError) -> str:
         """Also add the flags to each advised command, which would otherwise reach another cluster."""
-        return self.with_flags(super().with_advice(error))
+        text = super().with_advice(error)
+        return text if isinstance(error, ProblemError) else self.with_flags(text)
 
     def with_flags(self, text: str) -> str:
         """Return a text in which each advised command selects the same cluster and service as this one."""

@@ -6,7 +6,15 @@ import typer
 
 from sequencer.admin import ServiceHealth
 from sequencer.cli.connection import ConnectionOptions
-from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
+from sequencer.cli.output import (
+    Output,
+    OutputOption,
+    make_table,
+    print_json,
+    print_table,
+    print_text,
+    spelling,
+)
 from sequencer.errors import FailedError
 from sequencer.node.status import NodeStatus
 
@@ -34,7 +42,7 @@ def status(
     if output is Output.JSON:
         print_json(found)
     elif found:
-        print_health(found)
+        print_health(found, flags)
     else:
         print_text("No service is registered.")
 
@@ -45,8 +53,8 @@ def advice_flags(options: ConnectionOptions, leader: NodeStatus) -> str:
     return options.flags() + ("" if has_credentials else " --identity NAME --secret-file FILE")
 
 
-def print_health(services: list[ServiceHealth]) -> None:
-    """Print a table of the services, and then their troubles."""
+def print_health(services: list[ServiceHealth], flags: str) -> None:
+    """Print a table of the services, and then their troubles; `flags` go into the advised commands."""
     columns = ("service", "version", "state", "working replica ids", "standbys")
     rows = [
         (one.name, one.version, one.state, _numbers(one.replicas) or "none", _standbys(one))
@@ -57,8 +65,8 @@ def print_health(services: list[ServiceHealth]) -> None:
     for one in services:
         for line in (
             *one.lines(),
-            *([] if one.unsaved is None else [one.unsaved.render()]),
             *(f"Service {one.name}: {news}" for news in (one.pending, one.last_void) if news),
+            *(problem.render(spelling(flags)) for problem in one.warnings),
         ):
             print_text(line)
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from sequencer._problems import in_shell
 from sequencer.admin._service_views import judge_with_view
 from sequencer.monitoring.doctor._findings import Finding, Verdict, listed
 from sequencer.monitoring.doctor._observations import NO_LEADER_STATUS, NO_STATUS, Observations
@@ -42,8 +43,10 @@ def judge_service_health(seen: Observations) -> Iterator[Finding]:
                 else (Verdict.FAILED, f"service_{one.state}")
             )
             yield Finding(verdict, code, text, "\n".join(line.strip() for line in remedies))
-    for problem in filter(None, (one.unsaved for one in services)):
-        yield Finding(Verdict.WARNING, problem.code, problem.text, problem.advice())
+    for problem in (problem for one in services for problem in one.warnings):
+        # A sender that has a notice knows what to do, and a service that is not strict may never drop a message.
+        verdict = Verdict.NOTE if problem.code in ("inputs_unhandled", "not_strict") else Verdict.WARNING
+        yield Finding(verdict, problem.code, problem.text, problem.advice(in_shell(seen.options)))
     if up := {one.name for one in services if one.state == "up"}:
         yield from _pace(seen, up, verdicts)
 

@@ -1,6 +1,6 @@
 //! Health of services, as the leader sees it in the offers of their replicas.
 
-use sequencer_core::{Core, Now, ServiceState};
+use sequencer_core::{Core, Now, ReplicaBuild, ServiceState};
 use sequencer_wire::{LogVersion, Position};
 use serde_json::{Value, json};
 
@@ -52,8 +52,17 @@ impl Queries {
 
     /// Number of a connected replica of the service that knows no typed records.
     pub(crate) fn outdated_replica(&self, id: u32) -> Option<u32> {
-        let outdated = self.offers.iter().find(|offer| offer.serve.service == id && offer.is_outdated);
+        let outdated = self.offers.iter().find(|offer| offer.serve.service == id && offer.is_outdated());
         outdated.map(|offer| offer.serve.replica)
+    }
+
+    /// The builds of all connected replicas.
+    pub(crate) fn builds(&self) -> impl Iterator<Item = ReplicaBuild> {
+        self.offers.iter().map(|Offer { serve, supported, .. }| ReplicaBuild {
+            service: serve.service,
+            version: Some(serve.version),
+            supported: *supported,
+        })
     }
 
     /// Notes that a replica has halted at a position, or runs again.

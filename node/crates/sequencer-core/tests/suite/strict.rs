@@ -1,0 +1,100 @@
+//! Strict epochs: which ones the leader marks, and what it admits around a skip.
+//!
+//! In: requests at a single leader. Checked: each result, and that a replay of the log and a snapshot give the leader's ledger.
+
+use crate::kit::desk::{LeaderRequests, output};
+use sequencer_core::{Ledger, Outcome, Progress, Refusal, ReplicaBuild, Request, Snapshot};
+use sequencer_wire::{ClusterVersion, LogEnd, Position, Term};
+
+const BANK: u32 = 7;
+
+#[track_caller]
+fn admitted(ruling: Result<Outcome, Refusal>) -> Position {
+    match ruling {
+        Ok(Outcome::Admitted { at, .. }) => at,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn connect(desk: &mut LeaderRequests, builds: &[(u64, u8)]) {
+    let build = |&(version, supported): &(u64, u8)| ReplicaBuild {
+        service: BANK,
+        version: Some(version),
+        supported: ClusterVersion(supported),
+    };
+    desk.node.core.note_builds(builds.iter().map(build).collect());
+}
+
+fn serving(cluster: u8, builds: &[(u64, u8)]) -> LeaderRequests {
+    let mut desk = LeaderRequests::new();
+    admitted(desk.get(Request::Finalize(ClusterVersion(cluster))));
+    connect(&mut desk, builds);
+    desk.register(BANK, 1);
+    desk.open("a");
+    desk
+}
+
+fn strict_epochs(desk: &LeaderRequests) -> Vec<u32> {
+    let core = &desk.node.core;
+    let mut replayed = Ledger::new();
+    replayed.replay(&desk.node.stored, Position(0), Term::NONE).expect("the log is whole");
+    let loaded = Snapshot::decode(&core.encode_snapshot().1).expect("it was just encoded").ledger;
+    assert_eq!([replayed.service(BANK), loaded.service(BANK)], [core.ledger().service(BANK); 2]);
+    core.ledger().service(BANK).expect("it is registered").versions.strict.clone()
+}
+
+#[test]
+fn an_epoch_is_strict_if_the_cluster_and_all_replicas_of_its_version_support_it() {
+    assert_eq!(strict_epochs(&serving(4, &[(1, 5)])), []);
+    assert_eq!(strict_epochs(&serving(5, &[(1, 5), (1, 4)])), []);
+    let cases: [(&[(u64, u8)], &[u32]); 3] =
+        [(&[(1, 5), (2, 4)], &[1]), (&[(1, 4), (2, 5)], &[1, 2]), (&[], &[1, 2])];
+    for (builds, expected) in cases {
+        let mut desk = serving(5, &[(1, 5)]);
+        connect(&mut desk, builds);
+        admitted(desk.get(Request::Promote { service: BANK, version: 2, at: Position(0) }));
+        assert_eq!(strict_epochs(&desk), expected, "{builds:?}");
+    }
+}
+
+#[test]
+fn a_skip_is_refused_once_an_output_or_progress_covers_its_input() {
+    let mut desk = serving(5, &[(1, 5)]);
+    let inputs = [1, 2, 3].map(|sequence| desk.send(1, 1, sequence));
+    let skip = |position| Request::Skip { service: BANK, position, timer: 0 };
+    let too_late = |position| Err(Refusal::SkipTooLate { service: BANK, position });
+    admitted(desk.get(Request::Output(output(BANK, 1, 1, inputs[0]))));
+    assert_eq!(desk.get(skip(inputs[0])), too_late(inputs[0]));
+    admitted(desk.get(Request::Progress(Progress {
+        service: BANK,
+        epoch: 1,
+        applied: inputs[2],
+        k: 1,
+        digest: 1,
+    })));
+    assert_eq!(desk.get(skip(inputs[1])), too_late(inputs[1]));
+    admitted(desk.get(skip(inputs[2])));
+    assert_eq!(desk.get(skip(inputs[2])), Ok(Outcome::AlreadyAdmitted { last: inputs[2].0 }));
+    admitted(desk.get(Request::Skip { service: BANK, position: inputs[2], timer: 4 }));
+    assert_eq!(strict_epochs(&desk), [1]);
+}
+
+#[test]
+fn behind_a_skip_only_replicas_that_name_it_are_heard() {
+    let mut desk = serving(5, &[(1, 5)]);
+    let input = desk.send(1, 1, 1);
+    let at = admitted(desk.get(Request::Skip { service: BANK, position: input, timer: 0 }));
+    let answer = output(BANK, 1, 1, input);
+    let naming =
+        |position| Request::OutputAhead { output: answer, basis: LogEnd { term: Term::NONE, position } };
+    let progress =
+        |applied| Request::Progress(Progress { service: BANK, epoch: 1, applied, k: 0, digest: 1 });
+    for unknowing in [Request::Output(answer), naming(at)] {
+        assert_eq!(desk.get(unknowing), Err(Refusal::SkipUnknown { service: BANK, at }));
+    }
+    assert!(matches!(desk.get(progress(at)), Ok(Outcome::AlreadyAdmitted { .. })));
+    let notice = admitted(desk.get(naming(at.advanced(1))));
+    admitted(desk.get(progress(notice)));
+    let later = desk.send(1, 1, 2);
+    admitted(desk.get(Request::Output(output(BANK, 1, 2, later))));
+}

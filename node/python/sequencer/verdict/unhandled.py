@@ -1,0 +1,99 @@
+"""Problems with inputs that a service does not handle: skips that need consent, dropped messages, and lenient rules."""
+
+import shlex
+
+from sequencer._problems import Problem, Step
+from sequencer._starts import STRICT_CLUSTER_VERSION
+from sequencer.node.service_view import ServiceView
+from sequencer.node.status import ServiceStatus
+from sequencer.verdict._values import ReplicaReport
+from sequencer.verdict.service_facts import id_option, next_version, read_replicas, start_words, step
+
+
+def halted_timer(service: ServiceStatus, position: int) -> int:
+    """Return the id of the timer at which replicas have halted at a position; 0 if none reports one."""
+    return max((one.halted_timer for one in _reports(service) if one.halted_at == position), default=0)
+
+
+def _skip_step(purpose: str, service: ServiceStatus, position: int) -> Step:
+    """Return the step that skips what has failed at a position."""
+    timer = halted_timer(service, position)
+    return step(service, purpose, f"skip NAME {position}" + (f" --timer {timer}" if timer else ""))
+
+
+def check_skip(service: ServiceStatus, position: int, timer: int) -> Problem | None:
+    """Return why a skip would drop something else than what has failed at its position; None if it would not.
+
+    Invariant: a firing of a timer is dropped only by a request that names the timer. A timer that sets its successor
+    ends with such a skip, and the frame at its position may be anybody's message.
+    """
+    halted = [one for one in _reports(service) if one.halted_at == position]
+    failed = halted_timer(service, position)
+    if not halted or timer in {one.halted_timer for one in halted}:
+        return None
+    facts = {"service": service.name, "position": position, "timer": failed}
+    if not failed:
+        text = f"Service {service.name} has halted at the message at {position}, and not at a timer."
+        return Problem("skip_not_timer", text, facts, (_skip_step("To drop the message", service, position),))
+    why = next(one.problem for one in halted if one.halted_timer == failed).partition("; fix the code")[0]
+    text = (
+        f"Nothing was skipped: timer {failed} has failed at position {position}, and no message ({why}). A skip drops "
+        "this firing for good, so a timer that sets itself again would end."
+    )
+    steps = (
+        Step("To keep the timer, deploy corrected code."),
+        _skip_step("To drop the firing", service, position),
+    )
+    return Problem("skip_needs_timer", text, facts, steps)
+
+
+def find_warnings(service: ServiceStatus) -> list[Problem]:
+    """Return the inputs that the replicas have recently left out, and whether the service may drop one silently."""
+    found = [_describe_unhandled(service), _describe_lenient(service)]
+    return [one for one in found if one is not None]
+
+
+def _reports(service: ServiceStatus) -> list[ReplicaReport]:
+    replicas = read_replicas(service) if isinstance(service, ServiceView) else ()
+    return [one.report for one in replicas if one.report is not None]
+
+
+def _describe_unhandled(service: ServiceStatus) -> Problem | None:
+    replicas = read_replicas(service) if isinstance(service, ServiceView) else ()
+    reported = (one.report.unhandled for one in replicas if one.is_active and one.report is not None)
+    found = max(filter(None, reported), key=lambda one: (one.position, one.count), default=None)
+    if found is None:
+        return None
+    is_silent = not service.is_strict and found.reason != "skipped"
+    inputs = "1 input" if found.count == 1 else f"{found.count:,} inputs"
+    what = f"schema {found.schema_id}" if found.schema_id else "a timer"
+    text = (
+        f"Service {service.name} has skipped {inputs}, {'each with' if service.is_strict else 'without'} a notice. "
+        f"The newest is at position {found.position} ({what}, {found.reason})."
+    )
+    facts = {
+        "service": service.name,
+        "count": found.count,
+        "position": found.position,
+        "reason": found.reason,
+    }
+    steps = (Step("To see it", "trace", (str(found.position),)),)
+    return Problem("inputs_dropped" if is_silent else "inputs_unhandled", text, facts, steps)
+
+
+def _describe_lenient(service: ServiceStatus) -> Problem | None:
+    if service.is_strict:
+        return None
+    text = f"Service {service.name} is not strict: it drops a message that it cannot decode, and tells no sender."
+    steps = []
+    if not isinstance(service, ServiceView) or service.cluster_version < STRICT_CLUSTER_VERSION:
+        steps.append(Step("Once all members have release 0.4.0 or later", "finalize"))
+    version, options = next_version(service), id_option(service).split()
+    start = shlex.split(start_words(service, version, verb=""))
+    steps += [
+        Step(
+            "To start its code as a new version with this release", "service canary start", (*start, *options)
+        ),
+        step(service, "To make that version active and strict", f"canary promote NAME --version {version}"),
+    ]
+    return Problem("not_strict", text, {"service": service.name}, tuple(steps))

@@ -1,0 +1,277 @@
+"""Strict epochs on a cluster: which epochs are strict, that a skip is final, and what an administrator is told.
+
+Input: deposits, undecodable messages, skips and switches, with replicas that pause, restart and run different code.
+Checked: the outputs and notices in the log, that no replica reports a divergence, and that the advised steps work. The
+node, hosts, kernels and files are real.
+"""
+
+import random
+from datetime import timedelta
+
+import msgspec
+import pytest
+from sequencer import _native
+from sequencer._problems import ProblemError
+from sequencer._switch_records import Converted
+from sequencer.admin import Admin
+from sequencer.errors import RefusedError
+from sequencer.service import Mode, echo, native
+from sequencer.state_machine import StateMachine, handles, on_timer
+from sequencer.state_machine._snapshot import pack, unpack
+from sequencer.state_machine.notices import Notice, TimerNotice, read_notice
+from sequencer.types import FrameKind
+from support.machines.bank import SERVICE, Balance, Deposit
+from support.machines.switching_bank import SwitchingBank
+
+
+class Till(StateMachine):
+    """Books every deposit, but answers none of 13 cents. So no output covers such a deposit."""
+
+    cents: int = 0
+
+    @handles(Deposit)
+    def deposit(self, deposit, ctx):
+        self.cents += deposit.cents
+        if deposit.cents != 13:
+            ctx.emit(Balance(self.cents))
+
+
+class FragileTill(Till, name="Till"):
+    @handles(Deposit)
+    def deposit(self, deposit, ctx):
+        assert deposit.cents != 13
+        super().deposit(deposit, ctx)
+
+
+@pytest.fixture
+def make_bank(tmp_path):
+    banks = []
+
+    def make(**options):
+        banks.append(SwitchingBank(tmp_path, **options))
+        return banks[-1]
+
+    yield make
+    for bank in banks:
+        bank.kill()
+
+
+def answers(bank):
+    outputs = bank.log.frames(kind=FrameKind.OUTPUT)
+    return [
+        read_notice(one.schema_id, one.schema_version, one.payload)
+        or msgspec.msgpack.decode(one.payload, type=Balance).cents
+        for one in outputs
+    ]
+
+
+def wait_for_answers(bank, count):
+    bank.cluster.run_until(lambda: len(bank.outputs()) >= count)
+    bank.cluster.run(3)
+    assert not bank.log.frames(kind=FrameKind.DIVERGENCE_REPORT)
+    return answers(bank)
+
+
+def admin_of(bank):
+    admin = Admin(bank.cluster.connection, environment=bank.cluster.environment)
+    return admin, admin.service("till", service_id=SERVICE)
+
+
+def codes(service):
+    return [one.code for one in service.health().warnings]
+
+
+UNDECODABLE, SKIPPED = Notice("undecodable", 401, 1), Notice("skipped", 401, 1)
+
+
+@pytest.mark.parametrize("by_frame", [False, True])
+def test_a_service_becomes_strict_at_its_first_switch_after_the_finalization(make_bank, by_frame):
+    bank = make_bank(cluster_version=4)
+    admin, till = admin_of(bank)
+    bank.start_version(Till, 1)
+    bank.publish(b"\xc1", 401)
+    bank.deposit(1)
+    assert wait_for_answers(bank, 1) == [1]
+    dropped, lenient = till.health().warnings
+    assert (dropped.code, dropped.facts["count"], lenient.code) == ("inputs_dropped", 1, "not_strict")
+    assert [step.command for step in lenient.steps] == [
+        "finalize",
+        "service canary start",
+        "service canary promote",
+    ]
+    admin.finalize()
+    bank.publish(b"\xc1", 401)
+    bank.start_version(Till, 2, standby=not by_frame)
+    assert not till.health().is_strict
+    bank.switch_by_frame(2) if by_frame else bank.switch(2)
+    bank.publish(b"\xc1", 401)
+    bank.deposit(1)
+    assert wait_for_answers(bank, 3) == [1, UNDECODABLE, 2]
+    assert till.health().is_strict and codes(till) == ["inputs_unhandled"]
+    for number in (20, 21):
+        bank.restart(number, loses_disk=number == 21)
+    bank.publish(b"\xc1", 401)
+    assert wait_for_answers(bank, 4) == [1, UNDECODABLE, 2, UNDECODABLE]
+
+
+def test_a_corrected_version_that_still_cannot_handle_the_halting_message_is_strict_there(make_bank):
+    bank = make_bank(cluster_version=4)
+    bank.start_version(FragileTill, 1)
+    bank.deposit(13)
+    bank.publish(b"\xc1", 401)
+    admin_of(bank)[0].finalize()
+    bank.start_version(Till, 2, standby=True)
+    assert isinstance(bank.switch(2), Converted)
+    bank.deposit(1)
+    assert wait_for_answers(bank, 2) == [UNDECODABLE, 14], "the new epoch begins in front of its record"
+
+
+def test_a_machine_in_rust_writes_the_same_notices_also_after_a_restart(make_bank):
+    bank = make_bank()
+    bank.start_version(native.Echo, 1)[0].save()
+    bank.kill(11)
+    bank.restart(10)
+    bank.publish(b"", echo.ECHO_MESSAGE, version=9)
+    assert wait_for_answers(bank, 1) == [Notice("too_new", echo.ECHO_MESSAGE, 9)]
+
+
+def test_a_snapshot_that_has_lost_the_rules_is_not_used(make_bank, monkeypatch):
+    bank = make_bank()
+    host = bank.start_version(Till, 1)[0]
+    bank.deposit(1)
+    wait_for_answers(bank, 1)
+    body, _ = unpack(host.kernel.snapshot())
+    # As release 0.3.0 saves it.
+    epochs = [msgspec.structs.replace(one, is_strict=False) for one in body.epochs]
+    monkeypatch.setattr(host.kernel, "snapshot", lambda: pack(msgspec.structs.replace(body, epochs=epochs)))
+    host.save()
+    bank.kill()
+    bank.start(Till, 10)
+    bank.publish(b"\xc1", 401)
+    assert wait_for_answers(bank, 2) == [1, UNDECODABLE]
+
+
+def test_a_build_without_the_rules_is_refused_in_a_strict_epoch(make_bank):
+    bank = make_bank()
+    old = bank.cluster.connect()
+    old.announce(4)
+    body = _native.encode_body(FrameKind.PROGRESS, digest=1)
+    bank.requester.client, at = old, bank.log.end
+    answer = bank.requester.ask(FrameKind.PROGRESS, body, source_id=SERVICE, epoch=1, cause=at)
+    assert answer["refusal"] == "strict_unsupported"
+
+
+def test_a_skip_is_refused_once_the_input_is_answered(make_bank):
+    bank = make_bank()
+    bank.start_version(Till, 1)
+    at = bank.deposit(1)
+    wait_for_answers(bank, 1)
+    with pytest.raises(RefusedError) as refusal:
+        admin_of(bank)[1].skip(at)
+    assert refusal.value.kind == "skip_too_late"
+
+
+def test_a_replica_that_starts_after_a_skip_never_calls_the_handler(make_bank):
+    class EndlessTill(Till, name="Till"):
+        @handles(Deposit)
+        def deposit(self, deposit, ctx):
+            if deposit.cents == 13:
+                raise KeyboardInterrupt  # ends the replica, as nothing but a kill ends an endless loop
+            super().deposit(deposit, ctx)
+
+    bank = make_bank()
+    bank.skip(bank.deposit(13))
+    bank.deposit(1)
+    bank.start(EndlessTill, 10)
+    assert wait_for_answers(bank, 2) == [SKIPPED, 1]
+
+
+@pytest.mark.parametrize("agree", [1, 2])
+@pytest.mark.parametrize("seed", range(12))
+def test_nothing_in_the_log_follows_from_a_skipped_message(make_bank, seed, agree):
+    """Replicas whose code handles the message race with its skip, with and without snapshots behind it."""
+    chance = random.Random(seed)  # noqa: S311  # a seeded history
+    bank = make_bank(seed=seed, agree=agree)
+    bank.frames_per_event = chance.choice([1, 2, None])
+    bank.options = {"progress_idle_s": 3600}
+    bank.start(FragileTill, 10)
+    hosts = [bank.start(Till, number) for number in (11, 12)]
+    bank.cluster.run(1)
+    expected, cents = [], 0
+    for _ in range(3):
+        poison = bank.deposit(13)
+        bank.cluster.run_until(lambda at=poison, hosts=hosts: all(one.kernel.position > at for one in hosts))
+        for host in hosts:
+            if chance.random() < 0.5:
+                host.save()
+        bank.pause(11, 12)
+        behind = chance.randrange(3)
+        for _ in range(behind):
+            bank.deposit(1)
+        bank.skip(poison)
+        bank.deposit(1)
+        expected += [SKIPPED, *range(cents + 1, cents + behind + 2)]
+        cents += behind + 1
+        bank.pause(10, is_paused=chance.random() < 0.7)
+        bank.pause(11, 12, is_paused=False)
+        for _ in range(chance.randrange(3)):
+            bank.cluster.run(chance.choice([0.0002, 0.002]))
+            bank.restart(chance.choice([11, 12])) if chance.random() < 0.7 else bank.cluster.cut_connections()
+        assert wait_for_answers(bank, len(expected)) == expected
+        bank.pause(10, is_paused=False)
+        hosts = [bank.replicas[number].host for number in (11, 12)]
+    bank.cluster.run_until(lambda: set(bank.modes().values()) == {Mode.RUNNING})
+    bank.cluster.run(1)
+    assert {one.host.kernel.machines[0].cents for one in bank.replicas.values()} == {cents}
+
+
+def test_a_replica_that_has_stopped_behind_a_skipped_message_returns_in_front_of_it(make_bank):
+    class LaterFragileTill(Till, name="Till"):
+        @handles(Deposit)
+        def deposit(self, deposit, ctx):
+            assert self.cents != 13
+            super().deposit(deposit, ctx)
+
+    bank = make_bank()
+    bank.options = {"progress_idle_s": 3600}
+    host = bank.start(LaterFragileTill, 10)
+    first = bank.deposit(13)
+    bank.deposit(1)
+    bank.cluster.run_until(lambda: host.mode is Mode.STOPPED)
+    bank.skip(first)
+    assert wait_for_answers(bank, 2) == [SKIPPED, 1]
+
+
+class DailyTill(Till, name="Till"):
+    @handles(Deposit)
+    def deposit(self, deposit, ctx):
+        ctx.schedule("midnight", at=ctx.time + timedelta(seconds=1), payload=deposit.cents)
+        super().deposit(deposit, ctx)
+
+    @on_timer("midnight")
+    def midnight(self, cents: int, ctx):
+        ctx.emit(Balance(-100 // (cents - 7)))
+
+
+@pytest.mark.parametrize("cluster_version", [4, 5])
+def test_the_skip_of_a_timer_needs_its_name_and_leaves_the_message_at_its_frame(make_bank, cluster_version):
+    bank = make_bank(cluster_version=cluster_version)
+    bank.options = {"progress_idle_s": 3600}
+    _, till = admin_of(bank)
+    bank.start_version(DailyTill, 1)
+    bank.deposit(7)
+    bank.deposit(8)
+    bank.cluster.run(2)
+    at = bank.deposit(9)
+    bank.cluster.run_until(lambda: set(bank.modes().values()) == {Mode.STOPPED})
+    bank.cluster.run(0.1)
+    assert any(f"skip till {at} --timer 1" in one for one in till.health().remedies.values())
+    for wrong in (None, 2):
+        with pytest.raises(ProblemError) as refusal:
+            till.skip(at, timer=wrong)
+        assert (refusal.value.problem.code, refusal.value.problem.facts["timer"]) == ("skip_needs_timer", 1)
+    assert refusal.value.problem.steps[-1].arguments[:4] == ("till", str(at), "--timer", "1")
+    assert not bank.log.frames(kind=FrameKind.SKIP)
+    till.skip(at, timer=1)
+    notice = [TimerNotice(1)] * (cluster_version == 5)
+    assert wait_for_answers(bank, 4)[: 4 + len(notice)] == [7, 15, *notice, -100, 24]
