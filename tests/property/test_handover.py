@@ -208,6 +208,13 @@ def make(own: int, snapshot: bytes | None = None) -> Kernel:
     return Kernel.restore(snapshot, CODE[own], **settings)  # type: ignore[arg-type]
 
 
+def test_a_snapshot_exactly_at_the_start_of_a_planned_epoch_is_usable():
+    log, _ = write_log([("ahead", 1, 0)], 2)
+    kernel = make(2)
+    kernel.apply_frames(log.data, 0)
+    assert make(2, kernel.snapshot()).measure() == kernel.measure()
+
+
 @given(STEPS, st.integers(2, 3), st.data())
 def test_each_message_is_handled_by_the_version_that_answers_it(
     steps: list[tuple[str, int, int]], own: int, data: st.DataObject

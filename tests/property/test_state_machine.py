@@ -228,7 +228,7 @@ def admit(kernel: Kernel, at: int, limit_bytes: int) -> list[Input]:
 
 def is_open(kernel: Kernel, epoch: int) -> bool:
     _, _, _, index, epochs, _ = kernel._native.place()
-    open_ones = [number for number, *_, is_closed in epochs[: index + 1] if not is_closed]
+    open_ones = [number for number, *_, is_closed, _ in epochs[: index + 1] if not is_closed]
     return open_ones[:1] == [epoch]
 
 

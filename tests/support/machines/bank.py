@@ -26,6 +26,7 @@ from sequencer.service._host import Host
 from sequencer.service._native_kernel import NativeMachine
 from sequencer.service.machine_loader import Previous
 from sequencer.state_machine import Context, StateMachine, handles, message
+from sequencer.state_machine.notices import read_notice
 from sequencer.types import FrameKind
 from support.stepped.cluster import SteppedCluster
 
@@ -233,8 +234,14 @@ class Bank:
         return list(self.cluster.status().services[0].connected)
 
     def outputs(self) -> list[bytes]:
-        """Return the payloads of all outputs in the log."""
-        return [frame.payload for frame in self.log.frames(kind=FrameKind.OUTPUT)]
+        """Return the payloads of all outputs in the log, except notices."""
+        frames = self.log.frames(kind=FrameKind.OUTPUT)
+        return [it.payload for it in frames if not read_notice(it.schema_id, it.schema_version, it.payload)]
+
+    def noticed(self) -> list[int]:
+        """Return the positions of the inputs that have a notice."""
+        frames = self.log.frames(kind=FrameKind.OUTPUT)
+        return [it.cause for it in frames if read_notice(it.schema_id, it.schema_version, it.payload)]
 
     def balances(self) -> list[int]:
         """Return the balances in these outputs."""

@@ -107,8 +107,8 @@ def test_a_service_is_not_up_if_its_view_cannot_be_read(bank, admin):
 
 def test_a_lower_cluster_version_is_not_reported_as_finalized(command):
     code, said = command("finalize", "--to-version", "2")
-    assert (code, "version 4 is finalized already" in said) == (1, True)
-    assert command("finalize", "--to-version", "4")[0] == 0
+    assert (code, "version 5 is finalized already" in said) == (1, True)
+    assert command("finalize", "--to-version", "5")[0] == 0
 
 
 def test_the_status_names_more_silent_members_than_it_has_rows_for(admin):

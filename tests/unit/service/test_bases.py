@@ -175,7 +175,8 @@ def test_a_halted_version_stands_by_once_the_version_that_took_over_has_a_base(b
     bank.cluster.run_until(lambda: bank.modes()[20] is bank.modes()[21] is Mode.STANDBY)
     assert isinstance(bank.switch(2), Converted)
     bank.deposit(10)
-    bank.cluster.run_until(lambda: bank.balances()[-1] == 132)
+    bank.cluster.run_until(lambda: bank.balances()[-1] == 120)
+    assert bank.noticed() == [poison]
 
 
 def test_a_standby_that_is_promoted_by_a_frame_computes_its_own_state(bank):

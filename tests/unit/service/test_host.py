@@ -79,6 +79,7 @@ def test_what_was_read_before_a_skip_takes_effect_is_read_again(world: World, at
         world.send(5)
         world.run(host)
     world.assert_answered(1, 2, 3, 4, 5)
+    assert world.noticed() == [poison]
 
 
 def test_bad_input_is_skipped_named_and_counted(world: World, caplog: pytest.LogCaptureFixture) -> None:
@@ -102,6 +103,7 @@ def test_bad_input_is_skipped_named_and_counted(world: World, caplog: pytest.Log
         (seen,) = read_hosts("here", generate_latest(registry).decode())
         assert (seen.bad_inputs, seen.is_stopped) == (20, False)
     world.assert_answered(1, 2)
+    assert world.noticed() == positions
 
 
 def test_a_query_is_answered_when_the_state_holds_its_position(world: World) -> None:

@@ -272,7 +272,10 @@ def test_a_state_from_the_middle_of_the_history_goes_on_without_outputs(bank):
     at = bank.deposit(10)
     registration = bank.log.frames(kind=FrameKind.SERVICE_REGISTRATION)[0]
     start = ServiceStart.of(
-        registration.payload, sequence=registration.source_sequence, cause=registration.cause
+        registration.payload,
+        sequence=registration.source_sequence,
+        cause=registration.cause,
+        schema_version=registration.schema_version,
     )
     for cut in (frame.end for frame in bank.log.frames()):
         kernel = Kernel([Till], service=SERVICE, version=1)

@@ -15,7 +15,9 @@ from hypothesis import strategies as st
 from sequencer.service import native
 from sequencer.state_machine import HandoverError, answers, handles, message
 from sequencer.state_machine.versions import LogVersion
-from support.machines.bank import Balance, Bank, Deposit, Till, WrongTill
+from sequencer.types import FrameKind
+from support.machines.bank import SERVICE, Balance, Bank, Deposit, Till, WrongTill
+from support.stepped.cluster import SteppedCluster
 
 RETURN_TO_1 = LogVersion(1, 2).number
 
@@ -91,7 +93,7 @@ def test_a_take_over_follows_a_cancelled_promotion_and_one_that_was_planned_befo
 @example(order=[0, "take-over", 1, 2], at_once=100)
 def test_the_earlier_of_skip_and_take_over_wins_in_parts_of_any_size(order, at_once):
     with tempfile.TemporaryDirectory() as directory:
-        bank = Bank(Path(directory))
+        bank = Bank(Path(directory), SteppedCluster(cluster_version=4))
         poisons = [bank.deposit(13) for _ in range(3)]
         bank.promote(2)
         with start(bank, 2) as live:
@@ -102,6 +104,32 @@ def test_the_earlier_of_skip_and_take_over_wins_in_parts_of_any_size(order, at_o
             skipped = order[: order.index("take-over")]
             booked = 13 * (3 - min({0, 1, 2, 3} - set(skipped)))
             assert live.kernel.machines[0].cents == booked
+        bank.frames_per_event = at_once
+        with start(bank, 2, number=5) as late:
+            bank.run(late)
+            assert late.kernel.measure() == live.kernel.measure()
+
+
+@settings(max_examples=15)
+@given(order=st.permutations([0, 1, 2, "take-over"]), at_once=st.integers(1, 12), is_live=st.booleans())
+@example(order=["take-over", 0, 1, 2], at_once=100, is_live=False)
+@example(order=[1, "take-over", 0, 2], at_once=100, is_live=True)
+def test_in_a_strict_epoch_each_skip_around_a_take_over_is_refused_or_obeyed(order, at_once, is_live):
+    with tempfile.TemporaryDirectory() as directory:
+        bank = Bank(Path(directory))
+        poisons = [bank.deposit(13) for _ in range(3)]
+        bank.promote(2)
+        with start(bank, 2) as live:
+            for step in order:
+                if step == "take-over":
+                    bank.take_over(epoch=1)
+                else:
+                    answer = bank.requester.ask(FrameKind.SKIP, source_id=SERVICE, cause=poisons[step])
+                    assert answer.get("refusal", "skip_too_late") == "skip_too_late"
+                bank.run(live, seconds=0.5 * is_live)
+            bank.run(live, seconds=2)
+            skipped = sorted(one.cause for one in bank.log.frames(kind=FrameKind.SKIP))
+            assert (bank.noticed(), bank.balances()) == (skipped, [13, 26, 39][: 3 - len(skipped)])
         bank.frames_per_event = at_once
         with start(bank, 2, number=5) as late:
             bank.run(late)

@@ -66,7 +66,7 @@ def answers(bank):
 
 
 def wait_for_answers(bank, count):
-    bank.cluster.run_until(lambda: len(bank.outputs()) >= count)
+    bank.cluster.run_until(lambda: len(bank.log.frames(kind=FrameKind.OUTPUT)) >= count)
     bank.cluster.run(3)
     assert not bank.log.frames(kind=FrameKind.DIVERGENCE_REPORT)
     return answers(bank)

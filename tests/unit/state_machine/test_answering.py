@@ -27,7 +27,8 @@ from sequencer.state_machine import (
     message,
     upcast,
 )
-from sequencer.state_machine.query_failures import QueryFailure, read_failure, skipped_positions
+from sequencer.state_machine.query_failures import QueryFailure, read_failure
+from sequencer.state_machine.skips import find_skip_keys
 from sequencer.testing import START_NS, MemoryLog, ReplayMismatchError
 from sequencer.testing._frames import make_input
 from sequencer.types import FrameKind, Position
@@ -318,7 +319,7 @@ class TestSkippedQuery:
         log = self.log(answers=[failure])
         kernel = self.run(log, batch)
         assert (kernel.divergence, kernel.admitted, kernel.outbox_len) == (None, (1, 1), 1)
-        assert skipped_positions(log, self.SERVICE) == set()
+        assert find_skip_keys(log, self.SERVICE) == set()
 
 
 def test_what_cannot_be_asked_is_refused_with_a_kind() -> None:

@@ -159,7 +159,8 @@ def test_a_message_that_was_refused_for_it_and_skipped_stays_skipped(what: str) 
     log.publish(Touch("zone"))
     inputs = [raw_input(frame) for frame in log.frames]
     end = int(log.end)
-    # Logs of the release contain the message and its skip, and no output.
+    # Logs of the release have no strict epoch. They contain the message and its skip, and no output.
+    inputs = [(*it[:8], 0, *it[9:]) if it[3] == FrameKind.SERVICE_REGISTRATION else it for it in inputs]
     inputs.insert(-1, (end, end + 48, 0, int(FrameKind.SKIP), 1, 0, 0, 0, 0, at, b""))
     inputs[-1] = (end + 48, end + 112, *inputs[-1][2:])
     kernel = Kernel([Harmless], service=1, version=1)

@@ -9,7 +9,6 @@ from typing import Annotated
 
 import msgspec
 import pytest
-from sequencer.errors import RejectedError
 from sequencer.state_machine import (
     BadInputPolicy,
     MisuseError,
@@ -39,7 +38,9 @@ class Paid(msgspec.Struct, frozen=True):
 
 # The class of the same message in another program.
 SmallPaid = message(schema=702)(
-    msgspec.defstruct("Paid", [("cents", Annotated[int, msgspec.Meta(le=10)])], frozen=True, module="builtins")
+    msgspec.defstruct(
+        "Paid", [("cents", Annotated[int, msgspec.Meta(le=10)])], frozen=True, module="builtins"
+    )
 )
 
 
@@ -172,14 +173,6 @@ def test_a_skipped_message_never_runs_whatever_the_code():
     shop._replicas.machines = (WideShop,)
     shop.restart()
     assert shop.machine(WideShop).cents == 1
-
-
-def test_an_answered_message_cannot_be_skipped():
-    log = MemoryLog()
-    wallets = log.start(Wallets)
-    with pytest.raises(RejectedError) as refusal:
-        log.skip(wallets, log.publish(Buy("opera", 1)))
-    assert refusal.value.kind == "skip_too_late"
 
 
 @message(schema=703)

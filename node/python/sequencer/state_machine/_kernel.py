@@ -352,7 +352,9 @@ class Kernel(Switching):
                 raise RejectedError(
                     f"this snapshot contains the state of {saved}, whose code this replica lacks"
                 )
-            active = body.epochs[body.epoch_index].version if body.epochs else body.version
+            # The code changes at the start of an epoch, which becomes the current one only with its first frame.
+            begun = [one for one in body.epochs if one.start <= body.position] or body.epochs[:1]
+            active = begun[-1].version if begun else body.version
             versions = self._versions
             if versions.is_own(body.version) and versions.is_known(active) and not versions.is_own(active):
                 raise RejectedError(

@@ -61,7 +61,7 @@ class SavedTimer(msgspec.Struct, frozen=True, array_like=True):
     payload: bytes
 
 
-class SavedEpoch(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
+class SavedEpoch(msgspec.Struct, frozen=True, array_like=True):
     """Saved epoch; `records` are the outputs not yet read back from the log, from output `dropped + 1` on."""
 
     number: int
@@ -115,7 +115,8 @@ def pack(body: ExactBody, *, is_continued: bool = False) -> bytes:
         is_continued: Whether the state is that of a previous version, which the replica's own version continues.
     """
     layout = _FORMAT_CONTINUED if is_continued else _FORMAT_EXACT if any(body.exact) else _FORMAT
-    parts = msgspec.structs.astuple(body)
+    epochs = [one if one.is_strict else msgspec.structs.astuple(one)[:-1] for one in body.epochs]
+    parts = msgspec.structs.astuple(msgspec.structs.replace(body, epochs=epochs))
     omitted = 0 if body.next_id else 1 if body.versions else 3 if layout == _FORMAT else 2
     data = _ENCODER.encode(parts[: len(parts) - omitted])
     return _HEAD.pack(_MAGIC, layout, len(data), _digest(data)) + data

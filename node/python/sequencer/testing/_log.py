@@ -20,7 +20,7 @@ from sequencer.state_machine import (
     schema_of,
 )
 from sequencer.state_machine._machine import START
-from sequencer.state_machine.inputs import CAUSE, KIND, PAYLOAD, SCHEMA_ID, SCHEMA_VERSION, SOURCE_ID
+from sequencer.state_machine.inputs import CAUSE, PAYLOAD, SCHEMA_ID, SCHEMA_VERSION, SOURCE_ID
 from sequencer.state_machine.log_time import duration_ns
 from sequencer.state_machine.message_check import encode_checked
 from sequencer.state_machine.messages import message_classes
@@ -396,18 +396,12 @@ class MemoryLog(MemoryLeader):
     def skip(self, service: TestedService, position: Position) -> None:
         """Make a service skip the message, or the one firing of a timer, that has stopped it at a position.
 
-        Its handler never runs, also in later versions, and the log gets a notice. As `publish`.
-
-        Raises:
-            RejectedError: The service has already answered that input or a later one.
+        Its handler never runs, also in later versions, and the log gets a notice. An input that the service has
+        handled stays handled. As `publish`.
         """
-        outputs = (it for it in self._inputs if (it[KIND], it[SOURCE_ID]) == (FrameKind.OUTPUT, service.id))
-        if any(item[CAUSE] >= position for item in outputs):
-            raise RejectedError(
-                f"service {service.name} has already handled the input at {position}, so a skip cannot take it back",
-                kind="skip_too_late",
-            )
         kernel = service._replicas.kernels[0]
+        if position < kernel.position:
+            return
         timer = kernel.skipping.timer if kernel.position == position else 0
         self._append(FrameKind.SKIP, b"", source=service.id, sequence=timer, cause=position, is_quiet=True)
         for replicas in self._services:

@@ -7,7 +7,14 @@ from sequencer._starts import STRICT_CLUSTER_VERSION
 from sequencer.node.service_view import ServiceView
 from sequencer.node.status import ServiceStatus
 from sequencer.verdict._values import ReplicaReport
-from sequencer.verdict.service_facts import id_option, next_version, read_replicas, start_words, step
+from sequencer.verdict.service_facts import (
+    id_option,
+    next_version,
+    read_replicas,
+    runner_of,
+    start_words,
+    step,
+)
 
 
 def halted_timer(service: ServiceStatus, position: int) -> int:
@@ -88,7 +95,8 @@ def _describe_lenient(service: ServiceStatus) -> Problem | None:
     steps = []
     if not isinstance(service, ServiceView) or service.cluster_version < STRICT_CLUSTER_VERSION:
         steps.append(Step("Once all members have release 0.4.0 or later", "finalize"))
-    version, options = next_version(service), id_option(service).split()
+    version = next_version(service) if isinstance(service, ServiceView) else runner_of(service) + 1
+    options = id_option(service).split()
     start = shlex.split(start_words(service, version, verb=""))
     steps += [
         Step(
