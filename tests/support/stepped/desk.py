@@ -23,8 +23,8 @@ def parser():
 class Desk:
     """A service whose replicas run all the time, and the command line of its administrator."""
 
-    def __init__(self, directory, stack, capsys):
-        self.bank, self.stack, self.capsys = Bank(directory, is_registered=False), stack, capsys
+    def __init__(self, directory, stack, capsys, cluster=None):
+        self.bank, self.stack, self.capsys = Bank(directory, cluster, is_registered=False), stack, capsys
         self.cluster, self.programs, self.stacks = self.bank.cluster, {}, {}
         self.settings = {}
         self.admin = Admin(self.cluster.connection, self.cluster.environment)
@@ -94,10 +94,10 @@ def advised(text):
 
 
 @contextlib.contextmanager
-def open_desk(tmp_path, monkeypatch, capsys):
+def open_desk(tmp_path, monkeypatch, capsys, cluster=None):
     """Return a desk whose commands reach its cluster."""
     with contextlib.ExitStack() as stack:
-        found = Desk(tmp_path, stack, capsys)
+        found = Desk(tmp_path, stack, capsys, cluster)
         for module in ("connection", "service.options"):
             monkeypatch.setattr(
                 f"sequencer.cli.{module}.Admin", partial(Admin, environment=found.cluster.environment)

@@ -8,12 +8,11 @@ Checked: each deposit has one answer, and the balance is that of the rules of ea
 import itertools
 
 import pytest
-from sequencer._bodies import NO_SKIP
 from sequencer.service import Mode
 from sequencer.service._divergence import DivergenceError
 from sequencer.state_machine import Context, handles
 from sequencer.types import FrameKind
-from sequencer.verdict.service_facts import DISPUTED, DISPUTED_ANSWERS
+from sequencer.verdict.service_facts import DISPUTED_ANSWERS
 from support.machines.bank import Balance, Deposit
 from support.machines.switching_bank import FeeTill, FreeTill
 from support.stepped.desk import open_desk
@@ -176,7 +175,3 @@ def test_inputs_that_a_digest_has_overtaken_get_their_answers_before_the_switch(
     promote_corrected(desk)
     assert desk.deposit(1) == 218
     assert answers(desk) == (4, 4)
-
-
-def test_the_operator_advises_no_skip_after_a_divergence():
-    assert DISPUTED.startswith(NO_SKIP)

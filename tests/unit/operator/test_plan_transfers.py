@@ -12,6 +12,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 import yaml
+from sequencer.verdict.service_facts import DISPUTED
 from sequencer_operator.observe.service_facts import read_service, verdict_path
 from sequencer_operator.plan import judge_service, plan_service
 from sequencer_operator.plan.actions import ApplyObject, DeleteObject, DeletePod, PatchObject, ServiceOrder
@@ -280,6 +281,22 @@ def test_the_active_version_gets_its_own_inputs_if_its_stateful_set_is_deleted_b
     till = Till().apply(1, **inputs("first")).apply(2, "Manual", **inputs("second"))
     till.kube.remove("statefulsets", "till")
     assert words_in(till.settle().sets()["bank:1"]) == {"first": 5}
+
+
+@pytest.mark.parametrize(("way", "version"), [("approve", 3), ("rollback", 1)])
+def test_both_advised_switches_end_a_divergence(way, version):
+    till = Till().apply(2)
+    till.log = replace(
+        till.log, halt=Halt(position=80, error=f"{DISPUTED} from position 8 on"), is_halted=True
+    )
+    said = condition(till.facts(), "Ready").message
+    assert said.startswith("Version 2 has diverged from position 8 on") and "skip" not in said
+    assert f"`kubectl sequencer {way} till" in said
+    if way == "approve":
+        till.apply(3, "Manual").approve()
+    else:
+        till.roll_back()
+    assert till.log.version == version
 
 
 def test_a_rollback_starts_the_image_that_the_log_names():

@@ -14,6 +14,7 @@ from sequencer.service._handler_watch import LIMIT_S, TICK_S
 from sequencer.state_machine import Context, Reject, handles, validates
 from support.machines.bank import Balance, Deposit
 from support.machines.switching_bank import FeeTill, FreeTill
+from support.stepped.cluster import SteppedCluster
 from support.stepped.desk import open_desk
 
 ODD = 13
@@ -114,6 +115,31 @@ def test_corrected_code_answers_the_message(desk):
     desk.follow(steps["service canary promote"])
     desk.deposit(1)
     assert desk.bank.balances() == [100, 109, 121, 140, 140]
+
+
+def test_a_skip_ends_the_halt_and_the_handler_never_runs_again(desk):
+    calls = []
+    machine = till(lambda ctx: calls.append(1) or plain(ctx))
+    desk.follow(hang(desk, machine)["service skip"])
+    desk.stop(2)
+    WATCHED.append(desk.start(machine, 2, 3))
+    desk.bank.deposit(1)
+    desk.cluster.run(1)
+    assert (WATCHED[-1].kernel.machine(machine).cents, len(calls)) == (128, 1)
+
+
+def test_a_service_that_is_not_strict_gets_no_advice_to_skip_and_stays_halted_after_one(
+    tmp_path, monkeypatch, capsys
+):
+    calls = []
+    with open_desk(tmp_path, monkeypatch, capsys, SteppedCluster(cluster_version=4)) as desk:
+        steps = hang(desk, till(lambda ctx: calls.append(1) or plain(ctx)))
+        assert "service skip" not in steps
+        desk.service.skip(desk.service.health().problem.facts["position"])
+        desk.cluster.run(1)
+        assert len(calls) == 2
+        desk.follow(steps["service canary rollback"])
+        assert desk.deposit(1) == 143
 
 
 def test_many_slow_calls_are_no_endless_one(desk):

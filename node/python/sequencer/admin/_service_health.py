@@ -18,6 +18,7 @@ from sequencer.node.service_view import ServiceView, SwitchEntry, SwitchOutcome
 from sequencer.node.status import ConnectedReplica, NodeStatus, ServiceStatus
 from sequencer.verdict.service_facts import (
     DISPUTED,
+    STILL_RUN,
     begun_switches,
     continued_version,
     free_number,
@@ -252,6 +253,8 @@ def _remedies_for_halt(service: ServiceStatus, halted: ConnectedReplica, *, is_u
         case = "To drop this firing of the timer" if timer else "If the message is wrong"
         remedies = {case: f"skip {name} {position}" + (f" --timer {timer}" if timer else "")}
         return remedies if is_up else remedies | _other_versions(service)
+    if halted.reason.startswith(STILL_RUN) and not is_up and (switches := _other_versions(service)):
+        return switches
     version = (service.next_run_by if service.is_taken_over else None) or runner_of(service)
     remedies = {"Correct its code or options, and restart it": _run(service, version, halted.replica)}
     has_not_run = service.epoch > 1 and (service.k, service.until, service.run_by) == (0, None, None)

@@ -62,23 +62,27 @@ class Downloads:
         return version not in self._versions and self._snapshots.is_borrowed(version)
 
     def fetch(
-        self, *, at_least: Position | None = None, at_most: Position | None = None
+        self, *, at_least: Position | None = None, at_most: Position | None = None, may_omit: bool = False
     ) -> Iterator[Position]:
         """Download snapshots into the state directory, newest first. Yield the position of each.
 
         Damaged and unavailable ones are logged and skipped.
 
+        Args:
+            may_omit: Whether to leave out stores that do not answer soon, because the log leads to the same state.
+
         Raises:
             StorageError: The directory cannot be written.
         """
-        positions = self._fetch(at_least, at_most)
+        positions = self._fetch(at_least, at_most, may_omit=may_omit)
         return iter(lambda: interruptibly(lambda: next(positions, None)), None) if self._stores else positions
 
-    def _fetch(self, at_least: Position | None, at_most: Position | None) -> Iterator[Position]:
+    def _fetch(
+        self, at_least: Position | None, at_most: Position | None, *, may_omit: bool
+    ) -> Iterator[Position]:
         self.trouble = None
         stores = self._stores
-        if at_most is not None:
-            # A replica goes back for a switch or a takeover. Its clients wait, and the log leads to the same state.
+        if may_omit:
             stores = answering(
                 stores, lambda one: one.store, lambda one: next(one.usable(at_most=at_most), None)
             )

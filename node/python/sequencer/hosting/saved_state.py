@@ -169,7 +169,9 @@ class SavedState:
             ConfigError: As for `snapshots`.
             StorageError: The directory cannot be written.
         """
-        downloads = self.downloads.fetch(at_least=at_least, at_most=at_most)
+        # A replica with a base, or one that goes back for a switch, can do without a stored snapshot.
+        may_omit = self._owner.replica is not None and (at_least, at_most) != (None, None)
+        downloads = self.downloads.fetch(at_least=at_least, at_most=at_most, may_omit=may_omit)
         while (found := self.restore_local(load)) is None:
             if next(downloads, None) is None:
                 break

@@ -116,7 +116,9 @@ class Recovery:
         self._snapshots.save()
         self._requests.forget_report()
         first = Position(min(self._reader.position, *(one.cause for one in reported.values())))
-        self._what = f"{DISPUTED} ({', '.join(map(str, sorted(reported)))}), first at position {first}"
+        self._what = (
+            f"{DISPUTED} from position {first} on (reported by {', '.join(map(str, sorted(reported)))})"
+        )
         follower.dispute = Dispute(self._settings.service, kernel.epoch, first, error)
         follower.try_again()
 

@@ -22,8 +22,10 @@ from sequencer.hosting.service_frames import frames_of_service
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
 from sequencer.state_machine import HandoverError, Kernel, StoppedError
+from sequencer.state_machine._errors import is_timeout
 from sequencer.state_machine.inputs import AT, CAUSE, EPOCH, KIND, PAYLOAD
 from sequencer.types import FrameKind, Position, with_service_name
+from sequencer.verdict.service_facts import STILL_RUN
 
 _LOG = logging.getLogger(__name__)
 _SKIP_ADVICE: Final = "; fix the code, or skip the input"
@@ -44,11 +46,14 @@ class StopResolver:
         self._is_abandoned = False
         """Whether the next version has taken over the epoch of this replica, so that no skip concerns it any more."""
         self._is_reported = False
+        self._obeyed: frozenset[int] = frozenset()
+        """Skips that the kernel knew when it stopped."""
 
     def begin(self, kernel: Kernel | NativeKernel) -> None:
         """Begin to read ahead for a kernel that has just stopped."""
         self._planned = dict(kernel.planned) if isinstance(kernel, Kernel) else {}
         self.is_passed = self._is_abandoned = self._is_reported = False
+        self._obeyed = kernel.skips
         facts = {"position": kernel.position}
         _LOG.info("reading ahead for a frame that resolves a stop", extra={"facts": facts})
 
@@ -83,6 +88,8 @@ class StopResolver:
 
     def _is_skipped(self, kernel: Kernel | NativeKernel, frames: bytes, at: int) -> bool:
         is_skipped = kernel.look_ahead_frames(frames, at)
+        # An epoch that is not strict runs the handler of a skipped input, so the next kernel would hang there again.
+        is_skipped &= not (is_timeout(kernel.stopped) and kernel.skips == self._obeyed)
         if is_skipped:
             _LOG.info("the input is skipped", extra={"facts": {"position": kernel.position}})
         return is_skipped
@@ -134,6 +141,9 @@ class StopResolver:
             why = (
                 f"{NO_SKIP}, because other replicas have handled the input: {why.removesuffix(_SKIP_ADVICE)}"
             )
+        elif is_timeout(error) and not kernel.skipping.is_strict:
+            text = "stopped at a handler that does not return: roll back, or promote corrected code"
+            why = f"{STILL_RUN}: {why.removesuffix(_SKIP_ADVICE)}"
         else:
             command = f"sequencer service skip {name} {error.position}"
             command += f" --timer {timer}" if (timer := kernel.skipping.timer) else ""

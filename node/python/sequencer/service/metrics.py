@@ -70,7 +70,9 @@ class ServiceCollector(Collector):
             host.ready_state is ReadyState.READY,
         )
         yield self._gauge(
-            "has_diverged", "Whether the replica differs from the log.", kernel.divergence is not None
+            "has_diverged",
+            "Whether the replica differs from the log.",
+            kernel.divergence is not None or host.is_disputed,
         )
         yield self._gauge(
             "admitted_epoch", "Epoch of the newest output that the replica has read in the log.", epoch

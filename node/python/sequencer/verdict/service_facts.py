@@ -19,6 +19,8 @@ RECORD_METHODS: Final = (SwitchMethod.TRANSFER, SwitchMethod.IN_PROCESS)
 """Methods whose switch the log decides with `converted` or `void`. The others use a `promote` frame."""
 DISPUTED: Final = "a skip does not help, because replicas differ from the log"
 """Beginning of the reason of a replica that computes the state again, after its service has halted at a divergence."""
+STILL_RUN: Final = "a skip does not help, because a service that is not strict still runs the handler"
+"""Beginning of the reason of a replica whose handler does not return, in such a service."""
 DISPUTED_ANSWERS: Final = "consistency with the log"
 """Name of the loss if that state contradicts an output in the log."""
 

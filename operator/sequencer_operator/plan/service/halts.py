@@ -11,6 +11,7 @@ _ERROR_MAX: Final = 500
 _RUNBOOK: Final = "SequencerServiceStopped of docs/guides/alerts.md"
 _NO_SKIP: Final = "a skip does not help"
 """Beginning of the error of a replica that a skip would not get going."""
+_DISPUTED: Final = f"{_NO_SKIP}, because replicas differ from the log"
 
 
 def service_command(facts: ServiceFacts, command: str, *words: str) -> str:
@@ -23,6 +24,13 @@ def describe_halt(facts: ServiceFacts, halt: Halt) -> str:
     """Return position and error of a halt, and the ways out, as sentences."""
     log = facts.log
     assert log is not None  # noqa: S101  # it has the halt
+    if halt.error.startswith(_DISPUTED):
+        return (
+            f"Version {log.version} has diverged{halt.error[len(_DISPUTED) : _ERROR_MAX]}. Keep its pods as they are. "
+            f"{_ways_with_transfer(facts, 'behind the last answer')}. If "
+            "`kubectl sequencer replay` confirms the log, go on with "
+            f"`{service_command(facts, 'force-promote', '--version', str(log.version))}`."
+        )
     if halt.error.startswith(_NO_SKIP) and find_advice(halt.error, facts.owner.namespace) == CODE_MISSING:
         way = CODE_MISSING.next_step.removesuffix(".")
     elif can_transfer(facts) and (log.is_transferring or not log.is_switching):
@@ -45,12 +53,12 @@ def describe_halt(facts: ServiceFacts, halt: Halt) -> str:
     )
 
 
-def _ways_with_transfer(facts: ServiceFacts) -> str:
+def _ways_with_transfer(facts: ServiceFacts, where: str = "in front of that message") -> str:
     """Return how another version can continue in front of the message."""
     assert facts.log is not None  # noqa: S101  # it has the halt
     log, name = facts.log, f"{facts.owner.name} --namespace {facts.owner.namespace}"
     way = (
-        f"Deploy corrected code as a spec.version above {log.runner}, and let it continue in front of that message "
+        f"Deploy corrected code as a spec.version above {log.runner}, and let it continue {where} "
         f"with `kubectl sequencer approve {name}`"
     )
     last = log.last_switch
