@@ -39,7 +39,7 @@ class LogFacts:
     def __init__(self, first, read_frames, tell):
         self._first, self._read_frames, self._tell = first, read_frames, tell
         self._frames, self._skips, self._epochs, self._take_overs = [], {}, {}, {}
-        self._books, self._unanswered = None, {}
+        self._books, self._unanswered, self._is_strict = None, {}, False
         self.reads_from = self.answers_from = 0
         self.started, self.outputs, self.decisions, self.divergences = [], [], [], []
         self.starts, self.returns, self._states = {}, set(), {}
@@ -86,6 +86,8 @@ class LogFacts:
                 self.held_at = frame.at
             elif frame.source_id == SERVICE and frame.kind == FrameKind.OUTPUT:
                 self.outputs.append((frame.cause, msgspec.msgpack.decode(frame.payload)))
+            elif frame.source_id == SERVICE and frame.kind == FrameKind.SERVICE_REGISTRATION:
+                self._is_strict |= frame.schema_version == 1
             elif frame.source_id == SERVICE and frame.kind in _TOLD:
                 self._note(frame)
         return self
@@ -102,7 +104,9 @@ class LogFacts:
                 )
                 before = epoch
             frames = [one for one in self._frames if one.at >= self.reads_from]
-            self._books = oracle.fold(self._first, frames, switches, self._skips, self.answers_from)
+            self._books = oracle.fold(
+                self._first, frames, switches, self._skips, self.answers_from, is_strict=self._is_strict
+            )
         return self._books
 
     def _note(self, frame):

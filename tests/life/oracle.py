@@ -8,6 +8,7 @@
    returns to the state that the version before would have without it.
 5. If a version with a state of its own takes over, it answers all inputs behind the last one that the log had answered.
 6. The caller passes the frames from the start of the service on. Those before `answers_from` have no outputs.
+7. In a strict service, a skipped input gets a notice, and no rules handle it.
 """
 
 from dataclasses import dataclass, field
@@ -127,7 +128,7 @@ class Books:
         return self.release.rules.halts and frame.schema == DEPOSIT and frame.fields["cents"] == POISON
 
 
-def fold(first, frames, switches, skips, answers_from=0):
+def fold(first, frames, switches, skips, answers_from=0, *, is_strict=False):
     """Return the books behind all frames. `skips` has the position of the first skip of each input."""
     # For each epoch, the release and the switches from which its state descends.
     books, switches, origins = Books(first), list(switches), [(first, [])]
@@ -145,7 +146,9 @@ def fold(first, frames, switches, skips, answers_from=0):
                 continue
             origins.append(origins[-2] if switch.state == "rewound" else (switch.release, []))
             past = [one for one in frames if one.at < frame.at]
-            books.replace(switch, frame.at, fold(origins[-1][0], past, origins[-1][1], skips))
+            books.replace(
+                switch, frame.at, fold(origins[-1][0], past, origins[-1][1], skips, is_strict=is_strict)
+            )
         if books.halts_at(frame) and skip == inf:
             books.halted_at = frame.at
             break
@@ -153,7 +156,17 @@ def fold(first, frames, switches, skips, answers_from=0):
             *_, name, cents = books.timers.pop(0)
             books.sums["held"] -= cents
             books.book(frame.at, name, cents)
-        if frame.schema and not books.halts_at(frame):
+        if frame.schema and is_strict and skip < inf:
+            notice = {
+                "type": "query_failed",
+                "method": "the service",
+                "error": "skipped",
+                "reason": "skipped",
+            }
+            books.outputs.append(
+                (frame.at, notice | {"schema_id": frame.schema, "schema_version": frame.version})
+            )
+        elif frame.schema and not books.halts_at(frame):
             books.handle(frame)
         if before != (len(books.outputs), len(books.changes)):
             books.statements.append((frame.at, books.statement()))

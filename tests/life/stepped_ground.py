@@ -139,7 +139,7 @@ class SteppedGround:
         _noise = itertools.count(1)
         self.setting, self.directory, self.story = setting, directory, story
         self.dice = random.Random(setting.seed)  # noqa: S311  # a test must be repeatable
-        self.cluster = SteppedCluster(setting.seed)
+        self.cluster = SteppedCluster(setting.seed, cluster_version=setting.cluster_version)
         self.cluster.before_request = self._before_request
         self.is_switch_arriving, self._is_starting, self._jumped_s = False, False, 0
         self.store = str(directory / "store") if setting.has_store else ""

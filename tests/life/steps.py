@@ -23,6 +23,7 @@ class Setting(NamedTuple):
         has_small_limits: Whether the bank's small state counts as large: it crosses in the store, or in several parts.
         is_replayed: Whether the history ends with a replay of all epochs.
         start: `announced` or `history` if the service has had messages before its first replica runs.
+        cluster_version: With 5 the service is strict; with 4 it has the rules of release 0.3.0.
     """
 
     seed: int
@@ -35,6 +36,7 @@ class Setting(NamedTuple):
     has_small_limits: bool = False
     is_replayed: bool = False
     start: str = ""
+    cluster_version: int = 5
 
 
 class Step(NamedTuple):
@@ -240,6 +242,7 @@ def plan(seed):
         has_small_limits=dice.random() < 0.3,
         is_replayed=dice.random() < 0.25,
         start={4: "announced", 9: "history"}.get(seed % 9 + 1, ""),
+        cluster_version=4 if seed % 4 == 0 else 5,
     )
     episodes = dice.sample(EPISODES, 3)
     ambushes = dice.sample(FAULTS, 3) + dice.sample(SURPRISES, 3)

@@ -75,7 +75,7 @@ def test_a_late_deletion_spares_the_next_export_for_the_same_request(bank):
     for _ in range(2):
         exporter.clear()
         exporter.want(request, wanted)
-        exporter.begin(host.kernel, lambda: host.kernel, ())
+        exporter.begin(host.kernel, lambda: host.kernel, (), None)
     for executor in program.executors:
         while executor.pending:
             executor.run_next()

@@ -53,7 +53,8 @@ class FailedSaves:
         pause_s = PAUSE_S_MIN if before is None else min(PAUSE_S_MAX, 2 * before.pause_s)
         failure = _Failure(f"{why.rstrip('.')}.", pause_s, self._clock.monotonic() + pause_s, write)
         self._failures = {**self._failures, what: failure}
-        _LOG.error("the %s cannot be saved", what, extra={"facts": {"why": why, "again_s": pause_s}})
+        if before is None or before.why != failure.why:
+            _LOG.error("the %s cannot be saved", what, extra={"facts": {"why": why, "again_s": pause_s}})
 
     def clear(self, what: str) -> None:
         """Note that a file is saved, or no longer needed."""
