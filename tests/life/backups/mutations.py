@@ -80,7 +80,7 @@ MUTATIONS = {
         (
             f"{_ARCHIVING}._archiver:Archiver._leave_lost_log",
             "",
-            "self._last_frame, self._ended = b'', None\n"
+            "self._subscription.forget()\nself._ended = None\n"
             "self.position = self._nodes.commit()\nself._unstored = Unstored(self.position, self._delay_s)\nreturn",
         ),
     ),
@@ -101,7 +101,7 @@ MUTATIONS = {
     # A replica does not come back.
     "archive-is-opened-at-position-0": _mutation(
         -3,
-        (f"{_READER}.find_beginning", "open(Position(registered_at), start)", "open(Position(0), start)"),
+        (f"{_READER}.find_beginning", "bridge(start, Position(registered_at))", "bridge(start, Position(0))"),
     ),
     "new-service-reads-the-whole-archive": _mutation(
         -18,

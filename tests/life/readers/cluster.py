@@ -169,7 +169,7 @@ class Connection:
 
         return await self.ask(admit)
 
-    async def _follow(self, position, after, *, live, at, is_whole):
+    async def _follow(self, position, after, *, live, at):
         cluster = self.cluster
         while True:
             entries = await self.process.send(

@@ -8,6 +8,7 @@ from typing import Any, cast
 from urllib.parse import urlsplit
 
 from sequencer import _native
+from sequencer._log_piece import last_term, piece_at
 from sequencer.environment import Clock, Environment, Response, Transport
 from sequencer.errors import UnavailableError
 from support.stepped.scheduler import FOREVER_S, Runner, Scheduler, SteppedExecutor
@@ -25,6 +26,7 @@ class Program(Runner):
         environment: For the code that this program runs.
         frames_per_event: Number of frames in each event of its subscriptions, as far as they have arrived. By default,
             the events are those of the node.
+        hides_frames: Whether its subscriptions get no frames, as with a permission to read only an idle service.
         has_loop: Whether a `SteppedLoop` runs it. Its polls then return at once.
         clients: Its open clients. Invariant: only `kill` and `add_client` close them. If the last reference closed a
             client, the garbage collector would decide when, and the seed would not determine the run.
@@ -36,7 +38,7 @@ class Program(Runner):
         self.clients: dict[int, _native.Client] = {}
         self._users: list[weakref.ref[_Client]] = []
         self.frames_per_event: int | None = None
-        self.has_loop = False
+        self.has_loop = self.hides_frames = False
         self._addresses: list[str] = []
         self.environment = Environment(_Clock(scheduler), _Transport(self), self._new_executor, forks=False)
 
@@ -176,6 +178,8 @@ class _Client:
         return self._regrouped(events)
 
     def _regrouped(self, events: list[Any]) -> list[Any]:
+        if self._program.hides_frames:
+            return [_hidden(event) if event[0] == "frames" else event for event in events]
         count = self._program.frames_per_event
         return events if count is None else _regroup(events, count)
 
@@ -188,6 +192,12 @@ class _Client:
         due_s = self._program.clients[self._number].due_s()
         scheduler.wake_in(left_s if due_s is None else min(left_s, due_s))
         return True
+
+
+def _hidden(event: Any) -> Any:
+    """Return what a node sends instead of hidden frames: the position behind them."""
+    _, at, term, commit, data = event
+    return "frames", at + len(data), last_term(piece_at(at, term, data)), commit, b""
 
 
 def _regroup(events: list[Any], count: int) -> list[Any]:

@@ -20,7 +20,7 @@ class BusyNodes:
     def __init__(self, stored, start=0):
         self.log, self.start, self.now_s = stored.log, start, 0.0
 
-    def subscribe(self, position):
+    def subscribe(self, position, **_):
         self.position = position
 
     def poll(self, _wait_s):

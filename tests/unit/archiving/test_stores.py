@@ -202,6 +202,7 @@ def test_a_store_that_refuses_its_writer_fails_alone(backup, monkeypatch):
     monkeypatch.setattr(one.archive, "save", refuse)
     at = backup.cluster.requester.publish(b"message")
     backup.wait_for_hold("two", at + 1)
+    backup.cluster.run_until(lambda: one.trouble)
     assert (one.trouble, backup.holds()["one"] <= at) == ("The key has expired.", True)
     monkeypatch.setattr(two.archive, "save", refuse)
     with pytest.raises(ProgramFailedError, match="The key has expired"):

@@ -85,7 +85,7 @@ class Trimmed:
     def __init__(self, frames: bytes) -> None:
         self._frames = frames
 
-    def subscribe(self, position: Position) -> None:
+    def subscribe(self, position: Position, **_: object) -> None:
         """Do nothing."""
 
     def poll(self, _wait_s: float) -> list[tuple[object, ...]]:

@@ -69,7 +69,7 @@ class LogClient:
         self._log = log
         self.open = 0
 
-    async def subscribe_batches(self, position: int, *, at: str) -> AsyncGenerator[Batch, None]:
+    async def _follow(self, position: int, *, at: str) -> AsyncGenerator[Batch, None]:
         """Deliver the log from a position on, without an end."""
         assert at == "any"
         self.open += 1

@@ -56,7 +56,7 @@ class Log(LogBuilder):
     def batch(self, at):
         return Batch(at, min(at, 1), self.end, self.data[at:])
 
-    async def subscribe_batches(self, begin, **_):
+    async def _follow(self, begin, **_):
         yield self.batch(begin)
 
 

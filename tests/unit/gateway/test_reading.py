@@ -12,6 +12,7 @@ from sequencer._anchors import OTHER_HISTORY
 from sequencer._bodies import encode_body
 from sequencer.client import Batch
 from sequencer.client.continuity import ContinuousSubscription
+from sequencer.client.refusals import ConnectionErrors
 from sequencer.gateway import Gateway, GatewayHost, GatewaySettings, Notice
 from sequencer.gateway._decoding import Decoder, HaltError
 from sequencer.gateway._role import Sign, encode_sign
@@ -63,9 +64,11 @@ class Following:
     def __init__(self, directory):
         self.bank, self.gateway, self.queue = Bank(directory), Teller(), []
         self.host, self.native = host_of(self.gateway), self.bank.cluster.connect()
-        subscription = ContinuousSubscription(self.native, at="any")
+        subscription = ContinuousSubscription(
+            self.native, ConnectionErrors(self.bank.cluster.connection.addresses), at="any"
+        )
         subscription.subscribe(0)
-        self.shortcut = self.host._reader.shortcut(subscription, self.host._look)
+        self.shortcut = self.host._shortcut(subscription)
         self.bank.deposit(1)
         self.follow()
 

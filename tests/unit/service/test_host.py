@@ -14,7 +14,8 @@ from typing import Any
 import msgspec
 import pytest
 from prometheus_client import CollectorRegistry, generate_latest
-from sequencer.errors import CorruptionError, SubscriptionEndedError
+from sequencer.client.refusals import PartialLogError
+from sequencer.errors import SubscriptionEndedError
 from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.monitoring.replica_metrics import read_hosts
 from sequencer.service import echo, native
@@ -146,7 +147,7 @@ def test_a_gap_in_what_is_read_is_not_gone_over(world: World) -> None:
         world.run(host)
         world.send(2)
         host._native.subscribe(world.send(3))
-        with pytest.raises(CorruptionError, match="was read up to"):
+        with pytest.raises(PartialLogError):
             world.run(host)
     world.assert_answered(1)
 

@@ -3,9 +3,11 @@
 import random
 
 import pytest
+from sequencer._log_piece import LogPiece, piece_at
 from sequencer._native import encode_frame
+from sequencer.client.refusals import ended_error
 from sequencer.service import _unread_parts
-from sequencer.service._unread_parts import Ended, Part, UnreadParts
+from sequencer.service._unread_parts import UnreadParts
 from sequencer.types import FrameKind
 from support.machines.bank import Bank, Till
 
@@ -38,10 +40,10 @@ def test_the_slices_are_the_parts_in_their_order(seed):
         for _ in range(rng.randrange(30)):
             starts.add(len(log))
             log += encode_frame(FrameKind.MESSAGE, bytes(rng.randrange(300)), at=len(log), term=1)
-        unread.add(Part(at, len(log), log[at:]))
-    unread.add(Ended("trimmed", len(log)))
+        unread.add(piece_at(at, 1, log[at:]), len(log))
+    unread.add_end(ended_error(0, "trimmed", len(log)))
     read = b""
-    while isinstance(part := unread.take(), Part):
+    while isinstance(part := unread.take()[0], LogPiece):
         assert part.at == len(read)
         assert not part.frames or part.at in starts
         read += part.frames
@@ -51,21 +53,21 @@ def test_the_slices_are_the_parts_in_their_order(seed):
 
 def test_a_cheap_log_is_soon_taken_whole_and_one_costly_slice_ends_that():
     unread, frame = UnreadParts(), encode_frame(FrameKind.MESSAGE, bytes(16), at=0, term=1)
-    unread.add(Part(0, 0, frame * 4096))
+    unread.add(piece_at(0, 1, frame * 4096), 0)
     sizes = []
     while unread:
-        sizes.append(len(unread.take().frames))
+        sizes.append(len(unread.take()[0].frames))
         unread.note(sizes[-1], 1e-6)
     assert len(sizes) < 8
     unread.note(64, 0.5)
-    unread.add(Part(0, 0, frame * 4096))
-    assert unread.take().frames == frame
+    unread.add(piece_at(0, 1, frame * 4096), 0)
+    assert unread.take()[0].frames == frame
 
 
 def test_memory_is_bounded_because_a_full_queue_is_due(monkeypatch):
     monkeypatch.setattr(_unread_parts, "_BYTES_MAX", 100)
     unread, frame = UnreadParts(), encode_frame(FrameKind.MESSAGE, bytes(16), at=0, term=1)
-    unread.add(Part(0, 0, frame))
+    unread.add(piece_at(0, 1, frame), 0)
     assert (unread.is_due(0), unread.is_due(1)) == (True, False)
-    unread.add(Part(64, 0, frame))
+    unread.add(piece_at(64, 1, frame), 0)
     assert unread.is_due(1)

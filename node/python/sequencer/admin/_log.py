@@ -9,10 +9,11 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from sequencer import _native
+from sequencer.client._blocking_feed import BlockingFeed
 from sequencer.client._facts import lookup_request, read_found
 from sequencer.client.refusals import ConnectionErrors, refusal_error
-from sequencer.errors import SubscriptionEndedError, UnavailableError
-from sequencer.types import FrameKind, Position, Term
+from sequencer.errors import UnavailableError
+from sequencer.types import FrameKind, Position
 
 if TYPE_CHECKING:
     from sequencer._native import _Event as NativeEvent
@@ -115,13 +116,12 @@ class LogAccess:
         Raises:
             UnavailableError: No leader answered in time.
         """
-        link = _Link(self._admin, timeout_s)
-        for _, _, commit, _ in link.parts(None, at="leader"):
-            link.client.unsubscribe()
-            return commit
-        raise UnavailableError(
-            f"No leader answered within {timeout_s:g} s: {link.errors.describe()}.", retry_after_s=1.0
-        )
+        feed = self._feed("leader")
+        if (commit := feed.commit(timeout_s)) is None:
+            raise UnavailableError(
+                f"No leader answered within {timeout_s:g} s: {feed.errors.describe()}.", retry_after_s=1.0
+            )
+        return commit
 
     def find(
         self,
@@ -140,13 +140,13 @@ class LogAccess:
             UnavailableError: The frame did not arrive in time.
             SubscriptionEndedError: The log does not contain that position.
         """
-        link, read_to = _Link(self._admin, timeout_s), position
-        for at, term, _, frames in link.parts(position, at="any"):
-            read_to = at + len(frames)
-            for frame in _native.decode_frames(frames, at=at, previous_term=term):
+        feed, read_to = self._feed("any"), position
+        for piece, _ in feed.read(Position(position), timeout_s=timeout_s, is_total=True):
+            read_to = piece.end
+            for frame in piece.decode():
                 if is_wanted(frame):
                     return frame
-        why = f": {link.errors.describe()}" if read_to == position else ""
+        why = f": {feed.errors.describe()}" if read_to == position else ""
         raise UnavailableError(
             f"{what} did not appear in the log within {timeout_s:g} s; the log was read from {position} to "
             f"{read_to}{why}.",
@@ -160,15 +160,19 @@ class LogAccess:
             UnavailableError: No part arrived for `timeout_s`.
             SubscriptionEndedError: The log does not contain that position.
         """
-        link = _Link(self._admin, timeout_s)
-        for at, _, commit, frames in link.parts(position, at="leader"):
-            yield at, frames
-            if at + len(frames) >= commit:
+        feed = self._feed("leader")
+        for piece, commit in feed.read(Position(position), timeout_s=timeout_s):
+            yield piece.at, piece.frames
+            if piece.end >= commit:
                 return
-            link.set_timeout(timeout_s)
         raise UnavailableError(
-            f"The log cannot be read to its end: {link.errors.describe()}.", retry_after_s=1.0
+            f"The log cannot be read to its end: {feed.errors.describe()}.", retry_after_s=1.0
         )
+
+    def _feed(self, at: str) -> BlockingFeed:
+        admin = self._admin
+        client, clock = admin.log_client(role="operator"), admin.environment.clock
+        return BlockingFeed(client, admin.resolved().addresses, clock.monotonic, at=at)
 
     def probe(self, service: int, *, timeout_s: float) -> str | None:
         """Wait until a replica of a service's active version has applied the whole log.
@@ -200,10 +204,6 @@ class _Link:
         self.client = admin.log_client(role=role)
         self.errors = ConnectionErrors(admin.resolved().addresses)
         self._clock = admin.environment.clock
-        self.set_timeout(timeout_s)
-
-    def set_timeout(self, timeout_s: float) -> None:
-        """Move the deadline to this long after now."""
         self._deadline_s = self._clock.monotonic() + timeout_s
 
     def events(self) -> Iterator["NativeEvent"]:
@@ -219,22 +219,6 @@ class _Link:
                             raise lasting
                     case _:
                         yield event
-
-    def parts(self, position: int | None, *, at: str) -> Iterator[tuple[Position, Term, Position, bytes]]:
-        """Subscribe, and yield position, previous term, commit position and frames of each part until the deadline."""
-        self.client.subscribe(None if position is None else Position(position), at=at)
-        for event in self.events():
-            match event:
-                case ("frames", start, term, commit, frames):
-                    yield start, term, commit, frames
-                case ("subscription_ended", reason, first):
-                    raise SubscriptionEndedError(
-                        f"The log cannot be read from {position} ({reason}). Read it from {first} instead.",
-                        reason=reason,
-                        position=first,
-                    )
-                case _:
-                    pass
 
 
 def _read_reply(answer: bytes) -> Appended:

@@ -27,8 +27,8 @@ from sequencer.archiving._restore_check import RestoreCheck
 from sequencer.archiving._share import Share
 from sequencer.archiving._unstored import Unstored
 from sequencer.archiving._upkeep import Upkeep
-from sequencer.backup import LogArchive, Span, branch_off, newest_parts, store_name
-from sequencer.client.refusals import ConnectionErrors
+from sequencer.backup import LogArchive, LogPiece, Span, branch_off, newest_parts, store_name
+from sequencer.client._blocking_feed import BlockingFeed
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import (
     ConfigError,
@@ -36,8 +36,9 @@ from sequencer.errors import (
     NotAuthorizedError,
     SequencerError,
     StorageError,
+    SubscriptionEndedError,
 )
-from sequencer.types import Position, Term
+from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
 PART_BYTES: Final = 8 << 20
@@ -92,9 +93,9 @@ class Archiver:
         clock: Callable[[], float] | None = None,
         environment: Environment = SYSTEM,
     ) -> None:
-        self._client = client
         self._nodes = NodeLog(client, addresses, environment=environment)
-        self._connection_errors = ConnectionErrors(addresses)
+        self._feed = BlockingFeed(client, addresses, environment.clock.monotonic, at="any")
+        self._subscription = self._feed.subscription
         self._part_bytes = part_bytes
         self._delay_s = delay_s
         self._may_read = may_read
@@ -113,9 +114,6 @@ class Archiver:
         self._is_reading = False
         self._ended: tuple[str, Position] | None = None
         """Reason and position with which the subscription has ended."""
-        self._last_frame = b""
-        self._is_comparing = False
-        """Whether the subscription begins with `_last_frame`."""
         self._first: Position | None = None
         self._unstored = Unstored(Position(0), delay_s)
         self._pending: Unstored | None = None
@@ -218,7 +216,7 @@ class Archiver:
             is_stopping: If it returns True, the turn only takes the result of finished work.
 
         Raises:
-            RejectedError, NotAuthorizedError: The nodes refuse the access.
+            RejectedError, NotAuthorizedError: The nodes refuse the access, or hide a part of the log.
         """
         if not is_stopping():
             self._start_task()
@@ -234,9 +232,9 @@ class Archiver:
             self._end_task()
         if not self.trouble:
             self._healthy_s = self._clock()
-        if self._has_end:
+        if not self._is_leaving and self._has_end:
             self.check.turn()
-        if self.upkeep is not None and self.copied is not None and not self._is_comparing:
+        if self.upkeep is not None and self.copied is not None and self._subscription.is_confirmed:
             self.upkeep.turn(self.position)
 
     def finish(self) -> None:
@@ -257,73 +255,50 @@ class Archiver:
         return unstored.end - unstored.at >= self._part_bytes or self._clock() + lead_s >= unstored.due_s
 
     def _subscribe(self) -> None:
-        self._is_reading, self._is_comparing = True, bool(self._last_frame)
-        self._client.subscribe(Position(self._unstored.end - len(self._last_frame)))
-        if not self._is_comparing:
-            self._confirm()
+        self._is_reading = True
+        self._subscription.subscribe(self._unstored.end)
 
-    def _confirm(self) -> None:
-        self._is_comparing, self._doubt = False, ""
+    def _read(self) -> None:
+        try:
+            for piece, commit in self._feed.poll(_WAIT_S):
+                self.commit, self._first_commit = max(self.commit, commit), self._first_commit or commit
+                self._take(piece)
+        except SubscriptionEndedError as error:
+            self._is_reading, self._ended = False, (error.reason, error.position)
+        if self._subscription.follows_end:
+            # An idle log may never pass the stored one. `_leave_lost_log` compares both with the leader at once.
+            self._subscription.unsubscribe()
+            self._is_reading, self._ended = False, ("no_such_position", self._unstored.end)
+
+    def _take(self, piece: LogPiece) -> None:
+        self._doubt = ""
         if self._first is None:
             self._first = self.position
             _LOG.info("copying the log", extra={"facts": {"store": self.store, "position": self.position}})
-
-    def _read(self) -> None:
-        for event in self._client.poll(_WAIT_S):
-            match event:
-                case ("frames", at, term, commit, frames) if self._is_reading:
-                    self.commit, self._first_commit = max(self.commit, commit), self._first_commit or commit
-                    self._take(at, term, frames)
-                case ("connected", _, _, address):
-                    self._connection_errors.connected(address)
-                case ("disconnected", _, address, kind, message):
-                    self._connection_errors.note(address, kind, message)
-                    if (lasting := self._connection_errors.lasting()) is not None:
-                        raise lasting
-                    if self._is_reading and self._last_frame and not self._is_comparing:
-                        self._subscribe()
-                case ("subscription_ended", "not_permitted", _):
-                    text = "This identity lacks the permission `read`. Ask the administrator of the cluster."
-                    raise NotAuthorizedError(text, kind="not_permitted")
-                case ("subscription_ended", reason, position) if self._is_reading:
-                    self._is_reading, self._ended = False, (reason, position)
-                case _:
-                    pass
-
-    def _take(self, at: Position, term: Term, frames: bytes) -> None:
-        unstored, repeated = self._unstored, self._last_frame if self._is_comparing else b""
-        if not frames or at != unstored.end - len(repeated):
-            # Frames that were under way when the subscription was renewed.
-            return
-        if repeated:
-            if not frames.startswith(repeated):
-                self._is_reading, self._ended = False, ("differs", at)
-                return
-            self._confirm()
-            term, frames = (
-                _native.decode_frames(repeated, at=at, previous_term=term)[0].term,
-                frames[len(repeated) :],
-            )
-        if frames:
-            kinds, last = _native.survey_frames(frames)
-            self._last_frame = frames[last:]
-            unstored.add(frames, term, kinds, self._clock())
+        if piece.frames:
+            kinds, _ = _native.survey_frames(piece.frames)
+            self._unstored.add(piece.frames, piece.term_before, kinds, self._clock())
             if self._core.state is None:
                 # The state of a node serves only once the store has the log up to it.
-                unstored.hurry(self._clock())
+                self._unstored.hurry(self._clock())
 
     def _pass_trim(self, start: Position) -> None:
         """Continue at the first position that the nodes have; all that was read is stored."""
-        if start > self.position:
-            facts = {"store": self.store, "start": self.position, "end": start}
-            _LOG.error("a part of the log was trimmed before it was copied", extra={"facts": facts})
-            self.suspects.append(Span(self.position, start))
-            self._first, self._core.state, self._sought_s = None, None, -math.inf
-            self.position, self._unstored = start, Unstored(start, self._delay_s)
-        self._last_frame, self._ended = b"", None
+        facts = {"store": self.store, "start": self.position, "end": start}
+        _LOG.error("a part of the log was trimmed before it was copied", extra={"facts": facts})
+        self.suspects.append(Span(self.position, start))
+        self._first, self._core.state, self._sought_s = None, None, -math.inf
+        self.position, self._unstored, self._ended = start, Unstored(start, self._delay_s), None
+        self._subscription.forget()
         self._subscribe()
 
     # Choosing the work of the executor.
+
+    @property
+    def _is_leaving(self) -> bool:
+        """Whether `_leave_lost_log` is due or running."""
+        ended = self._ended
+        return ended is not None and ended[0] != "trimmed" and self._clock() >= self._retry_at_s
 
     def _start_task(self) -> None:
         if self._task is not None or self._clock() < self._retry_at_s:
@@ -337,8 +312,8 @@ class Archiver:
             self._pass_trim(ended[1])
         elif ended is not None:
             self._first = None
-            # A merge that is under way would write the lost log back.
-            if self.upkeep is None or self.upkeep.is_idle:
+            # A merge that is under way would write the lost log back, and a check its state of the core.
+            if self.check.is_idle and (self.upkeep is None or self.upkeep.is_idle):
                 self._task = self._worker.submit(self._leave_lost_log)
         elif not self._is_reading:
             if self._may_read():
@@ -383,7 +358,7 @@ class Archiver:
             # Readers of earlier releases would fail at them.
             archive.store.delete(empty)
             _LOG.warning("empty parts of the log are stored again", extra={"facts": {"objects": empty}})
-        position, self._last_frame = end, b""
+        position, last_frame = end, b""
         lacking_key: ConfigError | None = None
         for part in newest_parts(archive, end):
             try:
@@ -397,10 +372,12 @@ class Archiver:
                 position = part.first
                 self.suspects.append(Span(part.first, part.end))
             else:
-                position, self._last_frame = part.end, frames[_native.survey_frames(frames)[1] :]
+                position, last_frame = part.end, frames[_native.survey_frames(frames)[1] :]
                 break
-        if lacking_key is not None and not self._last_frame:
+        if lacking_key is not None and not last_frame:
             raise lacking_key
+        self._subscription.forget()
+        self._subscription.note(last_frame, Position(position - len(last_frame)))
         self.position, self._unstored = position, Unstored(position, self._delay_s)
         self._core.compute(position)
         self.check.wake()

@@ -3,8 +3,9 @@
 from typing import Final, NamedTuple
 
 from sequencer import _native
-from sequencer.client.refusals import ConnectionErrors
+from sequencer.client._blocking_feed import BlockingFeed
 from sequencer.environment import SYSTEM, Environment
+from sequencer.errors import RejectedError
 from sequencer.types import Position
 
 _WAIT_S: Final = 2.0
@@ -37,10 +38,10 @@ class CommitWatch:
     ) -> None:
         self.clock = environment.clock.monotonic
         self._client = client
-        self._connection_errors = ConnectionErrors(addresses)
+        self._feed = BlockingFeed(client, addresses, self.clock)
         self._began_s = self.clock()
         self.newest: Commit | None = None
-        self.why_silent = self._connection_errors.describe()
+        self.why_silent = self._feed.errors.describe()
 
     @property
     def silent_s(self) -> float:
@@ -51,20 +52,11 @@ class CommitWatch:
     def ask(self, wait_s: float = _WAIT_S) -> None:
         """Ask once. A subscription from the end of the log begins with the commit position."""
         asked_s = self.clock()
-        self._client.subscribe(None, at="leader")
-        is_answered = False
-        while not is_answered and (left_s := asked_s + wait_s - self.clock()) > 0:
-            for event in self._client.poll(left_s):
-                match event:
-                    case ("frames", _, _, commit, _):
-                        self.newest, is_answered = Commit(commit, asked_s), True
-                    case ("connected", _, _, address):
-                        self._connection_errors.connected(address)
-                    case ("disconnected", _, address, kind, message):
-                        self._connection_errors.note(address, kind, message)
-                    case _:
-                        pass
-        self.why_silent = self._connection_errors.describe()
-        # Otherwise the leader would send the whole log a second time.
-        self._client.unsubscribe()
+        try:
+            if (commit := self._feed.commit(wait_s)) is not None:
+                self.newest = Commit(commit, asked_s)
+            self.why_silent = self._feed.errors.describe()
+        except RejectedError as error:
+            self.why_silent = str(error)
+        # This sends the end of the subscription. Otherwise the leader would send the whole log a second time.
         self._client.poll(0)

@@ -188,6 +188,11 @@ class RestoreCheck:
         ranges = continued(window.ranges, not now.obstacle)
         return Survey(Window(ranges=ranges, services=services, obstacle=now.obstacle), began_at)
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether no check and no survey is running or queued."""
+        return not (self._checks.is_running or self._surveys.is_running)
+
     def wake(self) -> None:
         """End the pauses."""
         self._checks.wake()

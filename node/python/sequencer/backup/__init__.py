@@ -4,6 +4,7 @@ Administrators use `BackupStores`. `sequencer.service` stores snapshots here and
 `sequencer.archiving` stores the log, and `sequencer.object_store` does the transfers.
 """
 
+from sequencer._log_piece import LogPiece
 from sequencer.backup._activation import StoredActivation
 from sequencer.backup._archived_log import ArchivedLog
 from sequencer.backup._branches import branch_off, newest_parts
@@ -22,7 +23,7 @@ from sequencer.backup._fetching import (
 )
 from sequencer.backup._keys import KeyUse
 from sequencer.backup._log_archive import LogArchive, log_archives
-from sequencer.backup._log_parts import LogPart, LogPiece, chain_from, unbroken_runs
+from sequencer.backup._log_parts import LogPart, chain_from, unbroken_runs
 from sequencer.backup._merging import Merger
 from sequencer.backup._notes import Cut, read_cut
 from sequencer.backup._origin import Origin, line_of, read_origin

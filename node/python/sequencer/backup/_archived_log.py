@@ -4,8 +4,8 @@ import logging
 from collections.abc import Iterator, Sequence
 
 from sequencer._anchors import OTHER_HISTORY, Anchor, anchor_at
+from sequencer._log_piece import LogPiece
 from sequencer.backup._log_archive import LogArchive, NoFrameError
-from sequencer.backup._log_parts import LogPiece
 from sequencer.backup._stored_anchors import contradicts
 from sequencer.errors import (
     CorruptionError,

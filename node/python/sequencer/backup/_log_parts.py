@@ -49,17 +49,6 @@ class LogPart(NamedTuple):
         return self._replace(end=Position(self.end - unused), unused_bytes=self.unused_bytes + unused)
 
 
-class LogPiece(NamedTuple):
-    """Whole frames that begin at a position."""
-
-    at: Position
-    term_before: Term
-    """Term of the frame before the first one."""
-    frames: bytes
-    end: Position
-    """Position of the next frame. Behind the log of an ancestor, there are no frames before it."""
-
-
 def chain_from(position: Position, parts: Sequence[LogPart]) -> list[LogPart]:
     """Return parts that cover the log from a position on without a gap, as far as possible."""
     chain: list[LogPart] = []

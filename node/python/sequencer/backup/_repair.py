@@ -10,10 +10,11 @@ from functools import partial
 from itertools import takewhile
 from typing import NamedTuple, TypeAlias
 
+from sequencer._log_piece import LogPiece
 from sequencer._native import decode_frames
 from sequencer.backup._archived_log import ArchivedLog
 from sequencer.backup._log_archive import LogArchive
-from sequencer.backup._log_parts import PART_BYTES_MAX, LogPart, LogPiece
+from sequencer.backup._log_parts import PART_BYTES_MAX, LogPart
 from sequencer.backup._manifests import short_hash
 from sequencer.backup._notes import read_cut
 from sequencer.backup._origin import read_origin

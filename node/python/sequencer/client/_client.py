@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Self, TypeVar
 
 import msgspec
 
-from sequencer._anchors import Anchor, anchor_before
+from sequencer._anchors import Anchor
 from sequencer._native import Client as NativeClient
 from sequencer._native import Frame
 from sequencer._tls import own_directory
-from sequencer.client._batch import Batch, select_schemas
+from sequencer.client._batch import Batch
 from sequencer.client._class_check import ClassCheck
 from sequencer.client._cluster_file import read_cluster_file
 from sequencer.client._driver import Driver
@@ -23,6 +23,7 @@ from sequencer.client._queries import Querying, RawAnswer
 from sequencer.client._session import Session
 from sequencer.client._subscription import Feed, Shortcut
 from sequencer.client._typed import Received, Receiver
+from sequencer.client.continuity import ContinuousSubscription, stored_log
 from sequencer.client.halts import Halt, halt_request, read_halt
 from sequencer.client.messages import addressing, answer_classes, decode_answer, encode_message, schema_filter
 from sequencer.client.refusals import ConnectionErrors
@@ -377,7 +378,7 @@ class Client:
         """
         begin = None if from_position is None else Position(from_position)
         ids = None if schemas is None else schema_filter(schemas)
-        following = self._follow(begin, None, live=live, at=at, verify=verify, schemas=ids)
+        following = self._follow(begin, None, live=live, at=at, verify=verify, schemas=ids, is_partial=True)
         async with contextlib.aclosing(following) as batches:
             async for batch in batches:
                 yield batch
@@ -385,78 +386,33 @@ class Client:
     async def _follow(
         self,
         begin: Position | None,
-        after: Anchor | None,
+        after: Anchor | None = None,
         *,
-        live: bool,
-        at: str | None,
+        live: bool = True,
+        at: str | None = None,
         verify: bool = True,
         schemas: Sequence[int] | None = None,
         shortcut: "Shortcut | None" = None,
-        is_whole: bool = False,
+        is_partial: bool = False,
+        uses_stores: bool = True,
     ) -> AsyncGenerator[Batch, None]:
-        """As `subscribe_batches`, if the log has the frame `after` in front of `begin`. Gateways use this too."""
-        last: Batch | None = None
-
-        def anchor() -> Anchor | None:
-            return after if last is None else anchor_before(last.bytes, last.position, begin or 0)
-
-        while True:
-            try:
-                reading = self._read(
-                    begin,
-                    anchor(),
-                    live=live,
-                    at=at,
-                    verify=verify,
-                    schemas=schemas,
-                    shortcut=shortcut,
-                    is_whole=is_whole,
-                )
-                async with contextlib.aclosing(reading) as batches:
-                    async for batch in batches:
-                        begin, last = batch.end, batch
-                        yield batch
-                return
-            except SubscriptionEndedError as error:
-                if error.reason != "trimmed" or begin is None or not self._stores:
-                    raise
-                # Import the backups only here: they load slowly, and few subscriptions need them.
-                from sequencer.client._stored_batches import StoredBatches
-
-                stored = StoredBatches(self._stores, self._cluster, self._environment)
-                if not await stored.open(begin, error.position, anchor()):
-                    raise
-            async for batch in stored:
-                last = batch
-                for part in (batch,) if schemas is None else select_schemas(batch, schemas):
-                    yield part
-            begin = stored.end
-
-    async def _read(
-        self,
-        begin: Position | None,
-        after: Anchor | None,
-        *,
-        live: bool,
-        at: str | None,
-        verify: bool,
-        schemas: Sequence[int] | None,
-        shortcut: "Shortcut | None",
-        is_whole: bool,
-    ) -> AsyncGenerator[Batch, None]:
-        """Read the log from the nodes."""
-        feed = Feed(
-            self._native(),
+        """As `subscribe_batches`, for the programs of this package: the whole log, if it has the frame `after`."""
+        native = self._native()
+        subscription = ContinuousSubscription(
+            native,
             ConnectionErrors(self._addresses),
-            from_position=begin,
-            after=after,
-            live=live,
             at=at or ("any" if live else "leader"),
             verify=verify,
             schemas=schemas,
-            shortcut=shortcut,
-            is_whole=is_whole,
+            is_partial=is_partial,
+            outlasts_refusals=True,
+            stores=stored_log(self._stores if uses_stores else (), self._cluster, self._environment),
         )
+        subscription.subscribe(begin, after)
+        feed = Feed(
+            native, subscription, self._environment.executor("stored log", 1), live=live, shortcut=shortcut
+        )
+        del native, subscription  # so that `close` disconnects, also while this generator is suspended
         self._open.add(feed)
         try:
             while (batch := await feed.next()) is not None:
@@ -464,6 +420,23 @@ class Client:
         finally:
             feed.close()
             self._open.discard(feed)
+
+    async def _read_kept(self, end: int, *, uses_stores: bool) -> AsyncGenerator[Batch, None]:
+        """Search the log as far as the committed position `end` at least, without the parts that are gone."""
+        begin = Position(0)
+        while begin < end:
+            try:
+                reading = self._follow(begin, live=False, uses_stores=uses_stores)
+                async with contextlib.aclosing(reading) as batches:
+                    async for batch in batches:
+                        begin = batch.end
+                        yield batch
+                        # Sessions need their heartbeats.
+                        await asyncio.sleep(0)
+            except SubscriptionEndedError as error:
+                if error.reason != "trimmed":
+                    raise
+                begin = error.position
 
     def wake(self) -> None:
         """Process received data of all sessions and subscriptions in the next turn of the event loop.

@@ -1,17 +1,16 @@
-"""One subscription: batches of committed frames in order, with backpressure."""
+"""Follows the log in an event loop, with backpressure; see `continuity` for the rules."""
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
+from concurrent.futures import Executor
 from typing import TYPE_CHECKING, TypeAlias
 
-from sequencer._anchors import OTHER_HISTORY, Anchor
 from sequencer._native import Client as NativeClient
-from sequencer.client._batch import Batch
+from sequencer.client._batch import Batch, select_schemas
 from sequencer.client._driver import Driver
 from sequencer.client.continuity import ContinuousSubscription
-from sequencer.client.refusals import CLUSTER_GONE, ConnectionErrors, no_frame_at, read_not_permitted
-from sequencer.errors import SequencerError, SubscriptionEndedError, UnavailableError
+from sequencer.errors import SequencerError
 from sequencer.types import Position
 
 if TYPE_CHECKING:
@@ -34,143 +33,110 @@ class Feed:
 
     Args:
         native: Client without a session.
-        from_position: Position of the first frame; None for the end of the committed log.
-        after: Frame in front of that position, which the log must have; None for any.
-        live: Follow the log without an end. Otherwise stop at the commit position of the first batch.
-        at: `any` node, the `leader`, or the node at this address.
-        schemas: Read only messages, sequenced queries and outputs with these schema ids; None for all frames.
-        is_whole: End with `UnavailableError` if the node leaves out a frame, because the identity may not read it.
+        subscription: Its subscription, which has subscribed.
+        worker: Reads the stores. The end of an event loop would wait for `asyncio.to_thread`, and so for a hung store.
+        live: Follow the log without an end. Otherwise stop at the commit position of the first batch from a node.
     """
 
     def __init__(
         self,
         native: NativeClient,
-        troubles: ConnectionErrors,
+        subscription: ContinuousSubscription,
+        worker: Executor,
         *,
-        from_position: Position | None,
-        after: Anchor | None,
         live: bool,
-        at: str,
-        verify: bool,
-        schemas: Sequence[int] | None = None,
         shortcut: "Shortcut | None" = None,
-        is_whole: bool = False,
     ) -> None:
         self._loop = asyncio.get_running_loop()
-        self._troubles = troubles
+        self._subscription = subscription
         self._batches: deque[Batch] = deque()
         self._queued_bytes = 0
         self._waiter: asyncio.Future[None] | None = None
         self._end: SequencerError | None = None
         self._is_over = False
-        self._is_live, self._is_whole = live, is_whole
-        self._has_read = False
-        self._position = from_position
+        self._is_live = live
         self._until: Position | None = None
-        subscription = ContinuousSubscription(native, at=at, verify=verify, schemas=schemas)
-        subscription.subscribe(from_position, after)
+        self._worker = worker
         check = subscription.check if shortcut is None else shortcut(subscription)
-        self._driver = Driver(native, on_event=self._on_event, on_failure=self._fail, check=check)
+        self._driver = Driver(native, on_event=self._on_event, on_failure=self._on_end, check=check)
 
     async def next(self) -> Batch | None:
         """Wait for the next batch. Return None at the end of the subscription.
 
         Raises:
-            SubscriptionEndedError: The log does not contain the next position.
-            RejectedError: Every node refuses the connection.
+            SubscriptionEndedError: Neither the nodes nor the stores continue the log that was read.
+            RejectedError: Every node refuses the connection, or the identity may not read what the subscription needs.
         """
         while not self._batches:
-            if self._end is not None:
-                raise self._end
             if self._is_over:
                 return None
-            self._waiter = self._loop.create_future()
-            await self._waiter
+            if self._end is not None:
+                await self._read_store(self._end)
+            else:
+                self._waiter = self._loop.create_future()
+                await self._waiter
         batch = self._batches.popleft()
         self._queued_bytes -= len(batch.bytes)
-        if self._queued_bytes < _QUEUED_BYTES_MAX and not self._is_over and self._end is None:
+        if self._queued_bytes < _QUEUED_BYTES_MAX and self._end is None:
             self._driver.resume()
         return batch
+
+    async def _read_store(self, end: SequencerError) -> None:
+        """Take one step through the log that the nodes lack. The driver is paused while the worker runs."""
+        subscription = self._subscription
+        if not subscription.has_stores:
+            raise end
+        if not subscription.reads_store:
+            await asyncio.wrap_future(self._worker.submit(subscription.bridge_or_raise, end))
+        elif (piece := await asyncio.wrap_future(self._worker.submit(subscription.read_stored))) is None:
+            self._end = None
+            subscription.subscribe(subscription.position)
+            self._driver.resume()
+        elif piece.frames:
+            batch, schemas = Batch(piece.at, piece.term_before, piece.end, piece.frames), subscription.schemas
+            for one in (batch,) if schemas is None else select_schemas(batch, schemas):
+                self._add(one)
 
     def wake(self) -> None:
         """Process received data in the next turn of the event loop."""
         self._driver.wake()
 
     def close(self) -> None:
-        """End the subscription. A waiting call of `next` returns None."""
-        self._finish()
+        """End the subscription. `next` returns the batches that have arrived, and then None."""
+        if not self._is_over:
+            self._is_over = True
+            self._driver.close()
+            # The connection closes with the last reference to the native client.
+            del self._subscription
+            self._tell()
 
     def _on_event(self, event: "NativeEvent") -> None:
-        if self._is_over:
+        if self._is_over or self._end is not None:
             return
         match event:
             case ("frames", position, previous_term, commit, frames):
-                self._on_frames(Batch(position, previous_term, commit, frames))
-            case ("subscription_ended", "not_permitted", _):
-                self._fail(read_not_permitted())
-            case ("subscription_ended", "restored", position):
-                text = (
-                    f"The cluster was restored from a backup whose log ends at {position}. So what was read from there "
-                    f"to {self._position} does not count."
-                )
-                self._fail(SubscriptionEndedError(text, reason="restored", position=position))
-            case ("subscription_ended", reason, position) if reason == OTHER_HISTORY:
-                text = (
-                    f"The cluster has lost committed log, and no longer has the frame that was read at {position}. "
-                    "Continue from a state that is older than the loss."
-                )
-                self._fail(SubscriptionEndedError(text, reason=reason, position=position))
-            case ("subscription_ended", "no_such_position", position) if position == self._position:
-                self._fail(no_frame_at(position))
+                # A node without new frames sends an empty batch at once.
+                if self._until is None and not self._is_live:
+                    self._until = commit
+                if frames:
+                    self._add(Batch(position, previous_term, commit, frames))
+                if self._until is not None and position + len(frames) >= self._until:
+                    self.close()
             case ("subscription_ended", reason, position):
-                where = "the log begins at" if reason == "trimmed" else "the committed log ends at"
-                text = f"The log cannot be read from position {self._position} on ({reason}): {where} {position}."
-                if reason == "trimmed":
-                    text += " Give the object stores that contain the earlier part, if there are any."
-                self._fail(SubscriptionEndedError(text, reason=reason, position=position))
-            case ("connected", _, _, address):
-                self._troubles.connected(address)
-            case ("disconnected", _, address, kind, message):
-                self._on_disconnected(address, kind, message)
+                self._on_end(self._subscription.error(reason, position))
             case _:
                 pass
 
-    def _on_frames(self, batch: Batch) -> None:
-        if self._is_whole and self._position is not None and batch.position > self._position:
-            text = (
-                f'A node hides the frame at {self._position}. The identity needs read = "all" on each member.'
-            )
-            self._fail(UnavailableError(text, retry_after_s=1.0))
-            return
-        self._position = batch.end
-        self._has_read = True
-        # A node without new frames sends an empty batch at once.
-        if self._until is None and not self._is_live:
-            self._until = batch.commit
-        if batch.bytes:
-            self._batches.append(batch)
-            self._queued_bytes += len(batch.bytes)
-            if self._queued_bytes >= _QUEUED_BYTES_MAX:
-                self._driver.pause()
-            self._tell()
-        if self._until is not None and batch.end >= self._until:
-            self._finish()
+    def _add(self, batch: Batch) -> None:
+        self._batches.append(batch)
+        self._queued_bytes += len(batch.bytes)
+        if self._queued_bytes >= _QUEUED_BYTES_MAX:
+            self._driver.pause()
+        self._tell()
 
-    def _on_disconnected(self, address: str, kind: str, message: str) -> None:
-        self._troubles.note(address, kind, message)
-        lasting = self._troubles.lasting()
-        # If the subscription has received frames, the credentials may be in the middle of a change, so the client keeps
-        # retrying.
-        if lasting is not None and (not self._has_read or lasting.kind in CLUSTER_GONE):
-            self._fail(lasting)
-
-    def _fail(self, error: SequencerError) -> None:
-        self._end = self._end or error
-        self._finish()
-
-    def _finish(self) -> None:
-        self._is_over = True
-        self._driver.close()
+    def _on_end(self, error: SequencerError) -> None:
+        self._end = error
+        self._driver.pause()
         self._tell()
 
     def _tell(self) -> None:

@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from sequencer._anchors import OTHER_HISTORY
+from sequencer._problems import Problem, Step
 from sequencer.errors import (
     BackpressureError,
     LogFullError,
@@ -35,6 +37,46 @@ _USUAL = frozenset({"redirected", "unneeded", "stopping"})
 
 class NotStoredError(SubscriptionEndedError):
     """The log is trimmed, and the stores have only a later part of it, which begins at `position`."""
+
+
+class PartialLogError(NotAuthorizedError):
+    """The permission `read` hides a frame from a reader that needs the whole log."""
+
+    def __init__(self, position: Position) -> None:
+        self.problem = Problem(
+            "partial_log",
+            f"A node hides the frame at {position}, because the permission `read` of this identity covers only some "
+            "services. This program needs the whole log, and reads no further.",
+            {"permission": "read", "position": position},
+            (Step('Give the identity read = "all" on each member.'),),
+        )
+        super().__init__(self.problem.render(), kind="not_permitted", facts=self.problem.facts)
+
+
+def ended_error(at: Position | None, reason: str, position: Position) -> SequencerError:
+    """Return the exception for a subscription that has read the log up to `at`, and has ended."""
+    if reason == "hidden":
+        return PartialLogError(position)
+    if reason == "not_permitted":
+        return read_not_permitted()
+    if reason == "no_such_position" and position == at:
+        return no_frame_at(position)
+    if reason == "restored":
+        text = (
+            f"The cluster was restored from a backup whose log ends at {position}. So what was read from there to {at} "
+            "does not count."
+        )
+    elif reason == OTHER_HISTORY:
+        text = (
+            f"The cluster has lost committed log, and no longer has the frame that was read at {position}. Continue "
+            "from a state that is older than the loss."
+        )
+    else:
+        where = "the log begins at" if reason == "trimmed" else "the committed log ends at"
+        text = f"The log cannot be read from position {at} on ({reason}): {where} {position}."
+        if reason == "trimmed":
+            text += " Give the object stores that contain the earlier part, if there are any."
+    return SubscriptionEndedError(text, reason=reason, position=position)
 
 
 def no_frame_at(position: Position) -> SubscriptionEndedError:
@@ -135,4 +177,4 @@ class ConnectionErrors:
 def read_not_permitted() -> NotAuthorizedError:
     """Return the error for an identity that may read nothing."""
     text = "This identity lacks the permission `read`. Ask the administrator of the cluster."
-    return NotAuthorizedError(text, kind="not_permitted")
+    return NotAuthorizedError(text, kind="not_permitted", facts={"permission": "read"})

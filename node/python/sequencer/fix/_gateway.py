@@ -43,6 +43,7 @@ class FixGateway(Gateway):
     """
 
     mappings: ClassVar[Sequence[type[Mapping]]] = ()
+    needs_history = False
     config_type = FixConfig
     request_kind = KIND
     _translators: ClassVar[dict[int, Translator]] = {}

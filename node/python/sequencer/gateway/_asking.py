@@ -185,7 +185,7 @@ class Asker:
             await self._news.wait()
 
     async def _read(self, position: Position) -> None:
-        async with contextlib.aclosing(self._client.subscribe_batches(position)) as batches:
+        async with contextlib.aclosing(self._client._follow(position)) as batches:
             async for batch in batches:
                 for frame in batch.frames():
                     if frame.kind != FrameKind.MESSAGE:

@@ -202,6 +202,8 @@ class Gateway:
         state_version: Version of the declared state, or of what `snapshot` returns. Snapshots of other versions are
             skipped, and the log is read from the beginning. A canary compares its state only with one of the same
             version.
+        needs_history: False if no message from before the group's first gateway can change the state. Without a
+            snapshot, the gateway then starts where its group was created, and not at the beginning of the log.
         config_type: Struct with the fields of the `--config` file; None for no configuration.
         request_kind: Name by which commands find the groups of a protocol, such as `FIX`; empty for no requests.
 
@@ -213,6 +215,7 @@ class Gateway:
 
     messages: ClassVar[Sequence[type[msgspec.Struct]]] = ()
     state_version: ClassVar[int] = 1
+    needs_history: ClassVar[bool] = True
     config_type: ClassVar[type[msgspec.Struct] | None] = None
     request_kind: ClassVar[str] = ""
     _uncompared: ClassVar[tuple[str, ...]] = ()

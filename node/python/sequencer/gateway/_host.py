@@ -16,7 +16,7 @@ import time
 from collections.abc import AsyncGenerator, Callable, Coroutine
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -25,12 +25,14 @@ from sequencer._native import GatewayReader
 from sequencer.catalogue.declaring import edge_part
 from sequencer.client import Batch, Client
 from sequencer.client._restores import restore_in
+from sequencer.client.continuity import ContinuousSubscription
 from sequencer.client.declaring import declare
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import StartError, SubscriptionEndedError
 from sequencer.gateway._canary import Canary
 from sequencer.gateway._decoding import Decoder, HaltError
 from sequencer.gateway._gateway import Gateway, LogMessage
+from sequencer.gateway._group_start import find_group_start
 from sequencer.gateway._hours import Hours
 from sequencer.gateway._lifeline import Lifeline
 from sequencer.gateway._member import SIGNS_PER_TIMEOUT, Member, RoleSession
@@ -49,6 +51,9 @@ from sequencer.state_machine import Input
 from sequencer.state_machine.inputs import AT, EPOCH, KIND, PAYLOAD, SOURCE_ID, TIMESTAMP_NS
 from sequencer.state_machine.sent_messages import check_declared
 from sequencer.types import FrameKind, Position
+
+if TYPE_CHECKING:
+    from sequencer._native import GatewayShortcut
 
 _LOG = logging.getLogger(__name__)
 _NOT_IN_LINE: Final = (GatewayState.STARTING, GatewayState.CANARY, GatewayState.HALTED)
@@ -133,6 +138,7 @@ class GatewayHost:
         self._lifeline = Lifeline(settings)
         self.relay = Relay(settings, self._role, self.member, spawn=self.spawn, clock=now_s)
         self._start: Anchor | None = None
+        self._began_with_group = False
 
     @property
     def commit(self) -> Position:
@@ -216,9 +222,7 @@ class GatewayHost:
         end = min(end, self.position)
         if begin >= end:
             return
-        async with contextlib.aclosing(
-            self._client.subscribe_batches(begin, at=self.settings.read_at)
-        ) as batches:
+        async with contextlib.aclosing(self._client._follow(begin, at=self.settings.read_at)) as batches:
             async for batch in batches:
                 for message in self._decoder.messages(batch):
                     if message.position >= end:
@@ -266,7 +270,7 @@ class GatewayHost:
             ChangedStateError: This version differs from the active one.
             ConfigError: The cluster does not admit `timeout_s`.
             FencedError: Another process has opened the session's name.
-            RejectedError: The cluster refuses the session, or the credentials.
+            RejectedError: The cluster refuses the session or the credentials, or hides a part of the log.
             SubscriptionEndedError: The log no longer contains the part that this gateway needs.
             MisuseError: The code does not reproduce the state in its snapshot.
         """
@@ -334,7 +338,7 @@ class GatewayHost:
     async def _can_read(self, position: Position) -> bool:
         """Return whether the nodes or the stores have the log from a position on."""
         try:
-            async with contextlib.aclosing(self._client.subscribe_batches(position, live=False)) as batches:
+            async with contextlib.aclosing(self._client._follow(position, live=False)) as batches:
                 await anext(batches, None)
         except SubscriptionEndedError:
             return False
@@ -353,10 +357,13 @@ class GatewayHost:
         self, position: Position, after: Anchor | None, *, live: bool
     ) -> AsyncGenerator[Batch, None]:
         at = self.settings.read_at if live else None
-        shortcut = partial(self._reader.shortcut, look=self._look) if live else None
         return self._client._follow(
-            position, after, live=live, at=at, shortcut=shortcut
-        )  # both are not public
+            position, after, live=live, at=at, shortcut=self._shortcut if live else None
+        )
+
+    def _shortcut(self, subscription: ContinuousSubscription) -> "GatewayShortcut":
+        subscription.bypassed = lambda: self._reader.position
+        return self._reader.shortcut(subscription, self._look)
 
     @property
     def _anchor(self) -> Anchor | None:
@@ -374,6 +381,12 @@ class GatewayHost:
             if task.cancel():
                 await asyncio.wait((task,))
         return not task.cancelled()
+
+    async def _start_with_group(self) -> None:
+        if (start := await find_group_start(self._client, self.settings.group)) is not None:
+            self._reader.position, self._role.cluster_version = start
+            self._began_with_group = True
+            _LOG.info("starting where the group was created", extra={"facts": {"position": self.position}})
 
     async def _catch_up(self, reference: Reference | None) -> None:
         async with contextlib.aclosing(self._subscribe(self.position, self._anchor, live=False)) as batches:
@@ -401,6 +414,8 @@ class GatewayHost:
             await self.member.halt(error.problem)
 
     async def _follow(self, reference: Reference | None) -> None:
+        if self.position == 0 and reference is None and not self.gateway.needs_history:
+            await self._start_with_group()
         await self._catch_up(reference)
         self._is_live = True
         self.spawn(self._snapshots.keep_stored(self._can_read))
@@ -484,7 +499,8 @@ class GatewayHost:
 
     def _may_save(self) -> bool:
         """Invariant: neither unproved code nor a failed handler leaves a snapshot for the group to start from."""
-        if self._reader.has_failed:
+        # Until the gateway has caught up, the cluster version of a group's start may be newer than its position.
+        if self._reader.has_failed or (self._began_with_group and not self._is_live):
             return False
         if not self.settings.is_checked(self.member.code):
             return True

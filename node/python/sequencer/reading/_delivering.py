@@ -246,4 +246,4 @@ def _follow(turn: Turn, checkpoint: Checkpoint, *, live: bool = True) -> AsyncGe
     after = None if found is None else Anchor(Position(found[0]), Position(found[1]), found[2])
     at = turn.settings.read_at if live else None
     # The leader checks the permission to read too, but another node may have other rules.
-    return turn.client._follow(Position(checkpoint.position), after, live=live, at=at, is_whole=True)
+    return turn.client._follow(Position(checkpoint.position), after, live=live, at=at)

@@ -20,6 +20,7 @@ from typing import Final, NamedTuple
 
 from sequencer.client import Client, Session
 from sequencer.client._facts import ReaderFacts
+from sequencer.client.refusals import PartialLogError
 from sequencer.errors import NotActiveError, RejectedError, SequencerError
 from sequencer.reader import CheckpointMoved, EffectRefused, Reader, Retry, StopReading
 from sequencer.reader.calling import Caller
@@ -264,7 +265,7 @@ def is_outage(error: BaseException) -> bool:
 
 def describe(error: BaseException) -> str:
     """Describe an error for the log, which cannot forget: a foreign text may hold a secret or personal data."""
-    if isinstance(error, (Retry, EffectRefused, CheckpointMoved)):
+    if isinstance(error, (Retry, EffectRefused, CheckpointMoved, PartialLogError)):
         return str(error) or type(error).__name__
     if isinstance(error, TimeoutError):
         return "no answer within the timeout"

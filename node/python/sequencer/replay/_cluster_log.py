@@ -1,37 +1,39 @@
 """Reads the committed log of a running cluster from its leader, and its older part from object stores.
 
 This host keeps no copy, so each pass of a replay transfers the log again.
+
+Invariant: all passes read one history, because each one looks for the newest frame that any other has read.
 """
 
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from itertools import chain
 
+from sequencer._anchors import Anchor
+from sequencer._log_piece import LogPiece
 from sequencer._native import Frame
 from sequencer.admin import Admin, Connection
-from sequencer.client.refusals import ConnectionErrors
+from sequencer.client._blocking_feed import BlockingFeed
+from sequencer.client.continuity import stored_log
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import (
     ConfigError,
     FailedError,
-    NotAuthorizedError,
     SequencerError,
     SubscriptionEndedError,
     UnavailableError,
 )
-from sequencer.replay._earlier_log import EarlierLog, Part, split_part
+from sequencer.replay._earlier_log import EarlierLog, split_part
 from sequencer.replay._log_history import LogHistory, Scanned, Survey
 from sequencer.types import Position
-
-_POLL_S = 0.1
 
 
 class ClusterLog(LogHistory):
     """The log of a running cluster, up to its commit position at the time when this object is created.
 
     It takes the place of a `RecordedLog` where the disks of the nodes are out of reach. The identity needs the
-    permission `read`.
+    permission to read the whole log.
 
     Args:
         connection: The cluster, and the stores with its log from before a trim or a restore.
@@ -50,9 +52,10 @@ class ClusterLog(LogHistory):
         self.cluster = self._admin.resolved().cluster
         self.place = f"of cluster {self.cluster}"
         self.start = Position(0)
+        self._newest: Anchor | None = None
         while True:
             try:
-                _, self.committed = next(self._subscribe(self.start))
+                _, self.committed = next(self._subscribe(self.start, stores=()))
                 break
             except SubscriptionEndedError as error:
                 if error.reason != "trimmed" or error.position <= self.start:
@@ -102,20 +105,20 @@ class ClusterLog(LogHistory):
     def _scan_recent(self, begin: Position, until: Position | None) -> Iterator[Scanned]:
         return map(Scanned.of, self._read(begin, until))
 
-    def _recent_parts(self, survey: Survey) -> Iterator[Part]:
+    def _recent_parts(self, survey: Survey) -> Iterator[LogPiece]:
         return self._committed_parts(max(survey.begin, self.start), survey.end)
 
-    def _committed_parts(self, begin: Position, until: Position) -> Iterator[Part]:
+    def _committed_parts(self, begin: Position, until: Position) -> Iterator[LogPiece]:
         # A part without frames would mark a restore.
         return (part for part in self._read(begin, until) if part.frames) if begin <= until else iter(())
 
-    def _stream_recent(self, begin: Position, until: Position | None) -> Iterator[Part]:
+    def _stream_recent(self, begin: Position, until: Position | None) -> Iterator[LogPiece]:
         return (part for part in self._read(begin, until) if part.frames)
 
-    def _recent_part(self, position: Position) -> Part | None:
+    def _recent_part(self, position: Position) -> LogPiece | None:
         return next(self._read(position, None))
 
-    def _read(self, begin: Position, until: Position | None) -> Iterator[Part]:
+    def _read(self, begin: Position, until: Position | None) -> Iterator[LogPiece]:
         """Return the log between two positions from the leader, in at least one part, which may be empty."""
         end = self.committed if until is None else until
         for option, position in (("from", begin), ("to", end)):
@@ -125,46 +128,33 @@ class ClusterLog(LogHistory):
                     path=option,
                 )
         try:
-            for part, _ in self._subscribe(begin):
+            for part, _ in self._subscribe(begin, stores=self.earlier.stores):
                 yield part if part.end <= end else split_part(part, max(begin, end), "to")[0]
                 if part.end >= end:
                     return
         except SubscriptionEndedError as error:
-            if error.reason == "trimmed":
+            if error.reason != "no_such_position":
                 raise
             raise ConfigError(
                 f"No frame begins at {begin}. `sequencer log dump` prints the positions of all frames.",
                 path="from",
             ) from error
 
-    def _subscribe(self, begin: Position) -> Iterator[tuple[Part, Position]]:
-        """Follow the log from a position on, without an end. Return each part with the commit position."""
-        client, clock = self._admin.log_client(), self._admin.environment.clock
-        errors = ConnectionErrors(self._admin.resolved().addresses)
-        client.subscribe(begin, at="leader")
-        deadline_s = clock.monotonic() + self._timeout_s
-        while clock.monotonic() < deadline_s:
-            for event in client.poll(_POLL_S):
-                match event:
-                    case ("frames", position, previous_term, commit, frames):
-                        yield Part(position, previous_term, frames), commit
-                        deadline_s = clock.monotonic() + self._timeout_s
-                    case ("subscription_ended", "not_permitted", _):
-                        text = (
-                            "This identity lacks the permission `read`. Ask the administrator of the cluster."
-                        )
-                        raise NotAuthorizedError(text, kind="not_permitted")
-                    case ("subscription_ended", reason, position):
-                        text = f"The log {self.place} was {reason} at {position} while it was being read. Try again."
-                        raise SubscriptionEndedError(text, reason=reason, position=position)
-                    case ("disconnected", _, address, kind, message):
-                        errors.note(address, kind, message)
-                        if (refusal := errors.lasting()) is not None:
-                            raise refusal
-                    case _:
-                        pass
+    def _subscribe(self, begin: Position, *, stores: Sequence[str]) -> Iterator[tuple[LogPiece, Position]]:
+        """Follow the log from a position on, without an end; the stores take over if a trim overtakes the reader."""
+        admin = self._admin
+        feed = BlockingFeed(
+            admin.log_client(),
+            admin.resolved().addresses,
+            admin.environment.clock.monotonic,
+            stores=stored_log(stores, admin.resolved().cluster, admin.environment),
+        )
+        try:
+            yield from feed.read(begin, self._newest, timeout_s=self._timeout_s)
+        finally:
+            self._newest = max(filter(None, (self._newest, feed.subscription.newest)), default=None)
         raise UnavailableError(
-            f"The leader {self.place} has sent no log for {self._timeout_s:g} s: {errors.describe()}. `sequencer "
+            f"The leader {self.place} has sent no log for {self._timeout_s:g} s: {feed.errors.describe()}. `sequencer "
             "doctor` looks for the reason; --log reads the disk of a node, and needs no leader.",
             retry_after_s=1.0,
         )

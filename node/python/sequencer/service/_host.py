@@ -20,12 +20,13 @@ from typing import TYPE_CHECKING
 
 from sequencer import _native
 from sequencer._anchors import OTHER_HISTORY
+from sequencer._log_piece import LogPiece
 from sequencer._starts import STRICT_CLUSTER_VERSION
 from sequencer._switch_records import read_records
 from sequencer.backup import ArchivedLog, LogArchive
 from sequencer.canary import Expectation, OutsideGate
-from sequencer.client.refusals import ConnectionErrors
 from sequencer.environment import SYSTEM, Environment
+from sequencer.errors import SequencerError, SubscriptionEndedError
 from sequencer.hosting.exports import LoggedExport
 from sequencer.hosting.uploads import Uploads
 from sequencer.service._bad_input_log import BadInputLog
@@ -55,7 +56,6 @@ from sequencer.service._starting_point import StartingPoint
 from sequencer.service._status_reports import StatusReports
 from sequencer.service._steady_runs import SteadyRuns
 from sequencer.service._switches import Switches
-from sequencer.service._unread_parts import Ended, Part
 from sequencer.service.machine_loader import Machines, handled_schemas
 from sequencer.state_machine import Kernel
 from sequencer.types import Position, Term
@@ -133,7 +133,6 @@ class Host(ReplicaView):
         if uploads is not None:
             keeper.store_with(uploads)
         native = self._native = connect(settings) if connect else connect_replica(settings, environment)
-        self._connection_errors = ConnectionErrors(settings.addresses)
         self.reads = handled_schemas(machines)
         self.records = RecordSender(native, settings)
         self._declaration = Declaration(native, settings, machines, keeper.previous)
@@ -214,7 +213,7 @@ class Host(ReplicaView):
             RejectedError: The cluster refuses the service, one of its schemas, or an output permanently.
             SubscriptionEndedError: The log no longer contains frames that this replica needs.
             MisuseError: The code does not reproduce the state in a snapshot.
-            NotAuthorizedError: The nodes reject the credentials.
+            NotAuthorizedError: The nodes reject the credentials, or hide a part of the log.
         """
         self.begin()
         while not is_stopping():
@@ -259,8 +258,8 @@ class Host(ReplicaView):
                 self._duties_due_s = -math.inf
             self._on_event(event)
             self._read_slices()
-        if reader.reads_store and not reader.unread:
-            self._read_stored()
+        if reader.reads_store and not reader.unread and (upto := reader.read_stored()) is not None:
+            self._follower.pass_over(upto)
         self._read_slices()
         now_s = self._clock()
         may_omit = bool(events) and now_s < self._duties_due_s
@@ -393,8 +392,8 @@ class Host(ReplicaView):
 
     def _on_event(self, event: "NativeEvent") -> None:
         match event:
-            case ("frames", at, _, commit, frames):
-                self.reader.unread.add(Part(at, commit, frames))
+            case ("frames", at, term, commit, frames):
+                self.reader.unread.add(LogPiece(at, term, frames, Position(at + len(frames))), commit)
             case ("outputs_wanted", term):
                 self.term = term
                 self.sending.on_wanted(self._clock())
@@ -413,19 +412,15 @@ class Host(ReplicaView):
             case ("answer_lost", tag):
                 self.requests.on_lost(tag, self._clock())
                 self._on_answer(tag, None)
-            case ("connected", purpose, _, address):
+            case ("connected", purpose, _, _):
                 self.reader.has_node |= purpose == "reader"
-                self._connection_errors.connected(address)
-            case ("disconnected", purpose, address, kind, message):
+            case ("disconnected", purpose, _, _, _):
                 if purpose == "leader":
                     self.term = Term(0)
                 else:
                     self.reader.has_node = False
-                self._connection_errors.note(address, kind, message)
-                if (lasting := self._connection_errors.lasting()) is not None:
-                    raise lasting
             case ("subscription_ended", reason, position):
-                self.reader.unread.add(Ended(reason, position))
+                self.reader.unread.add_end(self.reader.subscription.error(reason, position))
             case _:
                 pass
 
@@ -436,29 +431,26 @@ class Host(ReplicaView):
         self._declaration.on_answer(tag, answer, now_s)
         self._exporter.on_answer(tag, answer, now_s)
 
-    def _read_stored(self) -> None:
-        """Apply the next part of the log from a store."""
-        piece = self.reader.read_stored()
-        if piece is not None and piece.frames:
-            # The nodes have more of the log.
-            self.reader.unread.add(Part(piece.at, Position(max(self.commit, piece.end + 1)), piece.frames))
-        elif piece is not None:
-            self._follower.pass_over(piece.end)
-
     def _read_slices(self) -> None:
         """Process the log that has arrived, until the turn is over."""
         unread, clock = self.reader.unread, self.environment.clock.monotonic
         while unread and unread.is_due(began_s := clock()):
-            match unread.take():
-                case Part(at, commit, frames):
-                    self._on_frames(at, commit, frames)
-                    unread.note(len(frames), clock() - began_s)
-                case Ended("trimmed", position):
-                    self._follower.on_trimmed(position)
-                case Ended(reason, position) if reason == OTHER_HISTORY:
-                    self._follower.on_other_history(position)
-                case Ended(reason, position):
-                    raise ended_error(self.settings, self.reader.position, reason, position)
+            part, commit = unread.take()
+            if isinstance(part, LogPiece):
+                self._on_frames(part.at, commit, part.frames)
+                unread.note(len(part.frames), clock() - began_s)
+            else:
+                self._on_ended(part)
+
+    def _on_ended(self, error: SequencerError) -> None:
+        if not isinstance(error, SubscriptionEndedError):
+            raise error
+        if error.reason == "trimmed":
+            self._follower.on_trimmed(error.position)
+        elif error.reason == OTHER_HISTORY:
+            self._follower.on_other_history(error.position)
+        else:
+            raise ended_error(self.settings, self.reader.position, error.reason, error.position)
 
     def _on_frames(self, at: Position, commit: Position, frames: bytes) -> None:
         self.reader.advance(at, commit, len(frames))

@@ -8,9 +8,10 @@ Invariant: the replica gets every frame from the registration on, once and in or
 
 from sequencer import _native
 from sequencer._anchors import Anchor
-from sequencer.backup import ArchivedLog, LogPiece
+from sequencer.backup import ArchivedLog
 from sequencer.client.continuity import ContinuousSubscription
-from sequencer.errors import CorruptionError, SubscriptionEndedError
+from sequencer.client.refusals import ConnectionErrors
+from sequencer.errors import SubscriptionEndedError
 from sequencer.service._leader_requests import LeaderRequests
 from sequencer.service._missing_log import lost_beginning_error
 from sequencer.service._settings import ServiceSettings
@@ -44,13 +45,14 @@ class LogReader:
     ) -> None:
         self._settings = settings
         self._requests = requests
-        self._archived = archived
         self._read_at = read_at
         self._trimmed_to: Position | None = None
         self.position = Position(0)
         self.commit = Position(0)
         self._is_at_commit = False
-        self.subscription = ContinuousSubscription(native, at=read_at)
+        self.subscription = ContinuousSubscription(
+            native, ConnectionErrors(settings.addresses), at=read_at, stores=lambda: archived
+        )
         self.subscriptions = 0
         self.unread = UnreadParts()
         self.has_node = False
@@ -73,7 +75,7 @@ class LogReader:
     @property
     def reads_store(self) -> bool:
         """Whether the next part comes from `read_stored`; no event announces it."""
-        return self._archived.is_open
+        return self.subscription.reads_store
 
     def subscribe(self, position: Position, after: Anchor | None = None) -> None:
         """Read from a node, from a position on; `after` is the last frame of the snapshot of that position."""
@@ -87,31 +89,18 @@ class LogReader:
         self.subscription.unsubscribe()
 
     def _forget(self) -> None:
-        self._archived.close()
         self.unread.clear()
         self._trimmed_to = None
         self._is_at_commit = False
         self.subscriptions += 1
 
     def advance(self, at: Position, commit: Position, size: int) -> None:
-        """Record that a part of the log has been read.
-
-        Raises:
-            CorruptionError: It does not follow the previous part.
-        """
+        """Record that a part of the log has been read."""
         self.commit, self._is_at_commit = Position(max(commit, self.unread.commit)), at + size >= commit
-        if size == 0:
-            return
-        if at != self.position:
-            raise CorruptionError(
-                f"The log was read up to {self.position}, but the next part that a node sent begins at {at}.",
-                position=at,
-            )
         self.position = Position(at + size)
 
     def pass_to(self, at: Position, commit: Position, frames: bytes) -> None:
         """Record that native code has read the log of the confirmed node, without a gap up to the end of this part."""
-        self.position = at
         self.subscription.advance(frames, at)
         self.advance(at, commit, len(frames))
 
@@ -124,7 +113,7 @@ class LogReader:
             SubscriptionEndedError: As for `ArchivedLog.open`.
         """
         if has_state:
-            return self._archived.open(self.position, start, self.subscription.anchor)
+            return self.subscription.bridge(start)
         self._trimmed_to = start
         return True
 
@@ -136,22 +125,25 @@ class LogReader:
         self._trimmed_to = None
         if registered_at >= start:
             self.subscribe(start)
-        elif self._archived.open(Position(registered_at), start):
+        elif self.subscription.bridge(start, Position(registered_at)):
             self.position = Position(registered_at)
         else:
             return lost_beginning_error(self._settings, start, registered_at, recomputes=recomputes)
         return None
 
-    def read_stored(self) -> LogPiece | None:
-        """Return the next part from a store; after the last one, continue with the nodes.
+    def read_stored(self) -> Position | None:
+        """Add the next part from a store to `unread`; after the last one, continue with the nodes.
 
-        A part without frames covers positions that a restore has left out. The caller passes others to `advance`.
+        Returns:
+            The next position, if a restore has left out those in front of it.
         """
-        piece = self._archived.read()
+        piece = self.subscription.read_stored()
         if piece is None:
             self.subscribe(self.position)
-        elif not piece.frames:
-            self.position = piece.end
+        elif piece.frames:
+            # The nodes have more of the log.
+            self.unread.add(piece, Position(max(self.commit, piece.end + 1)))
         else:
-            self.subscription.note(piece.frames, piece.at)
-        return piece
+            self.position = piece.end
+            return piece.end
+        return None

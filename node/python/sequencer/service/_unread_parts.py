@@ -9,10 +9,12 @@ Invariant: the slices are the parts, in their order and cut between frames. The 
 
 import math
 from collections import deque
-from typing import Final, NamedTuple
+from typing import Final
 
 from sequencer._anchors import frame_size
-from sequencer.types import Position
+from sequencer._log_piece import LogPiece, last_term, piece_at
+from sequencer.errors import SequencerError
+from sequencer.types import Position, Term
 
 TURN_S: Final = 0.2
 """Time after which a turn begins no further slice."""
@@ -23,21 +25,6 @@ _BYTES_MAX: Final = 32 << 20
 """Beyond this size, parts are due whatever time they take, because each poll may bring more."""
 
 
-class Part(NamedTuple):
-    """Whole frames, with the commit position when they were read."""
-
-    at: Position
-    commit: Position
-    frames: bytes
-
-
-class Ended(NamedTuple):
-    """The end of a subscription."""
-
-    reason: str
-    position: Position
-
-
 class UnreadParts:
     """See the module's description.
 
@@ -46,7 +33,9 @@ class UnreadParts:
     """
 
     def __init__(self) -> None:
-        self._queue: deque[Part | Ended] = deque()
+        self._queue: deque[tuple[LogPiece | SequencerError, Position]] = deque()
+        self._term = Term(0)
+        """Term in front of the rest of a part that was cut."""
         self._taken = 0
         """Bytes of the first part that have been handed out."""
         self._bytes = 0
@@ -69,22 +58,26 @@ class UnreadParts:
     @property
     def commit(self) -> int:
         """Newest commit position among the parts; 0 without any."""
-        return next((one.commit for one in reversed(self._queue) if isinstance(one, Part)), 0)
+        return next((commit for one, commit in reversed(self._queue) if isinstance(one, LogPiece)), 0)
 
-    def add(self, item: Part | Ended) -> None:
-        """Append a part, or the end of the subscription."""
-        self._queue.append(item)
-        self._bytes += len(item.frames) if isinstance(item, Part) else 0
+    def add(self, part: LogPiece, commit: Position) -> None:
+        """Append a part, with the commit position when it was read."""
+        self._queue.append((part, commit))
+        self._bytes += len(part.frames)
+
+    def add_end(self, error: SequencerError) -> None:
+        """Append the end of the subscription."""
+        self._queue.append((error, Position(0)))
 
     def clear(self) -> None:
         """Drop everything, because reading continues elsewhere."""
         self._queue.clear()
         self._taken = self._bytes = 0
 
-    def take(self) -> Part | Ended:
-        """Return the next slice, which has at least one frame unless its part has none."""
-        first, start = self._queue[0], self._taken
-        if isinstance(first, Ended):
+    def take(self) -> tuple[LogPiece | SequencerError, Position]:
+        """Return the next slice with its commit position, or the end. A slice has a frame unless its part has none."""
+        (first, commit), start = self._queue[0], self._taken
+        if not isinstance(first, LogPiece):
             return self._queue.popleft()
         frames, end = first.frames, len(first.frames)
         self._was_cut = end - start > self.slice_bytes
@@ -93,10 +86,14 @@ class UnreadParts:
             while end - start < self.slice_bytes:
                 end += frame_size(frames, end)
         self._taken, self._bytes = end, self._bytes - (end - start)
+        if end - start < len(frames):
+            term = self._term if start else first.term_before
+            first = piece_at(Position(first.at + start), term, frames[start:end])
+            self._term = last_term(first)
         if end == len(frames):
             self._queue.popleft()
             self._taken = 0
-        return Part(Position(first.at + start), first.commit, frames[start:end])
+        return first, commit
 
     def note(self, size: int, took_s: float) -> None:
         """Adapt the size of slices to the time that this much log has taken.

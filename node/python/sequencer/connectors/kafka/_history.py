@@ -4,14 +4,11 @@ The permissions of a source cover the log, but not the ledger entries of other r
 that was deleted.
 """
 
-import asyncio
 import contextlib
-from collections.abc import AsyncGenerator
 from typing import NamedTuple
 
 from sequencer._native import decode_record
 from sequencer._reader_records import OrderKind, reader_group
-from sequencer.client import Batch
 from sequencer.connectors.kafka._marks import Fold, Offsets, Summary, TopicOffsets
 from sequencer.errors import SubscriptionEndedError
 from sequencer.reader import StopReading
@@ -43,7 +40,7 @@ async def read_offsets(
             begin = restore.start
     try:
         # A hidden mark would make the source publish its commands again.
-        reading = turn.client._follow(Position(begin), None, live=True, at=None, is_whole=True)
+        reading = turn.client._follow(Position(begin))
         async with contextlib.aclosing(reading) as batches:
             async for batch in batches:
                 for frame in batch.frames():
@@ -68,7 +65,8 @@ async def find_sources(turn: Turn, topics: Offsets, end: int) -> list[OtherSourc
     names = {topic.id: name for name, topic in topics.items()}
     existing: dict[str, OtherSource] = {}
     deleted: list[OtherSource] = []
-    async with contextlib.aclosing(_log_of_the_nodes(turn, end)) as batches:
+    # The stores are left out, because their log has no bound.
+    async with contextlib.aclosing(turn.client._read_kept(end, uses_stores=False)) as batches:
         async for batch in batches:
             # Most batches need no decoding.
             if not any(word.encode() in batch.bytes for word in (*names, *existing)):
@@ -87,23 +85,3 @@ async def find_sources(turn: Turn, topics: Offsets, end: int) -> list[OtherSourc
                         deleted.append(existing.pop(name)._replace(deleted_at=frame.at))
     existing.pop(turn.settings.name, None)
     return [*existing.values(), *deleted]
-
-
-async def _log_of_the_nodes(turn: Turn, end: int) -> AsyncGenerator[Batch, None]:
-    """Yield the log as far as `end` at least. The stores are left out, because their log has no bound."""
-    begin = Position(0)
-    while begin < end:
-        reading = turn.client._read(
-            begin, None, live=False, at=None, verify=True, schemas=None, shortcut=None, is_whole=True
-        )
-        try:
-            async with contextlib.aclosing(reading) as batches:
-                async for batch in batches:
-                    begin = batch.end
-                    yield batch
-                    # The session needs its heartbeats.
-                    await asyncio.sleep(0)
-        except SubscriptionEndedError as error:
-            if error.reason != "trimmed":
-                raise
-            begin = error.position

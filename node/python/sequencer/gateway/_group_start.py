@@ -1,0 +1,59 @@
+"""Where a gateway without a snapshot begins, if its state does not depend on the log from before its group.
+
+A group is created by the first grant of its role; no gateway can publish before that. A restore in front of that grant
+still concerns the group, because the lost log may have had an earlier life of it.
+
+Invariant: each gateway of a group reads the first grant, the last restore before it, and everything behind them. So it
+has the state of a gateway that has read the whole log, as those of release 0.3.0 do.
+"""
+
+import contextlib
+from typing import NamedTuple
+
+from sequencer import _native
+from sequencer._bodies import NO_SERVICE, read_role_grant
+from sequencer.client import Client
+from sequencer.gateway._settings import group_id
+from sequencer.state_machine.inputs import AT, EPOCH, KIND, PAYLOAD
+from sequencer.types import FrameKind, Position
+
+
+class GroupStart(NamedTuple):
+    """First position to read, and a version that the cluster has reached by the end of its present log."""
+
+    position: Position
+    cluster_version: int
+
+
+async def find_group_start(client: Client, group: str) -> GroupStart | None:
+    """Return the start of a group; None if the log lacks its first grant, or the leader's release cannot tell."""
+    # Readers and gateways share the role groups, so this topic describes the role of a gateway too.
+    if (found := await client._facts().lookup("reader", group)) is None:
+        return None
+    created: Position | None = found["end"]
+    if found["role_epoch"]:
+        created = await _first_grant(client, group_id(group), found["end"], uses_stores=False)
+        created = created or await _first_grant(client, group_id(group), found["end"], uses_stores=True)
+    if created is None:
+        return None
+    restores = [one["start"] for one in found["restores"] if one["start"] <= created]
+    return GroupStart(max(restores, default=created), found["cluster_version"])
+
+
+async def _first_grant(client: Client, group: int, end: int, *, uses_stores: bool) -> Position | None:
+    """Return the position of the grant with epoch 1; None if it is gone."""
+    kind = FrameKind.ROLE_GRANTED
+    async with contextlib.aclosing(client._read_kept(end, uses_stores=uses_stores)) as batches:
+        async for batch in batches:
+            inputs, _ = _native.decode_inputs(
+                batch.bytes,
+                at=batch.position,
+                previous_term=batch.previous_term,
+                kinds=1 << kind,
+                schemas=frozenset(),
+                service=NO_SERVICE,
+            )
+            for one in inputs:
+                if one[KIND] == kind and (grant := read_role_grant(one[PAYLOAD])) and grant[0] == group:
+                    return Position(one[AT]) if one[EPOCH] == 1 else None
+    return None
