@@ -4,13 +4,13 @@ A snapshot is a map by attribute. Values in the plain form are part of it, so th
 those in the exact form are opaque bytes under another key. One more key has the versions of messages.
 """
 
-import inspect
 import sys
 import typing
 from typing import Annotated, Any, Final, TypeAlias, TypeVar
 
 import msgspec
 
+from sequencer._annotations import annotations_of
 from sequencer.state_machine import MisuseError, StateMachine
 from sequencer.state_machine._outline import compare_versions, message_versions
 from sequencer.state_machine._state import Kept, StateCodec, join_attributes
@@ -33,7 +33,7 @@ def state_types(cls: type) -> dict[str, Any]:
     found = {}
     for base in reversed(cls.__mro__):
         names = dict(vars(sys.modules[base.__module__])) if base.__module__ in sys.modules else {}
-        for name, written in _annotations_of(base).items():
+        for name, written in annotations_of(base).items():
             # Other annotations may use names that exist only for type checkers, so each one is resolved alone.
             one = type("One", (), {"__annotations__": {name: written}})
             try:
@@ -46,20 +46,6 @@ def state_types(cls: type) -> dict[str, Any]:
             if _MARK in getattr(hint, "__metadata__", ()):
                 found[name] = typing.get_type_hints(one, names, dict(vars(base)))[name]
     return found
-
-
-def _annotations_of(cls: type) -> dict[str, object]:
-    """Return the annotations of a class itself; those with a name that does not exist, as text."""
-    if sys.version_info >= (3, 14):
-        # The class has only a function that computes them.
-        import annotationlib
-
-        try:
-            return annotationlib.get_annotations(cls)
-        except (NameError, AttributeError, TypeError):
-            found = annotationlib.get_annotations(cls, format=annotationlib.Format.FORWARDREF)
-            return {name: getattr(one, "__forward_arg__", one) for name, one in found.items()}
-    return inspect.get_annotations(cls)
 
 
 def _is_text_of_state(written: object) -> bool:

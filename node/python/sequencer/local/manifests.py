@@ -16,6 +16,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Final, NamedTuple, get_args, get_type_hints
 
+from sequencer._annotations import annotations_of
 from sequencer._project import (
     PROJECT_FILE,
     EdgeEntry,
@@ -240,7 +241,7 @@ def _reader_fields(entry: EdgeEntry, notes: list[str], *, has_secrets: bool) -> 
 def _commands_of(source: type[KafkaSource]) -> list[Commented]:
     """Return the schemas of the messages in the return type of `command`."""
     # The annotation of its argument may name a class that exists only for type checkers.
-    returned = source.command.__annotations__.get("return")
+    returned = annotations_of(source.command).get("return")
     try:
         hint = get_type_hints(SimpleNamespace(__annotations__={"it": returned}), source.command.__globals__)[
             "it"
