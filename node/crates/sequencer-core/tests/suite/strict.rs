@@ -47,11 +47,10 @@ fn strict_epochs(desk: &LeaderRequests) -> Vec<u32> {
 fn an_epoch_is_strict_if_the_cluster_and_all_replicas_of_its_version_support_it() {
     assert_eq!(strict_epochs(&serving(4, &[(1, 5)])), []);
     assert_eq!(strict_epochs(&serving(5, &[(1, 5), (1, 4)])), []);
-    let cases: [(&[(u64, u8)], &[u32]); 3] =
-        [(&[(1, 5), (2, 4)], &[1]), (&[(1, 4), (2, 5)], &[1, 2]), (&[], &[1, 2])];
+    let cases = [(vec![(1, 5), (2, 4)], vec![1]), (vec![(1, 4), (2, 5)], vec![1, 2]), (vec![], vec![1, 2])];
     for (builds, expected) in cases {
         let mut desk = serving(5, &[(1, 5)]);
-        connect(&mut desk, builds);
+        connect(&mut desk, &builds);
         admitted(desk.get(Request::Promote { service: BANK, version: 2, at: Position(0) }));
         assert_eq!(strict_epochs(&desk), expected, "{builds:?}");
     }

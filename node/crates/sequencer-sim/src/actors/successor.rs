@@ -73,6 +73,12 @@ impl Program for Code {
         None
     }
 
+    fn ids(&self) -> sequencer_service::Ids {
+        sequencer_service::Ids::default()
+    }
+
+    fn set_ids(&mut self, _: sequencer_service::Ids) {}
+
     fn on_timer(&mut self, _: &Timer, _: u64, _: u64, _: &mut Outbox) -> Result<(), String> {
         Ok(())
     }
