@@ -98,6 +98,9 @@ def up() -> None:
     faults = [*proof.faults, *audit["faults"]]
     if faults:
         raise ClusterError("The audit found faults:\n" + "\n".join(faults))
+    say(
+        f"each order has its report or its notice: {audit['reports']:,} reports, {audit['notices']:,} notices"
+    )
     say("No order was lost or executed twice, and no money was created or lost.")
     show(kubectl)
     lose_and_restore(exchange, storage, audit, step, say)

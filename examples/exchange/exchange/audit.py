@@ -6,7 +6,9 @@
    must follow from earlier ones, and no money or lots may appear or disappear.
 3. At the end, state machines and ledger must agree on balances, held amounts and open orders. No book may be crossed.
 4. `exchange.fix.ledger` compares the reports for FIX counterparties with their requests, and with the trades.
-5. The log must match the observations of clients (`--acknowledged FILE` of `exchange.load`). It must contain each
+5. Each order, cancel and replace has its report, or a notice that risk has not handled it; never both. That includes
+   those whose payload cannot be decoded.
+6. The log must match the observations of clients (`--acknowledged FILE` of `exchange.load`). It must contain each
    acknowledged command once, at the acknowledged position, with one answer at the position where the client read it.
 
 The exit code is 0 if all checks pass, and 1 otherwise.
@@ -21,27 +23,47 @@ from typing import Final
 
 import msgspec
 from sequencer.cli import protect_streams
-from sequencer.client import Batch
+from sequencer.client import Batch, Frame
 from sequencer.errors import SequencerError
+from sequencer.gateway import Notice
 from sequencer.replay import RecordedLog, Replayer, ReplayReport
 from sequencer.service import service_id
 from sequencer.state_machine import Kernel, StateMachine
+from sequencer.state_machine.notices import read_notice
 from sequencer.types import FrameKind
 
 from exchange.answers import Seen
 from exchange.fix.ledger import FixLedger
+from exchange.fix.messages import FixCancel, FixOrder, FixReplace
 from exchange.ledger import Ledger
 from exchange.market_data import MarketData
 from exchange.matching import Matching
-from exchange.messages import CASH, Command, State
+from exchange.messages import (
+    CASH,
+    CancelAccepted,
+    CancelOrder,
+    Command,
+    ExecutionReport,
+    NewOrder,
+    OrderAccepted,
+    ReplaceAccepted,
+    ReplaceOrder,
+    State,
+)
 from exchange.risk import Risk
-from exchange.wire import MATCHING, RISK, decode
+from exchange.wire import MATCHING, RISK, SCHEMAS, decode, schema_id_of
 
 Machines = dict[str, list[type[StateMachine]]]
 
 MACHINES: Final[Machines] = {RISK: [Risk], MATCHING: [Matching, MarketData]}
 """State machines of each service."""
 _NUMBERED: Final = (FrameKind.OUTPUT, FrameKind.OUTPUT_END)
+_ORDERS: Final = frozenset(
+    SCHEMAS[one] for one in (NewOrder, CancelOrder, ReplaceOrder, FixOrder, FixCancel, FixReplace)
+)
+_BOOKED: Final = frozenset(
+    schema_id_of(one) for one in (OrderAccepted, CancelAccepted, ReplaceAccepted, ExecutionReport)
+)
 
 
 class Audit(msgspec.Struct, frozen=True, kw_only=True):
@@ -50,6 +72,7 @@ class Audit(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         end: Position up to which the log was read.
         outputs: Number of outputs compared with the replay, by service.
+        notices: Number of orders, cancels and replaces that have a notice in place of a report.
         acknowledged: Number of commands that the log contains as their clients saw them.
         faults: The first failed checks, as sentences; empty if all checks pass.
     """
@@ -61,6 +84,7 @@ class Audit(msgspec.Struct, frozen=True, kw_only=True):
     orders: int
     rejected: int
     reports: int
+    notices: int
     trades: int
     open_orders: int
     accounts: int
@@ -79,6 +103,7 @@ class Audit(msgspec.Struct, frozen=True, kw_only=True):
             f"replayed {self.frames:,} frames; outputs compared: {compared}",
             f"{self.commands:,} commands, {self.orders:,} orders accepted, {self.rejected:,} commands refused, "
             f"{self.reports:,} reports, {self.trades:,} trades, {self.open_orders:,} orders open",
+            f"commands with a notice in place of a report: {self.notices:,}",
             f"acknowledged commands in the log once, with the answers that clients read: {self.acknowledged:,}",
             *(self.faults or [f"no money or lots created or lost in {self.accounts} accounts"]),
         ]
@@ -128,6 +153,7 @@ def audit(
         orders=len(ledger.orders),
         rejected=ledger.rejected + fix.refused,
         reports=ledger.reports,
+        notices=len(ledger.notices),
         trades=ledger.trades,
         open_orders=sum(order.state is State.OPEN for order in ledger.orders.values()),
         accounts=len({account for account, _ in ledger.owned}),
@@ -164,6 +190,8 @@ def _read(log: RecordedLog, ledger: Ledger, fix: FixLedger) -> int:
                 event = decode(frame.kind, frame.schema_id, frame.payload)
                 if isinstance(event, Command):
                     ledger.take_command(frame.at, frame.source_id, event)
+                elif event is None and frame.schema_id in _ORDERS:
+                    ledger.unreadable.add(frame.at)
                 fix.take(frame.at, event)
             elif frame.kind in _NUMBERED and (take := takers.get(frame.source_id)) is not None:
                 series = frame.source_id, frame.epoch
@@ -174,8 +202,21 @@ def _read(log: RecordedLog, ledger: Ledger, fix: FixLedger) -> int:
                     )
                 event = decode(frame.kind, frame.schema_id, frame.payload)
                 take(frame.at, frame.cause, event)
-                fix.take(frame.at, event)
+                fix.take(frame.at, event, frame.cause)
+                notice = read_notice(frame.schema_id, frame.schema_version, frame.payload)
+                if isinstance(notice, Notice):
+                    _take_notice(frame, notice, ledger, fix)
     return survey.end
+
+
+def _take_notice(frame: Frame, notice: Notice, ledger: Ledger, fix: FixLedger) -> None:
+    """Count the notice of a command. Any other one that concerns the books leaves risk and matching apart."""
+    is_of_risk = frame.source_id == service_id(RISK)
+    if is_of_risk and notice.schema_id in _ORDERS:
+        ledger.take_notice(frame.at, frame.cause, is_awaited=fix.take_notice(frame.cause))
+    elif notice.schema_id in _BOOKED:
+        name = RISK if is_of_risk else MATCHING
+        ledger.fault(f"{name} has not handled the event at {frame.cause}, because {notice.explanation}.")
 
 
 def compare(ledger: Ledger, risk: Risk, matching: Matching) -> None:

@@ -4,7 +4,7 @@ The ledger shares no code with risk and matching. It follows each order along th
 single answer of risk, and the reports of matching. An event that does not follow from earlier ones is a fault. At the
 end, open orders and balances can be compared with the state machines.
 
-1. Each command is the cause of at most one answer of risk, and the cause of each report is an accepted command.
+1. Each command is the cause of one answer or one notice of risk, and the cause of each report is an accepted command.
 2. The reports of an order are consistent: it never trades more than its remaining quantity, beyond its price, or after
    its end. So a duplicate report in the log is a fault.
 3. A trade has two reports, of two accounts and two sides, with the same price and quantity.
@@ -80,6 +80,8 @@ class Ledger:
 
     Attributes:
         commands: Commands by position.
+        unreadable: Positions of the commands that cannot be decoded, until risk gives their notices.
+        notices: Positions of the commands that have a notice of risk.
         orders: Accepted orders, by id.
         owned: Money and lots by account and instrument; `CASH` is money.
         deposited: Deposited amounts, by instrument.
@@ -88,6 +90,8 @@ class Ledger:
     """
 
     commands: dict[int, Entry] = field(default_factory=dict)
+    unreadable: set[int] = field(default_factory=set)
+    notices: set[int] = field(default_factory=set)
     orders: dict[int, Followed] = field(default_factory=dict)
     owned: "defaultdict[tuple[int, int], int]" = field(default_factory=lambda: defaultdict(int))
     deposited: "Counter[int]" = field(default_factory=Counter)
@@ -152,6 +156,16 @@ class Ledger:
             self.rejected += 1
             return
         self._accept(at, cause, event)
+
+    def take_notice(self, at: int, cause: int, *, is_awaited: bool = False) -> None:
+        """Process a notice of risk for a command. `is_awaited` states that it is an unanswered FIX request."""
+        entry = self.commands.get(cause)
+        if entry is not None and not entry.decided_at:
+            entry.decided_at = entry.answer = at
+        elif not is_awaited and cause not in self.unreadable:
+            self.fault(f"The notice at {at} concerns {cause}, where no command waits for an answer.")
+        self.unreadable.discard(cause)
+        self.notices.add(cause)
 
     def _accept(self, at: int, cause: int, event: _Accepted) -> None:
         self._accepted[at] = cause, event
@@ -245,7 +259,7 @@ class Ledger:
         return self._half is None and not self._unanswered()
 
     def _unanswered(self) -> list[int]:
-        return [at for at, entry in self.commands.items() if not entry.answer]
+        return sorted([*self.unreadable, *(at for at, entry in self.commands.items() if not entry.answer)])
 
     def close(self) -> None:
         """Record faults for missing events at the end of the log."""
@@ -253,7 +267,9 @@ class Ledger:
             self.fault(f"Trade {self._half[1].trade} has only one report.")
         unanswered = self._unanswered()
         if unanswered:
-            self.fault(f"{len(unanswered):,} commands have no answer; the first one is at {unanswered[0]}.")
+            self.fault(
+                f"{len(unanswered):,} commands have no answer and no notice; the first one is at {unanswered[0]}."
+            )
         for instrument, amount in self.deposited.items():
             total = sum(owned for (_, what), owned in self.owned.items() if what == instrument)
             if total != amount:

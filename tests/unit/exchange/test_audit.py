@@ -18,9 +18,10 @@ from exchange.matching import Matching
 from exchange.messages import Command, ExecutionReport, Kind, NewOrder, OrderAccepted, Side, State, Why
 from exchange.orderflow import Flow, opening
 from exchange.risk import Risk
-from exchange.wire import MATCHING, RISK, encode
+from exchange.wire import MATCHING, RISK, SCHEMAS, encode
 from sequencer.errors import ConfigError
 from sequencer.service import service_id
+from sequencer.state_machine import BadInputPolicy, PoisonError
 from sequencer.testing import MemoryLog
 from sequencer.testing._frames import LoggedFrame
 from sequencer.types import FrameKind, Position
@@ -112,6 +113,60 @@ def test_fix_orders_are_audited_with_the_others(tmp_path: Path) -> None:
     found = audit(write(log.frames, tmp_path / "whole"))
     assert (found.faults, found.commands, found.rejected, found.trades, found.open_orders) == ([], 3, 1, 1, 1)
     assert "1 FIX requests have no answer" in " ".join(audit(write(log.frames[:-1], tmp_path / "cut")).faults)
+
+
+class TouchyRisk(Risk, name="Risk"):
+    """Halts at each order of 13 lots."""
+
+    def _why_not(self, new, is_numbered=True):
+        assert new.quantity != 13
+        return super()._why_not(new, is_numbered)
+
+
+@pytest.mark.parametrize(
+    "order",
+    [
+        NewOrder(1, 1, 1, Side.BUY, Kind.LIMIT, 13, 100),
+        FixOrder(2, "acme", "A", Terms("ABC", "2", "2", "0", 13, 100)),
+        NewOrder,
+        FixOrder,
+    ],
+    ids=["skipped", "skipped FIX", "undecodable", "undecodable FIX"],
+)
+def test_an_order_without_a_report_needs_its_notice(tmp_path: Path, order) -> None:
+    log = MemoryLog()
+    risk = log.start(TouchyRisk, service=service_id(RISK), bad_input=BadInputPolicy.SKIP)
+    log.start(Matching, MarketData, service=service_id(MATCHING))
+    for command in (
+        *opening(ACCOUNTS),
+        ListSymbol(1, "ABC"),
+        NewOrder(3, 1, 1, Side.BUY, Kind.LIMIT, 3, 100),
+    ):
+        log.publish(command)
+    if isinstance(order, type):
+        log.publish_raw(encode(["no order"]), schema=(SCHEMAS[order], 1))
+    else:
+        with pytest.raises(PoisonError) as raised:
+            log.publish(order)
+        log.skip(risk, raised.value.position)
+    machines = {**MACHINES, RISK: [TouchyRisk]}
+    found = audit(write(log.frames, tmp_path / "whole"), machines=machines)
+    assert (found.faults, found.notices) == ([], 1)
+    silent = [
+        it._replace(source=NOBODY) if it.kind is FrameKind.OUTPUT and not it.schema_id else it
+        for it in log.frames
+    ]
+    assert "no answer and no notice" in " ".join(
+        audit(write(silent, tmp_path / "silent"), machines=machines).faults
+    )
+
+
+def test_an_order_with_a_report_has_no_notice() -> None:
+    ledger = Ledger()
+    ledger.take_command(8, 1, NEW)
+    ledger.take_risk(16, 8, ACCEPTED)
+    ledger.take_notice(24, 8)
+    assert "no command waits" in ledger.faults[0]
 
 
 def one_more(frame: LoggedFrame) -> LoggedFrame:

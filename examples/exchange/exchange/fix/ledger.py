@@ -2,7 +2,7 @@
 
 It shares no code with the desk.
 
-1. Each request has exactly one answer, and each answer has a request.
+1. Each request has exactly one answer or a notice, and each answer has a request.
 2. ExecIDs and OrderIDs increase, so none repeats. No two open orders of a counterparty have the same ClOrdID.
 3. A report continues the chain of ClOrdIDs of its order, and its quantities follow from the earlier reports.
 4. The fills of an order are exactly its trades in matching, and both agree on whether it is open at the end.
@@ -45,18 +45,23 @@ class FixLedger:
     refused: int = 0
     _unanswered: "Counter[tuple[str, str]]" = field(default_factory=Counter)
     """Number of requests without an answer, by counterparty and ClOrdID."""
+    _undecided: dict[int, tuple[str, str]] = field(default_factory=dict)
+    """Counterparty and ClOrdID of the requests that have caused no event yet, by position."""
     _open: set[tuple[str, str]] = field(default_factory=set)
     _trades: deque[tuple[int, int, int]] = field(default_factory=deque)
     """OrderID, quantity and price of the trades of matching that risk has not reported yet."""
     _last_order: int = 0
     _last_execution: int = 0
 
-    def take(self, at: int, event: msgspec.Struct | None) -> None:
+    def take(self, at: int, event: msgspec.Struct | None, cause: int = 0) -> None:
         """Process a command, or an event of a service."""
         why_not = None
+        if event is not None:
+            self._undecided.pop(cause, None)
         if isinstance(event, FixRequest):
             self.requests += 1
             self._unanswered[event.counterparty, event.client_id] += 1
+            self._undecided[at] = event.counterparty, event.client_id
         elif isinstance(event, ExecutionReport) and event.order < 0 and event.last_quantity:
             self._trades.append((-event.order, event.last_quantity, event.last_price))
         elif isinstance(event, FixCancelRefused):
@@ -67,11 +72,16 @@ class FixLedger:
         if why_not:
             self.ledger.fault(f"{event} at {at}: {why_not}.")
 
+    def take_notice(self, cause: int) -> bool:
+        """Process a notice of risk, and return whether it is that of an undecided request."""
+        key = self._undecided.pop(cause, None)
+        return key is not None and self._count_answer(key) is None
+
     def close(self) -> None:
         """Record faults for missing reports at the end of the log."""
         if count := self._unanswered.total():
             self.ledger.fault(
-                f"{count:,} FIX requests have no answer, such as {next(iter(self._unanswered))}."
+                f"{count:,} FIX requests have no answer and no notice, such as {next(iter(self._unanswered))}."
             )
         if self._trades:
             self.ledger.fault(f"{len(self._trades):,} trades of FIX orders have no report.")
@@ -86,7 +96,9 @@ class FixLedger:
             )
 
     def _answer(self, answer: FixReport | FixCancelRefused) -> str | None:
-        key = answer.counterparty, answer.client_id
+        return self._count_answer((answer.counterparty, answer.client_id))
+
+    def _count_answer(self, key: tuple[str, str]) -> str | None:
         if key not in self._unanswered:
             return "no request waits for this answer"
         self._unanswered[key] -= 1

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import Final
 
 import msgspec
+from sequencer.gateway import Notice
 
 from exchange.messages import (
     CASH,
@@ -32,7 +33,7 @@ from exchange.ws.books import SIDES, Tracked
 from exchange.ws.protocol import Balance, Execution, RequestWord
 
 Command = NewOrder | CancelOrder | ReplaceOrder
-Decision = OrderAccepted | CancelAccepted | ReplaceAccepted | Rejected
+Decision = OrderAccepted | CancelAccepted | ReplaceAccepted | Rejected | Notice
 Tell = Callable[[int, Execution], None]
 """Called with an account and one of its executions."""
 
@@ -136,7 +137,7 @@ class Accounts(msgspec.Struct):
             self._of(found[0]).undecided.discard(found[1])
 
     def decide(self, position: int, cause: int, it: Decision, tell: Tell) -> None:
-        """Process a decision of risk."""
+        """Process a decision of risk, or its notice that it has not handled a command."""
         found = self.commands.pop(cause, None)
         if found is None:
             return
@@ -145,12 +146,17 @@ class Accounts(msgspec.Struct):
         account.seq += 1
         shared = {
             "seq": account.seq,
-            "order": it.order & _NUMBER_MASK,
+            # A notice names no order. A new one has the key of its command as its number.
+            "order": key * (request is Request.NEW_ORDER)
+            if isinstance(it, Notice)
+            else it.order & _NUMBER_MASK,
             "position": position,
             "cl_ord_id": key,
             "request": _WORDS[request],
         }
         match it:
+            case Notice():
+                made = Execution(event="rejected", reason="not_handled", **shared)  # type: ignore[arg-type]
             case Rejected():
                 made = Execution(event="rejected", reason=it.reason.name.lower(), **shared)  # type: ignore[arg-type]
             case OrderAccepted():

@@ -11,6 +11,7 @@ from typing import Final
 import msgspec
 from sequencer.client import Client, Frame
 from sequencer.service import service_id
+from sequencer.state_machine.notices import Notice, read_notice
 from sequencer.types import FrameKind
 
 from exchange.ledger import Ledger
@@ -75,13 +76,24 @@ async def prove(client: Client, clients: Mapping[int, WsClient]) -> Proof:
                 role_epoch = max(role_epoch, frame.epoch)
         elif frame.kind == FrameKind.OUTPUT and frame.source_id in takers:
             takers[frame.source_id](frame.at, frame.cause, event)
+            notice = read_notice(frame.schema_id, frame.schema_version, frame.payload)
+            if (
+                isinstance(notice, Notice)
+                and frame.source_id == service_id(RISK)
+                and frame.cause in ledger.commands
+            ):
+                ledger.take_notice(frame.at, frame.cause)
+                event = notice
             found = keys.get(frame.cause)
-            if found is not None and not isinstance(event, Repeated):
+            if found is not None and not isinstance(event, Repeated | None):
                 if found in decided:
                     faults.append(
                         f"Command {found[1]} of account {found[0]} is decided a second time at {frame.at}."
                     )
-                decided[found] = ("rejected" if isinstance(event, Rejected) else "accepted", frame.at)
+                decided[found] = (
+                    "rejected" if isinstance(event, Rejected | Notice) else "accepted",
+                    frame.at,
+                )
     ledger.close()
     faults += ledger.faults
     for account, one in clients.items():

@@ -182,7 +182,7 @@ class Execution(_Base, frozen=True, tag="execution", kw_only=True, omit_defaults
     """`clOrdId` of the decided command."""
     request: RequestWord | None = None
     reason: str = ""
-    """Reason why a command was rejected."""
+    """Reason why a command was rejected; `not_handled` if the exchange has skipped it, or could not read it."""
     state: Literal["open", "filled", "cancelled", ""] = ""
     instrument: int = 0
     side: SideWord | None = None

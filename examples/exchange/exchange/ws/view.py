@@ -5,7 +5,8 @@ from operator import itemgetter
 from typing import Final
 
 import msgspec
-from sequencer.gateway import LogMessage
+from sequencer.gateway import LogMessage, Notice
+from sequencer.types import service_id
 
 from exchange.messages import (
     CancelAccepted,
@@ -23,6 +24,7 @@ from exchange.messages import (
     TooLate,
     TopOfBook,
 )
+from exchange.wire import RISK
 from exchange.ws.accounts import Accounts
 from exchange.ws.books import SIDES, Books
 from exchange.ws.protocol import Execution, Level, OpenOrder, Snapshot, Trade
@@ -31,10 +33,12 @@ MESSAGES: Final[tuple[type[msgspec.Struct], ...]] = (
     *(NewOrder, CancelOrder, ReplaceOrder),
     *(Deposited, InstrumentOpened, OrderAccepted, CancelAccepted, ReplaceAccepted, Rejected, Repeated),
     *(ExecutionReport, TooLate, TopOfBook),
+    Notice,
 )
 """Types of messages that the view processes."""
 INCREMENTS_MAX: Final = 200
 """Maximum number of missed increments that are sent; a client that lacks more gets a snapshot of the book."""
+_RISK: Final = service_id(RISK)
 _NUMBER_MASK: Final = 2**32 - 1
 
 
@@ -92,6 +96,9 @@ class View(msgspec.Struct):
                 books.open(it.instrument, it.symbol)
             case TopOfBook():
                 books.check(it)
+            # Only risk decides commands. The notice of another service that reads them does not undo a decision.
+            case Notice() if message.source_id == _RISK:
+                accounts.decide(message.position, message.cause, it, tell_account)
             case _:
                 pass
 
