@@ -27,12 +27,16 @@ class Order(NamedTuple):
 class Audit:
     """See the module's description. What it has seen outlasts a restore, like the memory of a counterparty.
 
+    Args:
+        halts: Returns the beginning and the end of each halt of the service.
+
     Attributes:
         may_lack: Returns whether a gateway may be unable to resend the messages of a day.
         needs_reset: Names of the counterparties that were told so.
     """
 
-    def __init__(self, cluster, may_lack):
+    def __init__(self, cluster, may_lack, halts):
+        self._halts = halts
         self._cluster, self._ground, self._may_lack = cluster, cluster.ground, may_lack
         self.ledger, self.needs_reset = Ledger(), set()
         self._orders, self._rejected, self._ever_executed = defaultdict(dict), set(), set()
@@ -140,6 +144,11 @@ class Audit:
                 PLACE, -99
             )
             require(late_s < 15, FAIR, f"{late_s:.0f} s after the last refusal, {peer.name} gets {message}")
+        if "has halted" in message.get(58, "") and 97 not in message:
+            late_s = (day.messages[int(message[34])].time_ns - START_NS) / 1e9 - max(
+                (end for _, end in self._halts()), default=-99
+            )
+            require(late_s < 15, FAIR, f"{late_s:.0f} s after the last halt, {peer.name} gets {message}")
         if message[35] != "5" or not (text := message.get(58, "")) or text.startswith(_FAREWELLS):
             return
         if "NextExpectedMsgSeqNum" in text and peer.is_out_of_step:
@@ -179,6 +188,9 @@ class Audit:
         require(client_id is not None, FAIR, f"{peer.name} gets {message}")
         order = orders[client_id]
         require(45 not in message or order[:2] == place, FAIR, f"{message} names another message")
+        if "cannot read" in text:
+            self._ground.counts["rejects for notices"] += 1
+            return
         if "were reset" in text:
             require(
                 order.time_ns <= self.ledger.reset_ns + TOLERANCE_S * 10**9 or 97 in message,
@@ -189,6 +201,8 @@ class Audit:
             return
         if "was restored" in text:
             is_due = any(order.time_ns <= one.time_ns + TOLERANCE_S * 10**9 for one in self.ledger.restores)
+        elif "has halted" in text:
+            is_due = bool(self._halts())
         elif "per second" in text:
             is_due = peer.has_stalled
         else:
@@ -221,6 +235,9 @@ class Audit:
                     "each order is decided",
                     f"{client_id}, number {order.number}, has neither run nor a reject",
                 )
+        for client_id, marked_at in self.ledger.unread.items():
+            if client_id not in self.ledger.told and marked_at >= self._cluster.floor:
+                return "a notice gets one reject", f"{client_id} has none"
         delivered = self._delivered[peer.name, peer.resets]
         for number, logged in book.days[-1].messages.items():
             if number in book.days[-1].moved:

@@ -1,5 +1,6 @@
 """The service, its mappings and the configuration of the gateways. The service does not notice repeated orders."""
 
+import asyncio
 import os
 from collections import deque
 
@@ -8,11 +9,16 @@ from life.fix.cluster import PAYLOAD_BYTES_MAX
 from life.fix.ground import START_NS
 from life.fix.wire import stamp
 from sequencer.fix import FixGateway, FixMessage, Mapping, Refuse, receives, sends
-from sequencer.state_machine import message
+from sequencer.gateway._services import Traffic
+from sequencer.state_machine import message, notices
 from sequencer.types import FrameKind
 
 PLACE, CANCEL_ALL, REPORT, NOTICE = 3801, 3802, 3803, 3804
-_FILL = 3805
+_FILL, _ALERT = 3805, 3806
+DESK, WATCHER = 900, 901
+"""The service that answers orders, and one that only reads them."""
+UNREAD, UNWATCHED, TIMED = "unread", "unwatched", "timed"
+"""An order for one of these gets a notice of the desk, of the watcher, or of a timer. Only the first gets no report."""
 PASSWORD = "open-sesame"  # noqa: S105  # of no system
 GRACE_S = 3
 TOLERANCE_S = 30
@@ -57,11 +63,32 @@ class Notice(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Service:
-    """Answers each command after a delay, exactly once."""
+    """Answers each command after a delay, exactly once. It is also what the leader says about the services.
+
+    Attributes:
+        halts: Beginning and end of each halt of the desk.
+    """
 
     def __init__(self, cluster):
         self._cluster, self._outbox, self.slow_until_s = cluster, deque(), 0.0
+        self.halts = []
         cluster.readers.append(self._read)
+
+    async def traffic(self):
+        """Return what both services have declared."""
+        await asyncio.sleep(0.001)
+        commands = frozenset({PLACE, CANCEL_ALL})
+        return {
+            DESK: Traffic(commands, frozenset({REPORT, NOTICE})),
+            WATCHER: Traffic(commands, frozenset({_ALERT})),
+        }
+
+    async def has_halted(self, service):
+        """Return whether a service has halted. The watcher always has, which must not keep any order out."""
+        await asyncio.sleep(0.001)
+        return service == WATCHER or any(
+            begin <= self._cluster.ground.time() < end for begin, end in self.halts
+        )
 
     @property
     def is_idle(self):
@@ -92,7 +119,14 @@ class Service:
                     (REPORT, Report(symbol, frame.position + 1, "")),
                     (NOTICE, Notice(symbol, frame.position + 2)),
                 ]
-            self._outbox += [(frame.position, *one) for one in outputs]
+            notice = 0, notices.Notice("undecodable", frame.schema_id, 1)
+            if symbol == UNREAD:
+                outputs = [notice]
+            elif symbol == UNWATCHED:
+                self._outbox.append((WATCHER, frame.position, *notice))
+            elif symbol == TIMED:
+                outputs.insert(0, (0, notices.TimerNotice(7)))
+            self._outbox += [(DESK, frame.position, *one) for one in outputs]
 
     def _answer(self):
         ground = self._cluster.ground
@@ -100,9 +134,9 @@ class Service:
             ground.call_later(0.05, self._answer)
             return
         for _ in range(min(len(self._outbox), ground.dice.choice((1, 5, 100)))):
-            cause, schema_id, output = self._outbox[0]
+            source, cause, schema_id, output = self._outbox[0]
             payload = msgspec.msgpack.encode(output)
-            self._cluster.append(FrameKind.OUTPUT, 900, 1, payload, schema_id=schema_id, cause=cause)
+            self._cluster.append(FrameKind.OUTPUT, source, 1, payload, schema_id=schema_id, cause=cause)
         if self._outbox:
             ground.soon(self._answer)
 

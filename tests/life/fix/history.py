@@ -4,7 +4,17 @@ import asyncio
 import shutil
 
 from life.fix import disks
-from life.fix.desk import BAD_SYMBOLS, BREAK_S, CANCEL_ALL, PASSWORD, PLACE, write_config
+from life.fix.desk import (
+    BAD_SYMBOLS,
+    BREAK_S,
+    CANCEL_ALL,
+    PASSWORD,
+    PLACE,
+    TIMED,
+    UNREAD,
+    UNWATCHED,
+    write_config,
+)
 from life.fix.ground import dice_of
 from life.fix.system import System
 from life.fix.wire import Pipe, seal, stamp
@@ -182,6 +192,35 @@ class History(System):
 
     async def _slow_service(self, dice):
         self.service.slow_until_s = self._in(dice, 0.5, 3)
+
+    async def _notices(self, dice):
+        """Send orders that get notices. A slow service gives them during the next steps."""
+        self.service.slow_until_s = max(self.service.slow_until_s, self._in(dice, 0, 0, 0.5, 3))
+        for _ in range(dice.choice((3, 8))):
+            self._peer(dice).order(dice.choice((UNREAD, UNREAD, UNWATCHED, TIMED)))
+            await asyncio.sleep(self.setting.hop_s * dice.choice((0, 5)))
+
+    async def _refused_reject(self, dice):
+        """Refuse one of the messages with which the gateway follows some notices."""
+        await self._notices(dice)
+        await self.until(lambda: self.service.is_idle, "the session comes back", "the service is busy")
+        self.cluster.full_until_s = self._in(dice, 0.3)
+
+    async def _halt(self, dice):
+        """Halt the service of a settled system. No order may enter the log once the gateway can know of that."""
+        await self._recover(dice)
+        self.service.slow_until_s = end_s = self.ground.time() + 3
+        self.service.halts.append((self.ground.time(), end_s))
+        host = self.active
+        await asyncio.sleep(1)
+        executed, is_calm = len(self.audit.ledger.executed), host is not None and host is self.active
+        await self._burst(dice)
+        await asyncio.sleep(0.2)
+        require(
+            executed == len(self.audit.ledger.executed) or not (is_calm and host is self.active),
+            "a halted service gets no orders",
+            "one is in the log",
+        )
 
     async def _trim(self, dice):
         read = min(one.position for one in self.hosts.values())

@@ -41,7 +41,8 @@ class Host:
         lags_until_s: Until then it reads no frame.
     """
 
-    def __init__(self, cluster, name, gateway_class, code, snapshots, start):
+    def __init__(self, cluster, services, name, gateway_class, code, snapshots, start):
+        self._services = services
         self.ground = ground = cluster.ground
         self.name, self.code, self.directory = name, code, ground.directory / name
         self.is_dead, self.pipes, self.factory, self.session = False, [], None, None
@@ -207,7 +208,7 @@ class Host:
             if (message := self._decode(frame)) is not None:
                 self.gateway.on_log_message(message)
                 has_messages = True
-            elif not frame.schema_id:
+            elif not frame.schema_id and frame.kind is not FrameKind.OUTPUT:
                 if has_messages:
                     self.gateway.on_batch_end()
                 has_messages = False
@@ -234,7 +235,7 @@ class Host:
                 inputs.SEQUENCE: frame.sequence,
                 inputs.CAUSE: frame.cause,
                 inputs.SCHEMA_ID: frame.schema_id,
-                inputs.SCHEMA_VERSION: 1,
+                inputs.SCHEMA_VERSION: int(frame.schema_id > 0),
                 inputs.PAYLOAD: frame.payload,
             }
         )

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 import msgspec
-from life.fix.desk import CANCEL_ALL, NOTICE, PASSWORD, PLACE, REPORT
+from life.fix.desk import CANCEL_ALL, NOTICE, PASSWORD, PLACE, REPORT, UNREAD
 from life.fix.wire import fields_of
 from life.story import require
 from sequencer.fix._records import Agreed, Check, Hold, Mark, NewDay, Removed, Step, decode_record
@@ -89,13 +89,15 @@ class Ledger:
 
     Attributes:
         executed: Time of each order in the log, by ClOrdID.
+        unread: Position of the mark of each order that the desk cannot read, by ClOrdID, until its session is removed.
+        told: Those of them whose reject has a number.
         reset_ns: Time of the last reset or removal that no counterparty has asked for.
         restores: The frames that began a restored log.
     """
 
     def __init__(self):
         self.books, self.executed, self.restores = {}, {}, []
-        self.reset_ns = 0
+        self.unread, self.told, self.reset_ns, self._marked_at, self._ever_unread = {}, set(), 0, 0, set()
         self._last_order, self._record_ns, self._skipped, self._holds_new = Counter(), 0, 0, False
 
     def read(self, frame):
@@ -118,6 +120,9 @@ class Ledger:
             require(client_id not in self.executed, "no order runs twice", f"{client_id} runs again")
             require(int(serial) > self._last_order[name], "orders keep their order", f"{client_id} runs late")
             self.executed[client_id], self._last_order[name] = frame.time_ns, int(serial)
+            if msgspec.msgpack.decode(frame.payload)[2] == UNREAD:
+                self.unread[client_id] = self._marked_at
+                self._ever_unread.add(client_id)
         elif frame.schema_id == CANCEL_ALL:
             book = self.books[name := msgspec.msgpack.decode(frame.payload)[1]]
             require(book.cancelled_logon < book.logons, "one cancel after the grace", f"{name} gets another")
@@ -168,6 +173,9 @@ class Ledger:
                     book.carry(day, 0, frame)
             case Removed():
                 del self.books[record.name]
+                self.unread = {
+                    one: at for one, at in self.unread.items() if not one.startswith(f"{record.name}-")
+                }
                 self.reset_ns = frame.time_ns
             case NewDay():
                 is_lost = any(0 < book.ends_ns <= one.time_ns for one in self.restores)
@@ -178,9 +186,21 @@ class Ledger:
                     # A person has given up a session that was in doubt.
                     book.owed.clear()
             case Mark():
+                self._marked_at = frame.position
                 require(
                     not (record.next_in and book.is_leaving), "no order runs behind a Logout", f"{record}"
                 )
+            case Step() if record.settles:
+                for _, body in record.replies:
+                    client_id = (fields := fields_of(body))[379]
+                    require(
+                        client_id in self._ever_unread, "a rejected order never runs", f"{client_id} has run"
+                    )
+                    require(
+                        client_id not in self.told, "a notice gets one reject", f"{client_id} gets another"
+                    )
+                    self.told.add(client_id)
+                    book.add("j", fields, frame)
             case Step():
                 book.days += [Day(frame.position)] * (record.kind == "reset")
                 book.logons += bool(record.logon_number)

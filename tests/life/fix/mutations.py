@@ -14,6 +14,7 @@ _CONNECTION = "sequencer.fix._connection:Connection"
 _DUTIES = "sequencer.fix._duties:Duties"
 _FILES = "sequencer.fix._day_files:DayFiles"
 _PUBLISHER = "sequencer.fix._publisher:Publisher"
+_REJECTS = "sequencer.fix._rejects:Rejects"
 _STATE = "sequencer.fix._state:FixState"
 
 
@@ -73,6 +74,22 @@ MUTATIONS = {
     "stop-of-the-gateway-counts-as-a-burst": _mutation(
         "stopped gateway", 1, (f"{_CONNECTION}._pause", "self._ticked_ns", "self._clocks()[1]")
     ),
+    # An order that its service does not handle gets one reject.
+    "notice-gets-no-reject": _mutation("notices", 0, (f"{_REJECTS}._session_of", "", "return None")),
+    "next-gateway-repeats-a-reject": _mutation(
+        "notices", 0, (f"{_STATE}.apply_record", "and record.settles and", "and False and")
+    ),
+    "reject-in-flight-is-repeated": _mutation(
+        "slow notices", 1, (f"{_REJECTS}._settle", "self._published_to = position", "")
+    ),
+    "dropped-reject-counts-as-published": _mutation("notices", 4, (f"{_REJECTS}.rewind", "", "return")),
+    "any-service-rejects-an-order": _mutation(
+        "notices", 0, ("sequencer.fix._rejects:Rejects._judge", "answering(services,", "answering({},")
+    ),
+    "late-notice-loses-its-order": _mutation(
+        "notices", 0, (f"{_REJECTS}._position_before", "", "return max(command, self._facts.checked_at)")
+    ),
+    "halted-service-gets-orders": _mutation("halt", 0, ("sequencer.fix._halts:Halts.tick", "", "return")),
     # Everything that decides numbers is in the log.
     "changed-mapping-is-not-noticed": _mutation(
         "altered code", 1, (f"{_STATE}._check", "stated not in (None, session.checked_digest)", "False")
@@ -177,7 +194,7 @@ MUTATIONS = {
         ("sequencer.fix._repair:_Rebuild._reach", "", "self._state.change = lambda *_: None"),
     ),
     "repair-stops-at-a-lost-history": _mutation(
-        "lost history", 1, ("sequencer.fix._repair:repair", 'error.reason == "trimmed"', "True")
+        "lost history", 1, ("sequencer.fix._repair:_repair", 'error.reason == "trimmed"', "True")
     ),
     # A slow counterparty has a cursor, not a queue.
     "slow-reader-gets-a-queue": _mutation("slow reader", 0, (f"{_CONNECTION}.pause_writing", "", "return")),

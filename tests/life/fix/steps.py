@@ -58,6 +58,9 @@ _WEIGHTS = {
     "garble": 3,
     "slow reader": 2,
     "slow service": 1,
+    "notices": 5,
+    "refused reject": 1,
+    "halt": 1,
     "away": 2,
     "log out": 1,
     "reset": 2,
@@ -109,6 +112,9 @@ FOCUSED = {
     "abandoned logon": ("abandoned logon", {"peers": 1}),
     "small parts": ("hasty reset, wait, damage, damage, damage", {"peers": 1, "part_bytes": 1}),
     "old code": ("burst, restart, " * 7 + "burst", {"gateways": 3, "has_old_code": True}),
+    "notices": ("notices, crash, notices, refused reject, notices, wait, wait", {}),
+    "halt": ("halt, wait", {}),
+    "slow notices": ("notices, notices, wait", {"hop_s": 0.05}),
 }
 """Short histories for the mutations. Each has `VARIANTS` negative seeds, which differ in their dice."""
 VARIANTS = 100

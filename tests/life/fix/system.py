@@ -27,7 +27,7 @@ class System:
     def __init__(self, ground):
         self.ground, self.setting, self.tell = ground, ground.setting, ground.story.tell
         self.cluster = Cluster(ground)
-        self.audit = Audit(self.cluster, self._may_lack)
+        self.audit = Audit(self.cluster, self._may_lack, lambda: self.service.halts)
         self.service = Service(self.cluster)
         self.hosts, self.peers, self.terms, self.snapshots, self.harmed = {}, {}, {}, {}, set()
 
@@ -80,7 +80,9 @@ class System:
         code = code or ("old" if self.setting.has_old_code and dice.random() < 0.5 else "current")
         self.tell(f"{name} starts with {code} code at position {start.position if start else 0}")
         covered = {one: book.reports[2] for one, book in self.books.items()}
-        self.hosts[name] = Host(self.cluster, name, gateway_class(code, covered), code, self.snapshots, start)
+        self.hosts[name] = Host(
+            self.cluster, self.service, name, gateway_class(code, covered), code, self.snapshots, start
+        )
         await self.hosts[name].start()
 
     def connect(self, peer):
@@ -159,6 +161,7 @@ class System:
             or acceptor.handshakes
             or acceptor.waiting
             or acceptor.state.doubts
+            or acceptor.state.facts.notices
             or host.pipes
             or any(one.unwritten for one in acceptor.store.days.values())
             or not all(one.trusted.is_beginning or one.trouble for one in acceptor.store.days.values())

@@ -60,13 +60,14 @@ class Venue:
         *,
         names: Sequence[str] = ("a", "b"),
         gateway: str = GATEWAY,
+        machine: str = "support.fix.desk:Desk",
         options: Sequence[str] = (),
         settings: Mapping[str, object] | None = None,
         stores: Sequence[str] = (),
         ports: Mapping[str, int] | None = None,
         finalizes: bool = True,
     ) -> None:
-        self.cluster, self._finalizes = cluster, finalizes
+        self.cluster, self._finalizes, self._machine = cluster, finalizes, machine
         self.counterparties = {name: dict(terms) for name, terms in counterparties.items()}
         self.gateways: dict[str, GatewayProcess] = {}
         self.ports = dict(zip(names, free_ports(len(names)), strict=True)) | dict(ports or {})
@@ -80,9 +81,10 @@ class Venue:
         with self._stack as stack:
             if self._finalizes:
                 self.cluster.finalize()
-            machine = "support.fix.desk:Desk"
             self.replica = stack.enter_context(
-                ReplicaProcess(self.cluster, "desk", 0, *self._stores, machine=machine, schemas=(PLACE,))
+                ReplicaProcess(
+                    self.cluster, "desk", 0, *self._stores, machine=self._machine, schemas=(PLACE,)
+                )
             )
             self.start(self._names[0], gateway=self._gateway)
             self.replica.wait_for_text("ready: this version is active")

@@ -7,7 +7,7 @@ import msgspec
 import pytest
 from sequencer.fix import Counterparty, FixGateway, FixMessage, Mapping, Refuse, receives, sends
 from sequencer.fix._mapping import Translator
-from sequencer.gateway import Note
+from sequencer.gateway import Note, Notice
 from sequencer.state_machine import MisuseError, message
 
 ACME = Counterparty(name="acme")
@@ -96,7 +96,7 @@ def test_an_override_inherits_the_marks_unless_it_has_its_own():
     ((sender,),) = translator.senders.values()
     assert (sender.to, sender.method(Answer("a"), ACME)) == ("account", None)
     assert set(translator.receivers) == {"F", "H", "q"}
-    assert gateway(First, Second).messages == (Note, Ask, Answer)
+    assert gateway(First, Second).messages == (Note, Notice, Ask, Answer)
 
 
 async def waits(self, message, counterparty):

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 from life.fix.desk import REPORT, gateway_class
-from sequencer.errors import FailedError, SubscriptionEndedError
+from sequencer.errors import SubscriptionEndedError
 from sequencer.fix import Counterparty
 from sequencer.fix._day_files import PART_BYTES
 from sequencer.fix._dictionary import pack
@@ -20,6 +20,7 @@ from sequencer.fix._repair import repair
 from sequencer.fix._state import FixState
 from sequencer.fix._store import Store
 from sequencer.gateway import LogMessage
+from sequencer.gateway._decoding import HaltError
 from sequencer.types import FrameKind
 
 COUNT = 3000
@@ -171,9 +172,10 @@ def test_too_many_of_them_are_dropped_and_rebuilt_once_the_disk_has_space(day, t
     asyncio.run(story())
 
 
-def test_an_undecodable_output_stops_the_gateway_but_not_a_repair(day):
-    with pytest.raises(FailedError, match="cannot decode the message of schema"):
-        day.first.state.apply(frame(COUNT + 1, None, REPORT))
+def test_an_undecodable_output_halts_the_gateway_but_not_a_repair(day):
+    with pytest.raises(HaltError) as raised:
+        day.first.state.apply(output := frame(COUNT + 1, None, REPORT))
+    assert raised.value.problem.facts == {"position": output.position, "schema_id": REPORT}
     # The code of that time has decoded it, and has found no recipient.
     log = day.first.log
     log.insert(2, log[1]._replace(position=log[1].position + 8, schema_id=REPORT, value=None))

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -12,11 +12,13 @@ from sequencer.fix._connection import Connection
 from sequencer.fix._duties import Duties
 from sequencer.fix._entries import Entry
 from sequencer.fix._facts import Facts, SessionState
+from sequencer.fix._halts import Halts
 from sequencer.fix._handshake import NOT_FINALIZED, Handshake
 from sequencer.fix._mapping import Translator
 from sequencer.fix._metrics import events_in
 from sequencer.fix._publisher import Publisher
 from sequencer.fix._records import Agreed, Hold, NewDay, Record, Remainder, Removed, Step
+from sequencer.fix._rejects import Rejects
 from sequencer.fix._repair import repair
 from sequencer.fix._setup import Party, Setup, identity_of
 from sequencer.fix._state import FixState
@@ -61,7 +63,7 @@ class Acceptor:
         self.state = FixState(facts, translators, self)
         self.store = Store(directory)
         self.publisher = Publisher(link, self._rewind)
-        self.duties = Duties(self)
+        self.duties, self.rejects, self.halts = Duties(self), Rejects(self), Halts(self)
         self.connections: dict[str, Connection] = {}
         self.handshakes: dict[Handshake, bool] = {}
         self.waiting: dict[Connection, None] = {}
@@ -107,7 +109,8 @@ class Acceptor:
             self.counts.update((record.name, event) for event in events_in(record))
         if self.link.role_epoch and record.name in self.state.sessions:
             self._log_change(record, self.state.sessions[record.name])
-        if (connection := self.connections.get(record.name)) is None:
+        connection = self.connections.get(record.name)
+        if connection is None or (isinstance(record, Step) and record.settles):
             return
         if isinstance(record, Step) and record.connection == connection.id:
             if record.kind != "plain":
@@ -168,6 +171,7 @@ class Acceptor:
         if role_epoch != self._role_epoch:
             self._role_epoch = role_epoch
             self.publisher.settle()
+            self.halts.forget()
         is_lacking = self.state.doubts or any(files.trouble for files in self.store.days.values())
         now_ns, before_ns = self.clocks()[1], self._stepped_aside_ns
         if is_lacking and (before_ns is None or now_ns >= before_ns + _OFFER_EVERY_NS):
@@ -200,6 +204,8 @@ class Acceptor:
         self.publisher.tick(steady_ns)
         if may_speak := link.may_speak:
             self.duties.run()
+            self.rejects.run()
+            self.halts.tick(steady_ns)
         self._wake()
         for connection in list(self.connections.values()):
             connection.tick(may_speak=may_speak)
@@ -273,6 +279,12 @@ class Acceptor:
         exists = any(one[0] >= sent_below for one in session.unsent.entries[-1:])
         return Remainder(sent_below, exists or self.publisher.in_flight[session.name] > 0)
 
+    def answers_of(self, name: str) -> Collection[int]:
+        """Return the schema ids of the messages that the mapping of a session sends."""
+        session = self.state.sessions.get(name)
+        translator = None if session is None else self.translators.get(session.terms.mapping)
+        return () if translator is None else translator.senders
+
     def linger(self, transport: asyncio.Transport, seconds: float) -> None:
         """Give the counterparty time to read the rest and close its side."""
         self._lingering[transport] = self.clocks()[1] + int(seconds * 1e9)
@@ -291,6 +303,7 @@ class Acceptor:
         self.link.spawn(raise_it())
 
     def _rewind(self) -> None:
+        self.rejects.rewind()
         for connection in self.connections.values():
             connection.rewind()
 

@@ -102,6 +102,11 @@ class Connection(asyncio.Protocol):
         wanted = self._session.wanted(self._state.next_out)
         return self._state.next_out - wanted if wanted else 0
 
+    @property
+    def is_opening(self) -> bool:
+        """Whether the answer to its Logon is not in the log yet."""
+        return self._session.is_opening
+
     # Events of the socket.
 
     def data_received(self, data: bytes) -> None:
@@ -257,6 +262,11 @@ class Connection(asyncio.Protocol):
             result = translator.receive(message, terms.counterparty)
             if result is None or isinstance(result, FixMessage):
                 replies = encode(result, self._dictionary)
+            elif (blocked := self._acceptor.halts.blocked) and (
+                terms.mapping,
+                translator.schema_id(result),
+            ) in blocked:
+                raise Refuse("The service has halted. The message has no effect.", reason=NOT_AVAILABLE)
             elif publisher.refusal_of(result, self._clocks()[1]):
                 replies = [
                     self._session.refusal(NOT_AVAILABLE, "The service does not accept this message now.")

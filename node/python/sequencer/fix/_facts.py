@@ -96,6 +96,15 @@ class SessionState(msgspec.Struct, kw_only=True):
         return self.changes[-1].terms
 
 
+class Unsettled(msgspec.Struct, frozen=True, array_like=True):
+    """A notice about a command, which may be the order of a counterparty."""
+
+    position: Position
+    cause: Position
+    service: int
+    is_skip: bool
+
+
 class Facts(msgspec.Struct, kw_only=True):
     """The content of a snapshot."""
 
@@ -109,6 +118,8 @@ class Facts(msgspec.Struct, kw_only=True):
     removed_ns: int = 0
     """When a session was last removed. A new one may have its counterparty."""
     restore: LastRestore = msgspec.field(default_factory=LastRestore)
+    notices: list[Unsettled] | msgspec.UnsetType = msgspec.UNSET
+    """The notices that no step has settled, oldest first. Without any, a snapshot equals that of release 0.3.0."""
 
 
 def last_restore(restore: Restore, record_ns: int) -> LastRestore:

@@ -22,7 +22,7 @@ from sequencer.fix._mapping import Mapping, Translator, translators_of
 from sequencer.fix._metrics import metrics_of, read_values
 from sequencer.fix._requests import KIND
 from sequencer.fix._setup import Setup, Stamps, read_stamps
-from sequencer.gateway import DemoteReason, Gateway, LogMessage, Note
+from sequencer.gateway import DemoteReason, Gateway, LogMessage, Note, Notice
 from sequencer.gateway.loader import read_config
 from sequencer.state_machine import MisuseError
 
@@ -46,11 +46,16 @@ class FixGateway(Gateway):
     needs_history = False
     config_type = FixConfig
     request_kind = KIND
+    _uncompared = ("notices",)
     _translators: ClassVar[dict[int, Translator]] = {}
 
     def __init_subclass__(cls) -> None:
         cls._translators = translators_of(cls.mappings, f"{cls.__qualname__}.mappings")
-        cls.messages = (Note, *dict.fromkeys(one for it in cls._translators.values() for one in it.classes))
+        cls.messages = (
+            Note,
+            Notice,
+            *dict.fromkeys(one for it in cls._translators.values() for one in it.classes),
+        )
 
     def __init__(self, config: msgspec.Struct | None = None) -> None:
         super().__init__(config)
@@ -87,7 +92,7 @@ class FixGateway(Gateway):
             self.link.spawn(self._keep_reloading())
 
     def on_log_message(self, message: LogMessage) -> None:
-        """Apply a record, a command or an output."""
+        """Apply a record, a command, an output or a notice."""
         self._acceptor.state.apply(message)
 
     def on_batch_end(self) -> None:

@@ -116,6 +116,7 @@ class Translator:
     """Calls the methods of one version of a mapping.
 
     Attributes:
+        commands: Schema id of each class of commands.
         receivers: Methods by name or MsgType of the message.
         senders: Methods by schema id, in the order of their names.
         classes: Commands and outputs.
@@ -127,7 +128,7 @@ class Translator:
     def __init__(self, mapping: type[Mapping]) -> None:
         _check_class(mapping)
         self.name, self.version, self._mapping = mapping.__qualname__, mapping.version, mapping()
-        self._commands = {one: schema_of(one, f"{self.name}.commands").schema_id for one in mapping.commands}
+        self.commands = {one: schema_of(one, f"{self.name}.commands").schema_id for one in mapping.commands}
         self.receivers: dict[str, Callable[[FixMessage, Counterparty], object]] = {}
         self.senders: dict[int, list[Sender]] = {}
         self.classes = list(mapping.commands)
@@ -171,10 +172,10 @@ class Translator:
 
     def schema_id(self, command: msgspec.Struct) -> int:
         """Return the schema id of a command that this mapping has returned."""
-        return self._commands[type(command)]
+        return self.commands[type(command)]
 
     def _command(self, result: object) -> msgspec.Struct | None:
-        if result is None or (isinstance(result, msgspec.Struct) and type(result) in self._commands):
+        if result is None or (isinstance(result, msgspec.Struct) and type(result) in self.commands):
             return result
         raise MisuseError(
             f"a method has returned a {type(result).__qualname__}; return one command of a class in `commands`",

@@ -78,6 +78,10 @@ _FAMILIES: Final = {
     "mapping_errors": _counter(
         f"Failures of the mapping on an incoming message, or in `on_disconnect`.{_RARE}"
     ),
+    "unrejected_notices": _counter(
+        "Notices that no counterparty is told of: for a cancel on disconnect, or with an empty `session` for a command "
+        f"that the log no longer has.{_RARE}"
+    ),
     "config_is_ignored": _gauge(
         "Whether the gateway's files are invalid, or it is active and terms in them are not in force."
     ),

@@ -73,6 +73,11 @@ class Step(_Record, frozen=True, tag=3):
     replies: tuple[Encoded, ...]
     remainder: Remainder | None = None
     """Only for a reset."""
+    settles: int = 0
+    """Position of a notice. This step has its reject, if it needs one, and all earlier notices are settled too.
+
+    Such a step belongs to no connection. Without a reject, it has an empty name.
+    """
 
 
 class Mark(_Record, frozen=True, tag=4):

@@ -4,16 +4,18 @@ Invariants 1 to 3 of docs/internals/fix.md are kept here: an outgoing message ge
 an incoming number counts with its command, and a gateway that cannot compute a session's messages says so.
 """
 
+import bisect
 import logging
 from collections.abc import Mapping
 from typing import Final, Protocol, assert_never
 
+import msgspec
+
 from sequencer._native import FixDictionary
 from sequencer.client import Restore
-from sequencer.errors import FailedError
 from sequencer.fix._dictionary import unpack
 from sequencer.fix._entries import Entry, encode_entry
-from sequencer.fix._facts import Change, Facts, SessionState, last_restore
+from sequencer.fix._facts import Change, Facts, SessionState, Unsettled, last_restore
 from sequencer.fix._mapping import Sender, Translator, encode
 from sequencer.fix._records import (
     Agreed,
@@ -32,7 +34,8 @@ from sequencer.fix._records import (
 )
 from sequencer.fix._reset_guard import shows_reset
 from sequencer.fix._unsent import Unsent, with_poss_resend
-from sequencer.gateway import LogMessage, Note
+from sequencer.gateway import LogMessage, Note, Notice
+from sequencer.gateway._decoding import HaltError
 from sequencer.state_machine import schema_of
 from sequencer.types import FrameKind, Position
 
@@ -79,6 +82,7 @@ class FixState:
         self._schemas = {
             schema_of(one, it.name).schema_id for it in translators.values() for one in it.classes
         }
+        self._commands = {one for it in translators.values() for one in it.commands.values()}
         self._dictionaries: dict[str, FixDictionary] = {}
         self._routes: dict[int, list[tuple[Sender, dict[str, list[SessionState]]]]] | None = None
         for session in self.sessions.values():
@@ -94,13 +98,19 @@ class FixState:
         """Apply the next message of the log.
 
         Raises:
-            FailedError: It may be for a counterparty, and cannot be decoded.
+            HaltError: It may be for a counterparty, and cannot be decoded.
             UnsupportedError: It is a record of a newer release.
         """
         facts, value = self.facts, message.value
         if type(value) is Note:
             facts.time_ns = message.timestamp_ns
             self.apply_record(decode_record(value, message.position), message)
+            return
+        if type(value) is Notice:
+            if value.schema_id in self._commands and self.sessions:
+                facts.notices = facts.notices or []
+                is_skip = value.reason == "skipped"
+                facts.notices.append(Unsettled(message.position, message.cause, message.source_id, is_skip))
             return
         if (announced := facts.announced) is not None and message.kind is FrameKind.MESSAGE:
             mark = announced[0]
@@ -115,11 +125,8 @@ class FixState:
         routes = self._routes if self._routes is not None else self._find_routes()
         for sender, recipients in routes.get(message.schema_id, ()):
             if (value := message.value) is None:
-                raise FailedError(
-                    f"The FIX gateway cannot decode the message of schema {message.schema_id} at position "
-                    f"{message.position}. Skipping it would shift the numbers of a session. Its log says why. "
-                    "Deploy classes that decode each version in the log; it continues here."
-                )
+                why = "skipping it would shift the numbers of a FIX session. An earlier warning has the cause"
+                raise HaltError(message.position, message.schema_id, why)
             for session in recipients.get(str(getattr(value, sender.to)), ()):
                 if session.name not in self.doubts:
                     self._send(session, sender, message)
@@ -162,6 +169,9 @@ class FixState:
         if isinstance(record, Mark):
             self._announce(record, message)
             return
+        if isinstance(record, Step) and record.settles and (notices := self.facts.notices):
+            del notices[: bisect.bisect_right(notices, record.settles, key=lambda one: one.position)]
+            self.facts.notices = notices or msgspec.UNSET
         if isinstance(record, Agreed):
             self._agree(record, message.position, message.timestamp_ns)
         elif isinstance(record, Check):

@@ -26,6 +26,11 @@ def with_poss_resend(body: bytes) -> bytes:
     return body if b"\x0197=" in b"\x01" + body else b"97=Y\x01" + body
 
 
+def without_ref_seq_num(body: bytes) -> bytes:
+    """Remove RefSeqNum from a reject, because that number may mean another message by now."""
+    return _REF_SEQ_NUM.sub(b"", body, 1)
+
+
 class Unsent(msgspec.Struct, array_like=True):
     """The application messages of a day that may not have been sent, oldest first."""
 
@@ -60,9 +65,9 @@ class Unsent(msgspec.Struct, array_like=True):
         return self.entries[count - 1][0] if count else 0
 
     def again(self) -> tuple[Encoded, ...]:
-        """Return the messages for new numbers. A reject loses its RefSeqNum, which may then mean another message."""
+        """Return the messages for new numbers."""
         return tuple(
-            (code, with_poss_resend(_REF_SEQ_NUM.sub(b"", body, 1) if code == b"j" else body))
+            (code, with_poss_resend(without_ref_seq_num(body) if code == b"j" else body))
             for *_, code, body in self.entries
         )
 

@@ -1,0 +1,67 @@
+"""No order and no report vanishes between a FIX gateway and its service. Nodes, processes and sockets are real."""
+
+import json
+import re
+
+from sequencer.cli.app import run
+from support.fix.fussy import ACME, order
+from support.fix.operation import log_on, receive, session
+from support.fix.venue import IN_LINE, run_venue
+from support.processes.dev_cluster import wait_for
+
+DESK, WIDE, NARROW = (f"support.fix.fussy:{name}" for name in ("Desk", "WideGateway", "NarrowGateway"))
+
+
+def answer(peer, client_id, lots=1):
+    """Send an order, and return the type of its answer and the reason of a reject."""
+    peer.send(order(client_id, lots))
+    found = peer.receive()
+    assert client_id in (found.get(11), found.get(379)), found
+    return found.type, found.get(380)
+
+
+def test_each_order_that_does_not_run_gets_one_reject_also_from_the_next_gateway(tmp_path):
+    with run_venue(tmp_path, ACME, gateway=WIDE, machine=DESK) as venue:
+        first, cluster = venue.active(), venue.cluster
+        first.wait_for_text("FIX session acme: has new terms")
+        with log_on(venue, "acme") as peer:
+            assert answer(peer, "runs") == ("8", None)
+            assert answer(peer, "not-even-for-its-own-class", 1001) == ("j", "0")
+            assert answer(peer, "unread", 101) == ("j", "0")
+            peer.send(order("poison", 0))
+            first.wait_for_text("A service has halted")
+            assert answer(peer, "during") == ("j", "4")
+        first.kill()
+        venue.replica.wait_for_text("service skip desk")
+        position = re.search(r"service skip desk (\d+)", venue.replica.text())[1]
+        access = ["--connect", ",".join(cluster.addresses.values()), "--cluster", cluster.name]
+        assert run(["service", "skip", "desk", position, *access]) == 0
+        wait_for(lambda: session(venue, "acme").next_out == 7 or None, "the number of the last reject")
+        with log_on(venue, "acme", next_out=peer.next_out) as peer:
+            peer.send("35=2|7=2|16=6")
+            assert receive(peer, "8")[11] == "runs"
+            rejects = [receive(peer, "j") for _ in range(4)]
+            assert [(one.number, one[45]) for one in rejects] == [(3, "3"), (4, "4"), (5, "6"), (6, "5")]
+            assert answer(peer, "after") == ("8", None)
+            assert session(venue, "acme").next_out == 9
+
+
+def test_a_gateway_halts_at_a_report_that_it_cannot_decode_and_its_successor_sends_it(tmp_path):
+    with run_venue(tmp_path, ACME, gateway=NARROW, machine=DESK, names=("a",)) as venue:
+        narrow = venue.active()
+        narrow.wait_for_text("FIX session acme: has new terms")
+        with log_on(venue, "acme") as peer:
+            peer.send(order("short"), order("too-long"))
+            assert [receive(peer, "8")[11], peer.receive()] == ["short", None]
+        narrow.wait_for_text("cannot decode the message")
+        position = re.search(r"at position (\d+)", narrow.text())[1]
+        role = json.loads(venue.probe("a", "/role"))
+        assert (role["state"], role["is_active"], venue.probe("a", "/healthz")) == ("halted", False, "halted")
+        assert position in venue.probe("a", "/readyz") and position in venue.probe("a", "/startedz")
+        assert 'name="a",state="halted"} 1.0' in venue.probe("a", "/metrics")
+        assert narrow.stop() == 0
+
+        venue.start("a", gateway=WIDE).wait_for_text(IN_LINE, 2)
+        with log_on(venue, "acme", next_out=peer.next_out) as peer:
+            peer.send("35=2|7=3|16=3")
+            assert receive(peer, "8")[11] == "too-long"
