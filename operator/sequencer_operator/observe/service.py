@@ -42,6 +42,7 @@ from sequencer_operator.plan.permissions import (
     service_permissions,
 )
 from sequencer_operator.plan.service.command import METRICS_PORT
+from sequencer_operator.plan.service.first_start import first_finalization_by
 from sequencer_operator.plan.service.rollback import is_rollback_open
 from sequencer_operator.plan.service.rollout import all_references
 from sequencer_operator.plan.service.verdicts import as_query, canary_gates
@@ -101,6 +102,8 @@ async def observe_service(
         is_cluster_restarting=cluster is not None and cluster.status.phase == "Restarting",
         election_timeout_ms=0 if cluster is None else cluster.spec.consensus.election_timeout_ms,
     )
+    if cluster is not None and identity is not None and facts.outdated_at is not None:
+        facts = replace(facts, finalization_by=first_finalization_by(cluster, identity, facts.outdated_at))
     facts = replace(facts, references=await read_references(api, namespace, all_references(facts), secret))
     if spec.state.type is StateType.CLAIM and cluster is not None and identity is not None:
         replicas = (one for one in objects["Pod"] if _has_claim(one))

@@ -451,6 +451,8 @@ class ServiceFacts:
     """Whether that resource is being deleted."""
     cluster_version: int = 1
     """Version of that cluster, according to its leader."""
+    finalization_by: datetime | None = None
+    """Time until which a new service waits for the first finalization of that cluster; None if it does not."""
     is_log_closed: bool = False
     """Whether that cluster was replaced or closed."""
     are_gateways_off: bool = False

@@ -203,6 +203,15 @@ def test_no_pod_is_created_before_the_announcement(kind, first, names):
         assert (judge_service(facts).phase, versions.condition(facts, "Ready").reason) == ("Pending", reason)
 
 
+def test_a_new_service_waits_for_the_first_finalization_of_a_new_cluster_but_not_for_ever():
+    facts = new(versions.OLD, cluster_version=1)
+    waiting = replace(facts, finalization_by=facts.now + timedelta(seconds=1))
+    assert steps(waiting) == []
+    assert "once all members of the new cluster are ready" in versions.condition(waiting, "Ready").message
+    for change in ({"cluster_version": 5}, {"finalization_by": facts.now}, {"log": versions.LOG}):
+        assert steps(replace(waiting, **change)) == ["pods"]
+
+
 def test_what_has_run_announces_no_name_again():
     assert steps(running(**TOGETHER)) == []
     assert steps(replace(running(**TOGETHER), set=None, pods=())) == ["pods"]

@@ -40,6 +40,7 @@ from sequencer_operator.plan.service.announcement import (
 )
 from sequencer_operator.plan.service.canary import canary_claims, judge_active, judge_canary
 from sequencer_operator.plan.service.drills import drill_claims
+from sequencer_operator.plan.service.first_start import awaits_finalization
 from sequencer_operator.plan.service.gateway_canary import (
     gateway_canary_claims,
     is_unproved,
@@ -73,7 +74,7 @@ def plan_service(facts: ServiceFacts) -> list[Action]:
     if facts.spec.paused or facts.identity is None:
         return []
     actions = plan_finalizer(facts)
-    if facts.awaits_permissions or awaits_announcement(facts):
+    if facts.awaits_permissions or awaits_announcement(facts) or awaits_finalization(facts):
         return actions
     actions += plan_announcement(facts)
     for manifest in service_objects(facts):
@@ -332,6 +333,10 @@ def _claims(
     if facts.awaits_permissions:
         rest += (
             f"; the members do not have the permissions of this service yet: see `kubectl describe seq {ref}`"
+        )
+    elif awaits_finalization(facts):
+        rest += (
+            f"; they start once all members of the new cluster are ready: see `kubectl describe seq {ref}`"
         )
     if ready and not is_answering:
         count += ", and none is active yet (the log decides which one becomes active)"
