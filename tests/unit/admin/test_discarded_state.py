@@ -77,8 +77,9 @@ def test_a_rewind_is_refused_if_the_store_has_lost_what_it_had_reported(desk, fo
 
 
 def test_a_store_that_hangs_counts_for_nothing_and_hides_no_other_one(desk):
-    promote_and_trim(desk, 100)
     silent = desk.cluster.scheduler.stores["s3://silent"] = MemoryStore()
+    desk.settings = {"stores": ("s3://silent", URL)}
+    promote_and_trim(desk, 100)
     silent.before_request = hang
 
     def with_stores(*stores):

@@ -1,7 +1,7 @@
 """Reads the log from object stores, and uses another store if one of them has a damaged copy."""
 
 import logging
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from sequencer._anchors import OTHER_HISTORY, Anchor, anchor_at
 from sequencer._log_piece import LogPiece
@@ -22,11 +22,19 @@ _LOG = logging.getLogger(__name__)
 class ArchivedLog:
     """Log of one cluster in several stores, from one position to another.
 
+    Args:
+        order: Returns the stores in the order in which `open` tries them.
+
     Attributes:
         is_open: Whether `read` returns more of it.
     """
 
-    def __init__(self, archives: Sequence[LogArchive]) -> None:
+    def __init__(
+        self,
+        archives: Sequence[LogArchive],
+        order: Callable[[Sequence[LogArchive]], Sequence[LogArchive]] = tuple,
+    ) -> None:
+        self._order = order
         self._archives = tuple(archives)
         self._damaged: set[LogArchive] = set()
         self._archive: LogArchive | None = None
@@ -37,7 +45,7 @@ class ArchivedLog:
 
     def has(self, position: Position, upto: Position) -> bool:
         """Return whether a store lists the log between two positions. This does not disturb a `read`."""
-        return ArchivedLog(self._archives).open(position, upto)
+        return ArchivedLog(self._archives, self._order).open(position, upto)
 
     def first(self, upto: Position) -> Position | None:
         """Return the earliest position at which `open` succeeds. This lists the whole log.
@@ -61,7 +69,7 @@ class ArchivedLog:
                 another frame in the place of `after`.
         """
         self._position, self._upto, self.is_open = position, upto, False
-        for archive in self._archives:
+        for archive in self._order(self._archives):
             if archive in self._damaged:
                 continue
             facts = {"store": str(archive.store.location), "start": position, "end": upto}

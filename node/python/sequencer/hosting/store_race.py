@@ -13,6 +13,7 @@ from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import Future
 from typing import Any, Final, TypeVar
 
+from sequencer.backup import LogArchive
 from sequencer.environment import Environment
 from sequencer.errors import SequencerError, UnavailableError
 from sequencer.object_store import ObjectStore
@@ -48,6 +49,14 @@ def answering(
         except TimeoutError:
             _LOG.warning("a store is left out", extra={"facts": {"store": str(store_of(one).location)}})
     return [one for one, future in zip(users, futures, strict=True) if future.done()]
+
+
+def silent_last(archives: Sequence[LogArchive]) -> Sequence[LogArchive]:
+    """Return the logs of some stores; those that do not answer soon come last."""
+    if len(archives) < 2:
+        return archives
+    quick = answering(archives, lambda one: one.store, LogArchive.has_log)
+    return sorted(archives, key=lambda one: one not in quick)
 
 
 def first_answer(

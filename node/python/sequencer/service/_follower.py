@@ -346,10 +346,15 @@ class Follower:
         """Continue from a stored snapshot, or with stored log."""
         at, is_restoring = self._reader.position, self.stage is Stage.RESTORING
         needs_old_log = self.takeover.restart.upto is not None or self._needs_old_log or self.dispute
-        if not needs_old_log and self._snapshots.recover(to):
+        has_state = self.kernel.position > 0 or is_restoring
+        # A silent store is awaited only if the other ones have neither a snapshot nor the log.
+        may_omit = has_state and len(self._snapshots.stores) > 1
+        if not needs_old_log and self._snapshots.recover(to, may_omit=may_omit):
             self.restart()
-        elif self._reader.bridge(to, has_state=self.kernel.position > 0 or is_restoring):
+        elif self._reader.bridge(to, has_state=has_state):
             return
+        elif may_omit and not needs_old_log and self._snapshots.recover(to):
+            self.restart()
         elif is_restoring:
             self._on_missing_log(lost_base_error(self._settings, to, at))
         else:

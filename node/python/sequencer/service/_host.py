@@ -28,6 +28,7 @@ from sequencer.canary import Expectation, OutsideGate
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import SequencerError, SubscriptionEndedError
 from sequencer.hosting.exports import LoggedExport
+from sequencer.hosting.store_race import silent_last
 from sequencer.hosting.uploads import Uploads
 from sequencer.service._bad_input_log import BadInputLog
 from sequencer.service._canary import Canary
@@ -137,7 +138,7 @@ class Host(ReplicaView):
         self.records = RecordSender(native, settings)
         self._declaration = Declaration(native, settings, machines, keeper.previous)
         archived = archived or ArchivedLog(
-            [LogArchive(one, cluster=settings.cluster) for one in keeper.stores]
+            [LogArchive(one, cluster=settings.cluster) for one in keeper.stores], silent_last
         )
         history = HistoryRequest(native, settings, archived)
         self.requests = LeaderRequests(

@@ -104,14 +104,14 @@ class SnapshotLoader:
             skips, upto, base, is_doubtful=is_doubtful, uses_stores=True, is_agreed=is_agreed
         )
 
-    def recover(self, at_least: Position) -> bool:
+    def recover(self, at_least: Position, *, may_omit: bool) -> bool:
         """Fetch a snapshot of this position or a later one; see `ReplicaSnapshots.recover`."""
         if self._checked_to is not None and self._checked_to >= at_least:
             # The next start uses the newest snapshot. It may be unusable, so this is tried once.
             self._checked_to = Position(0)
             return True
         downloads = self._saved.downloads
-        if next(downloads.fetch(at_least=at_least), None) is not None:
+        if next(downloads.fetch(at_least=at_least, may_omit=may_omit), None) is not None:
             return True
         if (trouble := downloads.trouble) is not None:
             raise UnavailableError(

@@ -269,8 +269,11 @@ class ReplicaSnapshots:
         """Create another kernel that continues an export; see `Kernel.continue_from`. It uses no file and no thread."""
         return self._loader.continue_from(export, epoch=epoch, number=number, skips=skips)
 
-    def recover(self, at_least: Position) -> bool:
+    def recover(self, at_least: Position, *, may_omit: bool = False) -> bool:
         """Fetch a snapshot of this position or a later one, which the next `begin` uses.
+
+        Args:
+            may_omit: Whether to leave out stores that do not answer soon.
 
         Returns:
             Whether there is one.
@@ -279,7 +282,7 @@ class ReplicaSnapshots:
             UnavailableError: There is none in the stores that can be read, but others cannot be read.
             StorageError: The directory cannot be written.
         """
-        return self._loader.recover(at_least)
+        return self._loader.recover(at_least, may_omit=may_omit)
 
     def need(self, position: Position | None) -> None:
         """Retain the newest snapshot up to a position; None releases it."""
