@@ -15,7 +15,10 @@ from sequencer.service import Mode
 from sequencer.service._divergence import DivergenceError
 from sequencer.types import FrameKind
 from support.machines.bank import Bank, FragileTill, Till, WrongTill
+from support.stepped.cluster import SteppedCluster
 
+# Up to this cluster version, a skip counts only where the handler fails, and the leader accepts any.
+NOT_STRICT = 4
 CHECKED = {"check_code": True, "snapshot_bytes": 4096}
 
 
@@ -49,7 +52,7 @@ def test_wrong_code_ends_and_sends_nothing(tmp_path: Path) -> None:
 
 
 def test_code_that_fails_at_a_past_message_stays_unchecked_after_a_restart_and_a_skip(tmp_path):
-    bank = Bank(tmp_path)
+    bank = Bank(tmp_path, SteppedCluster(cluster_version=NOT_STRICT))
     with bank.replica(Till, 1, version=1, **CHECKED) as host:
         past = bank.deposit(13)
         bank.run(host)
@@ -119,7 +122,7 @@ def test_code_is_recorded_when_it_is_accepted(tmp_path: Path) -> None:
 
 
 def test_corrected_code_does_not_answer_a_skipped_message_while_a_copy_computes_its_digest(tmp_path):
-    bank = Bank(tmp_path)
+    bank = Bank(tmp_path, SteppedCluster(cluster_version=NOT_STRICT))
     bank.deposit(10)
     bank.skip(bank.deposit(13))
     with bank.replica(FragileTill, 1, version=1) as host:
@@ -134,6 +137,22 @@ def test_corrected_code_does_not_answer_a_skipped_message_while_a_copy_computes_
         bank.run(host)
     assert bank.balances() == [10]
     with bank.replica(FragileTill, 2, version=1, **CHECKED) as host:
+        bank.deposit(1)
+        bank.run(host)
+    assert bank.balances() == [10, 11]
+
+
+def test_corrected_code_passes_the_check_at_a_message_whose_skip_is_final(tmp_path):
+    bank = Bank(tmp_path)
+    bank.deposit(10)
+    poison = bank.deposit(13)
+    with bank.replica(FragileTill, 1, version=1) as host:
+        bank.run(host)
+        bank.skip(poison)
+        bank.run(host)
+        bank.mark()
+        bank.run(host)
+    with bank.replica(Till, 2, version=1, **CHECKED) as host:
         bank.deposit(1)
         bank.run(host)
     assert bank.balances() == [10, 11]
