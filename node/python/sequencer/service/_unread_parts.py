@@ -76,24 +76,28 @@ class UnreadParts:
 
     def take(self) -> tuple[LogPiece | SequencerError, Position]:
         """Return the next slice with its commit position, or the end. A slice has a frame unless its part has none."""
-        (first, commit), start = self._queue[0], self._taken
+        first, commit = self._queue[0]
         if not isinstance(first, LogPiece):
             return self._queue.popleft()
-        frames, end = first.frames, len(first.frames)
+        if not self._taken and (size := len(first.frames)) <= self.slice_bytes:
+            self._was_cut = False
+            self._bytes -= size
+            return self._queue.popleft()
+        frames, start, end = first.frames, self._taken, len(first.frames)
         self._was_cut = end - start > self.slice_bytes
         if self._was_cut:
             end = start
             while end - start < self.slice_bytes:
                 end += frame_size(frames, end)
         self._taken, self._bytes = end, self._bytes - (end - start)
-        if end - start < len(frames):
-            term = self._term if start else first.term_before
-            first = piece_at(Position(first.at + start), term, frames[start:end])
-            self._term = last_term(first)
         if end == len(frames):
             self._queue.popleft()
             self._taken = 0
-        return first, commit
+        part = piece_at(
+            Position(first.at + start), self._term if start else first.term_before, frames[start:end]
+        )
+        self._term = last_term(part)
+        return part, commit
 
     def note(self, size: int, took_s: float) -> None:
         """Adapt the size of slices to the time that this much log has taken.
