@@ -165,7 +165,9 @@ class EngineView:
     @property
     def skipping(self) -> Skipping:
         """Where the engine stands with the skips of the log."""
-        return Skipping(*self._native.skipping()) if self.knows_strict else Skipping(False, 0, None, 0)
+        return (
+            Skipping(*self._native.skipping()) if self.knows_strict else Skipping(False, Position(0), None, 0)
+        )
 
     def pass_over(self, upto: Position) -> None:
         """Continue at a later position, because the log has no frames before it."""
