@@ -22,6 +22,7 @@ import msgspec
 
 from sequencer._anchors import OTHER_HISTORY, Anchor
 from sequencer._native import GatewayReader
+from sequencer._starts import STRICT_CLUSTER_VERSION
 from sequencer.catalogue.declaring import edge_part
 from sequencer.client import Batch, Client
 from sequencer.client._restores import restore_in
@@ -59,7 +60,6 @@ _LOG = logging.getLogger(__name__)
 _NOT_IN_LINE: Final = (GatewayState.STARTING, GatewayState.CANARY, GatewayState.HALTED)
 _STARTING_TURN_S: Final = 0.1
 _RECORDS_RESTORES: Final = 4
-_STRICT: Final = 5
 now_s: Final = partial(time.clock_gettime, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 """Returns seconds, which also advance while the process is stopped or the host sleeps.
 
@@ -95,7 +95,7 @@ class GatewayHost:
             gateway.messages,
             group_id(settings.group),
             self._role.holders,
-            lambda: self._role.cluster_version >= _STRICT,
+            lambda: self._role.cluster_version >= STRICT_CLUSTER_VERSION,
         )
         self._sorter = sorter = NoticeSorter(gateway, decoder, self._on_frame, self._look)
         target = (sorter, sorter) if decoder.reads_notices else (gateway, decoder)
