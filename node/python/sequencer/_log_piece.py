@@ -16,18 +16,9 @@ class LogPiece(NamedTuple):
     end: Position
     """Position of the next frame. Behind the log of an ancestor, there are no frames before it."""
 
-    @property
-    def previous_term(self) -> Term:
-        """The same as `term_before`."""
-        return self.term_before
-
     def decode(self) -> list[Frame]:
         """Verify and decode the frames."""
         return decode_frames(self.frames, at=self.at, previous_term=self.term_before)
-
-    def first_frame(self) -> bytes:
-        """Return the first frame, encoded; no bytes if there is none."""
-        return self.frames and self.frames[: self.decode()[0].end - self.at]
 
 
 def piece_at(at: Position, term_before: Term, frames: bytes) -> LogPiece:

@@ -408,6 +408,13 @@ def test_a_segment_that_its_node_takes_away_meanwhile_is_noticed(
         next(parts)
 
 
+def test_a_part_unpacks_into_the_three_fields_of_earlier_releases(recorded: LogWriter) -> None:
+    log = RecordedLog(recorded.directory)
+    part = log.part_at(log.start)
+    at, previous_term, frames = part
+    assert (at, previous_term, at + len(frames)) == (log.start, part.previous_term, part.end)
+
+
 def test_what_may_still_be_replaced_is_verified_again(recorded: LogWriter) -> None:
     *_, before_last, last = sorted(recorded.segments)
     recorded.write(synced=before_last)

@@ -66,7 +66,7 @@ def analyze_log(
         for part in log.stream(end, None if until is None else Position(until)):
             if not part.frames:
                 events.add_gap()
-            for frame in scan.add(part.at, part.term_before, part.frames):
+            for frame in scan.add(part.at, part.previous_term, part.frames):
                 events.add(frame)
             on_progress(end := part.end)
     except CorruptionError as error:

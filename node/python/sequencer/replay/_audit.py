@@ -257,9 +257,7 @@ class Audit:
         begin = logged.record.request if logged.record.place is ExportPlace.LOG else logged.at
         parts = log.between(self._survey, Position(begin), logged.end)
         found = [
-            one
-            for at, _, frames, _ in parts
-            for one in reader.read(read_records(frames, at, service=service))
+            one for at, _, frames in parts for one in reader.read(read_records(frames, at, service=service))
         ]
         return found[-1].load()
 

@@ -24,7 +24,7 @@ from sequencer.errors import (
     SubscriptionEndedError,
     UnavailableError,
 )
-from sequencer.replay._earlier_log import EarlierLog, split_part
+from sequencer.replay._earlier_log import EarlierLog, Part, split_part
 from sequencer.replay._log_history import LogHistory, Scanned, Survey
 from sequencer.types import Position
 
@@ -105,20 +105,20 @@ class ClusterLog(LogHistory):
     def _scan_recent(self, begin: Position, until: Position | None) -> Iterator[Scanned]:
         return map(Scanned.of, self._read(begin, until))
 
-    def _recent_parts(self, survey: Survey) -> Iterator[LogPiece]:
+    def _recent_parts(self, survey: Survey) -> Iterator[Part]:
         return self._committed_parts(max(survey.begin, self.start), survey.end)
 
-    def _committed_parts(self, begin: Position, until: Position) -> Iterator[LogPiece]:
+    def _committed_parts(self, begin: Position, until: Position) -> Iterator[Part]:
         # A part without frames would mark a restore.
         return (part for part in self._read(begin, until) if part.frames) if begin <= until else iter(())
 
-    def _stream_recent(self, begin: Position, until: Position | None) -> Iterator[LogPiece]:
+    def _stream_recent(self, begin: Position, until: Position | None) -> Iterator[Part]:
         return (part for part in self._read(begin, until) if part.frames)
 
-    def _recent_part(self, position: Position) -> LogPiece | None:
+    def _recent_part(self, position: Position) -> Part | None:
         return next(self._read(position, None))
 
-    def _read(self, begin: Position, until: Position | None) -> Iterator[LogPiece]:
+    def _read(self, begin: Position, until: Position | None) -> Iterator[Part]:
         """Return the log between two positions from the leader, in at least one part, which may be empty."""
         end = self.committed if until is None else until
         for option, position in (("from", begin), ("to", end)):
@@ -128,7 +128,8 @@ class ClusterLog(LogHistory):
                     path=option,
                 )
         try:
-            for part, _ in self._subscribe(begin, stores=self.earlier.stores):
+            for piece, _ in self._subscribe(begin, stores=self.earlier.stores):
+                part = Part.of(piece)
                 yield part if part.end <= end else split_part(part, max(begin, end), "to")[0]
                 if part.end >= end:
                     return

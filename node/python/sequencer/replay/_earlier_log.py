@@ -8,13 +8,44 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from sequencer._log_piece import LogPiece, piece_at
+from sequencer._log_piece import LogPiece
+from sequencer._native import Frame, decode_frames
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import ConfigError, SequencerError, StorageError
-from sequencer.types import Position
+from sequencer.types import Position, Term
 
 if TYPE_CHECKING:
     from sequencer.backup import LogArchive
+
+
+class Part(NamedTuple):
+    """Complete, consecutive frames of the log.
+
+    A part without frames marks a restore: the log continues at its position, and has no frames in between.
+    """
+
+    at: Position
+    previous_term: Term
+    """Term of the frame before the first one."""
+    frames: bytes
+
+    @classmethod
+    def of(cls, piece: LogPiece) -> "Part":
+        """Return the part with the frames of a piece. Programs unpack a part into its three fields."""
+        return cls(piece.at if piece.frames else piece.end, piece.term_before, piece.frames)
+
+    @property
+    def end(self) -> Position:
+        """Position of the next part."""
+        return Position(self.at + len(self.frames))
+
+    def decode(self) -> list[Frame]:
+        """Verify and decode the frames."""
+        return decode_frames(self.frames, at=self.at, previous_term=self.previous_term)
+
+    def first_frame(self) -> bytes:
+        """Return the first frame, encoded; no bytes if there is none."""
+        return self.frames and self.frames[: self.decode()[0].end - self.at]
 
 
 class _Stretch(NamedTuple):
@@ -112,10 +143,8 @@ class EarlierLog:
             path="from",
         )
 
-    def parts(self, begin: Position, until: Position | None = None) -> Iterator[LogPiece]:
+    def parts(self, begin: Position, until: Position | None = None) -> Iterator[Part]:
         """Return the log from one position to another, and at most to `end`.
-
-        A piece without frames marks a restore: the log continues at its position, and has no frames in between.
 
         Raises:
             ConfigError: As `require`; or no frame begins at `begin`, or none ends at `until`.
@@ -132,7 +161,7 @@ class EarlierLog:
             for part in self._read(one.archive, max(begin, one.first), min(until, one.end))
         )
 
-    def _read(self, archive: "LogArchive", begin: Position, until: Position) -> Iterator[LogPiece]:
+    def _read(self, archive: "LogArchive", begin: Position, until: Position) -> Iterator[Part]:
         from sequencer.backup import ArchivedLog
 
         # `begin` may lie inside of a frame, so the read starts with its object.
@@ -142,7 +171,7 @@ class EarlierLog:
         while at < until:
             if (piece := log.read()) is None:
                 raise StorageError(f"The stores no longer return the log at {at}. Try again.")
-            part = piece_at(piece.at if piece.frames else piece.end, piece.term_before, piece.frames)
+            part = Part.of(piece)
             if at < begin < piece.end:
                 part = split_part(part, begin, "from")[1]
             if until < piece.end:
@@ -179,10 +208,10 @@ class EarlierLog:
         return found
 
 
-def split_part(part: LogPiece, position: Position, option: str) -> tuple[LogPiece, LogPiece]:
+def split_part(part: Part, position: Position, option: str) -> tuple[Part, Part]:
     """Return the frames of a part before a position, and those from it on."""
     if position == part.at:
-        return piece_at(position, part.term_before, b""), part
+        return part._replace(frames=b""), part
     before = next((frame for frame in part.decode() if frame.end == position), None)
     if before is None:
         raise ConfigError(
@@ -190,9 +219,7 @@ def split_part(part: LogPiece, position: Position, option: str) -> tuple[LogPiec
             path=option,
         )
     size = position - part.at
-    return part._replace(frames=part.frames[:size], end=position), piece_at(
-        position, before.term, part.frames[size:]
-    )
+    return part._replace(frames=part.frames[:size]), Part(position, before.term, part.frames[size:])
 
 
 def _dev_stores(directory: Path) -> Sequence[str]:

@@ -173,7 +173,7 @@ class Run:
     def _run_once(self) -> bool:
         """Apply the log; return False if the replay must begin again."""
         scope = self._scope
-        for at, _, frames, _ in scope.log.between(scope.survey, self._start, self._until):
+        for at, _, frames in scope.log.between(scope.survey, self._start, self._until):
             for part, first in slices(scope, self.kernel, frames, at, self._cuts):
                 try:
                     self._apply(part, first)
@@ -240,7 +240,7 @@ class Run:
     def _compare_behind(self, stop: Position, until: Position) -> None:
         """Compare the outputs for inputs in front of a stop, which may enter the log behind it."""
         self._take_outbox()
-        for at, _, frames, _ in self._scope.log.between(self._scope.survey, stop, until):
+        for at, _, frames in self._scope.log.between(self._scope.survey, stop, until):
             self._pending.read(frames_of_service(frames, at, service=self._service))
         self._last_k |= self._pending.last_k
 
@@ -347,7 +347,7 @@ class Run:
             )
         elif first is not None:
             log = self._scope.log.between(self._scope.survey, self._start, self._until)
-            parts = ((decode(self._scope, kernel, frames, at)[0], frames, at) for at, _, frames, _ in log)
+            parts = ((decode(self._scope, kernel, frames, at)[0], frames, at) for at, _, frames in log)
             self._difference = explain(first, self._make_kernel(), parts, self._classes_in(first.epoch))
         return max(0, count - 1) if self._difference is not None else 0
 

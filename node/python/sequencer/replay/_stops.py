@@ -19,7 +19,7 @@ def find_skips(log: LogHistory, survey: Survey, service: int) -> dict[int, Posit
     found: set[int] = set()
     failed: set[int] = set()
     frames = survey.of(FrameKind.SKIP)
-    for at, previous_term, part, _ in log.parts(survey) if frames else ():
+    for at, previous_term, part in log.parts(survey) if frames else ():
         kinds = 1 << FrameKind.OUTPUT | 1 << FrameKind.SKIP
         inputs, _ = decode_inputs(
             part, at=at, previous_term=previous_term, kinds=kinds, schemas=frozenset(), service=service
@@ -58,7 +58,7 @@ def find_continuation(
             and frame.at < end
         ):
             return frame.at
-    for at, _, frames, _ in log.between(survey, position, end):
+    for at, _, frames in log.between(survey, position, end):
         for item in frames_of_service(frames, at, service=service):
             if item[KIND] == FrameKind.OUTPUT and item[CAUSE] >= position:
                 return Position(item[AT])

@@ -2,10 +2,9 @@
 
 from collections.abc import Iterator, Sequence
 
-from sequencer._log_piece import LogPiece
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import ConfigError
-from sequencer.replay._earlier_log import EarlierLog
+from sequencer.replay._earlier_log import EarlierLog, Part
 from sequencer.replay._log_history import LogHistory, Scanned, Survey
 from sequencer.types import Position, Term
 
@@ -60,8 +59,8 @@ class StoredLog(LogHistory):
         # No frame follows, so the term does not matter.
         yield Scanned(Term(0), [], 0, [], begin)
 
-    def _recent_parts(self, survey: Survey) -> Iterator[LogPiece]:
+    def _recent_parts(self, survey: Survey) -> Iterator[Part]:
         return iter(())
 
-    def _recent_part(self, position: Position) -> LogPiece | None:
+    def _recent_part(self, position: Position) -> Part | None:
         return None

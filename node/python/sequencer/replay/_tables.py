@@ -11,7 +11,6 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from sequencer._bodies import NO_SERVICE
-from sequencer._log_piece import LogPiece
 from sequencer._native import decode_inputs
 from sequencer.replay._columns import Columns
 from sequencer.state_machine import Input, schema_of
@@ -26,7 +25,7 @@ from sequencer.state_machine.inputs import (
     TIMESTAMP_NS,
 )
 from sequencer.state_machine.message_types import MessageTypes
-from sequencer.types import FrameKind
+from sequencer.types import FrameKind, Position, Term
 
 _LOG = logging.getLogger(__name__)
 
@@ -42,7 +41,7 @@ _Undecoded = Counter[tuple[type[msgspec.Struct], int]]
 
 
 def read_batches(
-    parts: Iterable[LogPiece],
+    parts: Iterable[tuple[Position, Term, bytes]],
     messages: Sequence[type[msgspec.Struct]],
     decimal_places: int | None,
 ) -> pa.RecordBatchReader:
@@ -66,13 +65,15 @@ def read_batches(
     return pa.RecordBatchReader.from_batches(_batch([], columns, _Undecoded()).schema, batches())
 
 
-def count_rows(parts: Iterable[LogPiece], messages: Sequence[type[msgspec.Struct]]) -> int:
+def count_rows(
+    parts: Iterable[tuple[Position, Term, bytes]], messages: Sequence[type[msgspec.Struct]]
+) -> int:
     """Return the number of rows that `read_batches` would return."""
     return sum(map(len, _rows(parts, frozenset(MessageTypes(messages).classes))))
 
 
-def _rows(parts: Iterable[LogPiece], schemas: frozenset[int]) -> Iterator[list[Input]]:
-    for at, term, frames, _ in parts:
+def _rows(parts: Iterable[tuple[Position, Term, bytes]], schemas: frozenset[int]) -> Iterator[list[Input]]:
+    for at, term, frames in parts:
         inputs, _ = decode_inputs(
             frames,
             at=at,
