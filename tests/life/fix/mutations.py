@@ -52,7 +52,7 @@ MUTATIONS = {
     # An incoming number counts with its command.
     "mark-counts-without-its-command": _mutation(
         "refusals",
-        1,
+        2,
         (f"{_STATE}._announce", "", "if mark.next_in: self.sessions[mark.name].next_in = mark.next_in"),
     ),
     "publishing-goes-on-behind-a-refusal": _mutation(
@@ -125,6 +125,9 @@ MUTATIONS = {
     ),
     "skipped-reports-are-not-noticed": _mutation(
         "one-sided reset", 2, ("sequencer.fix._reset_guard:ResetGuard.on_logon", "", "return")
+    ),
+    "gap-fill-counts-before-the-hold": _mutation(
+        "crowded reset", 6, (f"{_CONNECTION}.work", "self._guard.owed and", "False and")
     ),
     "buffers-count-as-delivered": _mutation(
         "deaf end", 0, (f"{_CONNECTION}.close", "self._delivery.sent_below = 0", "pass")

@@ -207,6 +207,13 @@ class Connection(asyncio.Protocol):
                 session.excuse(clocks[1] - self._paused_ns, clocks)
                 self._paused_ns = None
                 self._transport.resume_reading()
+            if self._guard.owed and session.is_resending and (first := session.wanted(self._state.next_out)):
+                # Invariant: this hold precedes the counterparty's next message, behind which no connection would see
+                # its reason again.
+                self._guard.on_resend(first)
+                if self._guard.reason:
+                    self._hold_unless_reset()
+                    continue
             if (event := session.poll(clocks)) is None:
                 if session.is_opening:
                     self._pause()
