@@ -822,10 +822,10 @@ _Why: TypeAlias = tuple[str, str, bool, bytes]
 # service (in a chain with the other ones), schema id and version of the message, whether it is a query, whether it
 # takes early answers, their schemas
 _Route: TypeAlias = tuple[int | tuple[int, Sequence[int]], int, int, bool, bool, Sequence[int]]
-# number and position of the message, schema id, schema version, payload, whether it ends the call
-_CallAnswer: TypeAlias = tuple[int, Position, int, int, bytes, bool]
-# position, service and schema id of an output
-_Link: TypeAlias = tuple[Position, int, int]
+# number and position of the message, schema id, schema version, payload, whether it ends the call, service, cause
+_CallAnswer: TypeAlias = tuple[int, Position, int, int, bytes, bool, int, Position]
+# position, service, schema id and cause of an output
+_Link: TypeAlias = tuple[Position, int, int, Position]
 _Event: TypeAlias = (
     # purpose, node, address
     tuple[Literal["connected"], _Purpose, NodeId, str]
@@ -985,6 +985,9 @@ class Client:
 
     def cancel_call(self, number: int) -> Position | None:
         """End a call without an event. Return the position of its message, if the call was waiting and knew it."""
+
+    def call_front(self, number: int) -> Position | None:
+        """Return the position of a waiting call's message, or of the end of its chain; None while it is unknown."""
 
     def lend(self) -> None:
         """Allow `call_directly` in any thread. The owner must not use the client until `take_back`."""

@@ -90,11 +90,50 @@ class NoAnswerError(SequencerError):
 
     Attributes:
         position: Position of the message; None if it is unknown whether or where the log contains it.
+        kind: Name of the reason, such as `service_halted`; empty after a timeout.
+        facts: Details of the reason, by name.
     """
 
-    def __init__(self, message: str, *, position: Position | None) -> None:
+    def __init__(
+        self,
+        message: str,
+        *,
+        position: Position | None,
+        kind: str = "",
+        facts: Mapping[str, object] | None = None,
+    ) -> None:
         super().__init__(message)
         self.position = position
+        self.kind = kind
+        self.facts: Mapping[str, object] = facts or {}
+
+
+class NotHandledError(NoAnswerError):
+    """A service has sent a notice: it has not handled the message of a call, or an output of its chain, and never will.
+
+    Other services may have acted on the message. For `Session.ask`, this error is a `RejectedError` too.
+
+    Attributes:
+        service: The service, as the caller has named it.
+        position: Position of the message. `facts["input"]` is that of the input, which differs in a chain.
+        reason: `skipped`, `undecodable`, `too_new`, `no_upcaster` or `no_answer`.
+    """
+
+    position: Position
+
+    def __init__(
+        self,
+        message: str,
+        *,
+        service: int | str,
+        position: Position,
+        reason: str,
+        kind: str = "not_handled",
+        facts: Mapping[str, object] | None = None,
+    ) -> None:
+        super().__init__(message, position=position, kind=kind, facts=facts)
+        self.service = service
+        self.reason = reason
 
 
 class ConfigError(SequencerError):

@@ -222,6 +222,56 @@ def test_a_chain_is_followed_only_through_services_that_the_caller_may_read(clus
     assert "divider. See `sequencer service status`. If all services are up to date, check that this" in text
 
 
+def test_calls_of_a_limited_identity_keep_their_answers_when_the_leader_dies(cluster: SecureCluster) -> None:
+    leader = cluster.leader()
+    followers = [node for node in cluster.configs if node != leader]
+
+    async def story() -> list[Quotient]:
+        addresses, tls = list(cluster.addresses.values()), cluster.certificates.write("desk")
+        async with AsyncClient(addresses, cluster=cluster.name, tls=tls) as desk:
+            session = await desk.open_session("desk/election")
+            call = partial(session.call, "divider", answer=Quotient, timeout_s=3 * WAIT_S)
+            await call(Divide(1, 1))
+            before = cluster.status(leader).positions.end
+            # The followers get the messages, but the leader never learns that.
+            for node in followers:
+                cluster.freeze(node)
+            try:
+                calls = asyncio.gather(*(call(Divide(number, 1)) for number in range(100)))
+                await asyncio.to_thread(
+                    wait_for,
+                    lambda: (
+                        (now := cluster.status(leader)).positions.end > before + 4800
+                        or not now.admits
+                        or None
+                    ),
+                    "the leader has the calls, or has stepped down",
+                )
+                cluster.kill(leader)
+            finally:
+                for node in followers:
+                    cluster.thaw(node)
+            return await calls
+
+    assert asyncio.run(story()) == list(map(Quotient, range(100)))
+    cluster.start(leader)
+    cluster.wait_until_all_agree()
+
+
+def test_a_limited_identity_learns_of_a_halt_but_not_its_reason(
+    cluster: SecureCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with client(cluster, "desk") as desk, desk.open_session("desk/halt") as session:
+        with pytest.raises(NoAnswerError) as raised:
+            session.call("divider", Divide(1, 0), Quotient, timeout_s=WAIT_S)
+        options = ("--connect", ",".join(cluster.addresses.values()), "--cluster", cluster.name)
+        monkeypatch.setenv("SEQUENCER_TLS_DIR", cluster.certificates.write("operator"))
+        assert sequencer("service", "skip", "divider", str(raised.value.position), *options).returncode == 0
+        assert session.call("divider", Divide(6, 2), Quotient, timeout_s=WAIT_S) == Quotient(3)
+    assert raised.value.kind == "service_halted"
+    assert "ZeroDivisionError" not in str(raised.value)
+
+
 def test_a_client_keeps_the_identity_that_the_variable_had_at_its_start(
     cluster: SecureCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -36,7 +36,7 @@ def test_each_call_gets_the_end_of_its_own_chain(tmp_path, seed):
                 if event[0] == "calls_answered":
                     found.extend((answer[0], route.read(answer, None)) for answer in event[1])
                 elif event[0] in ("chain_ended", "call_ended"):
-                    found.append((event[1], (event[3], event[4][1:])))
+                    found.append((event[1], (event[3], event[4][1:3])))
 
         cluster.program().run(take_events)
         for key in range(CALLS):

@@ -8,9 +8,13 @@
 //! 5. The subscription ends when there was no call for a while.
 //! 6. A call may name further services. Then each output that it gets is a further cause for all of them, and step 3 applies to all services and causes.
 //!    Outputs of other services are not followed: nothing would tell when they are complete, so the result would depend on timing.
+//! 7. An output without a schema is a notice or a failure. The caller gets it, but it is no part of a chain: that of a timer only shares the cause.
+//! 8. If an acknowledgement lacks the position, `position_search` finds it in the log.
 //!
 //! Invariant: the caller gets each answer once and in the order of the log, and no end of a call before all of its answers, however often frames are read.
 //! Invariant: the subscription begins only while the session is open, so the leader has proved that its log contains the acknowledged messages.
+
+mod position_search;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,7 +24,7 @@ use sequencer_wire::{Frame, Position};
 
 use crate::chain::{CHAIN_OUTPUTS_MAX, ChainEnd, ChainStop, Link};
 use crate::event::Event;
-use crate::session::{Session, State};
+use crate::session::{Opening, Session, State};
 
 /// Time without a call after which the subscription ends.
 const LINGER_NS: u64 = 5_000_000_000;
@@ -61,7 +65,7 @@ pub enum CallEnd {
     },
     /// Replaces the two reasons above for an acknowledged call with a chain.
     Chain(ChainEnd),
-    /// The message is in the log, but the leader no longer knows where.
+    /// The message is in the log, but the leader no longer knows where, and has trimmed or hides that part.
     PositionUnknown,
     /// The log cannot be read at the message.
     Unreadable(EndReason),
@@ -73,8 +77,12 @@ pub enum CallEnd {
 struct Call {
     expected: Expected,
     deadline_ns: Option<u64>,
-    /// `None` until the acknowledgement.
+    /// `None` until the acknowledgement, or the end of the search.
     position: Option<Position>,
+    /// Start of a frame that is not behind the message.
+    floor: Position,
+    /// Position of the newest output that was read, with or without a schema.
+    seen: Position,
     last_output: Option<Link>,
     /// Positions of the outputs of its chain, ascending.
     links: Vec<Position>,
@@ -89,6 +97,10 @@ struct Reader {
     horizon: Position,
     /// It has to begin again.
     is_stale: bool,
+    /// Records from this number on were first sent behind its request.
+    unsent: u64,
+    /// Opening up to which it searches for positions. It is stale meanwhile.
+    search: Option<Opening>,
 }
 
 /// Change of the subscription that the engine has to make.
@@ -106,6 +118,10 @@ pub(crate) struct Calls {
     calls: BTreeMap<u64, Call>,
     /// Numbers of the acknowledged calls, by each service and cause whose outputs may still follow.
     by_cause: BTreeMap<(u32, Position), u64>,
+    /// Sequences of the calls that were acknowledged without a position, by their numbers.
+    unplaced: BTreeMap<u64, u64>,
+    /// Floor of the next call.
+    floor: Position,
     deadlines: BTreeSet<(u64, u64)>,
     /// Records with lower numbers have left the window.
     settled: u64,
@@ -141,7 +157,9 @@ impl Calls {
             self.wants_early = true;
             self.reader.iter_mut().for_each(|reader| reader.is_stale = true);
         }
-        let call = Call { expected, deadline_ns, position: None, last_output: None, links: Vec::new() };
+        let (floor, seen) = (self.floor.max(self.acknowledged), Position::START);
+        let call =
+            Call { expected, deadline_ns, position: None, floor, seen, last_output: None, links: Vec::new() };
         self.calls.insert(number, call);
         self.idle_since_ns = None;
     }
@@ -149,6 +167,7 @@ impl Calls {
     /// Forgets a call, and returns its position if it was acknowledged.
     pub(crate) fn remove(&mut self, number: u64) -> Option<Position> {
         let call = self.calls.remove(&number)?;
+        self.unplaced.remove(&number);
         if let Some(deadline_ns) = call.deadline_ns {
             self.deadlines.remove(&(deadline_ns, number));
         }
@@ -160,11 +179,17 @@ impl Calls {
         call.position
     }
 
+    /// Returns the position of the newest frame that a call waits to have answered: its message, or the end of its chain.
+    pub(crate) fn front(&self, number: u64) -> Option<Position> {
+        let call = self.calls.get(&number)?;
+        call.links.last().copied().or(call.position)
+    }
+
     /// Returns the state of a call's chain; `None` without a chain, or before the acknowledgement.
     fn chain_end(&self, number: u64, stop: ChainStop) -> Option<ChainEnd> {
         let call = self.calls.get(&number).filter(|call| !call.expected.through.is_empty())?;
         // A service passes causes in their order, so the newest one decides.
-        let cause = call.links.last().copied().or(call.position)?;
+        let cause = self.front(number)?;
         let bits =
             call.expected.services().map(|service| u32::from(self.by_cause.contains_key(&(service, cause))));
         let behind = bits.enumerate().map(|(index, bit)| bit << index).sum();
@@ -179,9 +204,9 @@ impl Calls {
     /// Consumes the events of the calls' subscription, and passes all others on.
     pub(crate) fn observe(&mut self, event: Event<'_>, now_ns: u64, on_event: &mut dyn FnMut(Event<'_>)) {
         match (&event, &mut self.reader) {
-            (&Event::Admitted { first, positions, .. }, _) => {
+            (&Event::Admitted { first, sequence, positions }, _) => {
                 on_event(event);
-                self.on_admitted(first, positions, on_event);
+                self.on_admitted(first, sequence, positions);
             }
             (Event::Selected { frame, .. }, Some(reader)) => {
                 reader.horizon = reader.horizon.max(frame.fields.cause.advanced(1));
@@ -197,7 +222,8 @@ impl Calls {
                 self.on_passed(service, before, on_event);
             }
             (&Event::Reached { position, .. }, Some(reader)) => {
-                reader.start = reader.start.or(Some(position))
+                reader.start = reader.start.or(Some(position));
+                self.floor = self.floor.max(position);
             }
             (&Event::SubscriptionEnded { reason, position }, Some(_)) => {
                 (self.reader, self.ask_ns) = (None, now_ns + ASK_AGAIN_NS);
@@ -207,38 +233,48 @@ impl Calls {
         }
     }
 
-    fn on_admitted(&mut self, first: u64, positions: Positions<'_>, on_event: &mut dyn FnMut(Event<'_>)) {
-        for (number, position) in (first..).zip(positions.iter()) {
+    fn on_admitted(&mut self, first: u64, sequence: u64, positions: Positions<'_>) {
+        for (index, position) in (0..).zip(positions.iter()) {
             self.acknowledged = self.acknowledged.max(position);
-            let Some(call) = self.calls.get_mut(&number) else { continue };
-            if position == Position::START {
-                self.end(number, CallEnd::PositionUnknown, on_event);
-                continue;
-            }
-            call.position = Some(position);
-            for service in call.expected.services() {
-                self.by_cause.insert((service, position), number);
-            }
-            if let Some(reader) = &mut self.reader {
-                reader.is_stale |= reader.start.is_none_or(|start| position < start.max(reader.horizon));
+            if position != Position::START {
+                self.place(first + index, position);
+            } else if self.calls.contains_key(&(first + index)) {
+                self.unplaced.insert(first + index, sequence + index);
+                self.reader.iter_mut().for_each(|reader| reader.is_stale = true);
             }
         }
     }
 
+    /// Notes the position of a record, if it is a call.
+    fn place(&mut self, number: u64, position: Position) {
+        let Some(call) = self.calls.get_mut(&number) else { return };
+        call.position = Some(position);
+        for service in call.expected.services() {
+            self.by_cause.insert((service, position), number);
+        }
+        if let Some(reader) = &mut self.reader {
+            reader.is_stale |= reader.start.is_none_or(|start| position < start.max(reader.horizon));
+        }
+    }
+
     fn on_output(&mut self, frame: &Frame<'_>, on_event: &mut dyn FnMut(Event<'_>)) {
-        let (service, schema_id) = (frame.fields.source_id, frame.fields.schema_id);
-        let Some(&number) = self.by_cause.get(&(service, frame.fields.cause)) else { return };
+        let (service, schema_id, cause) =
+            (frame.fields.source_id, frame.fields.schema_id, frame.fields.cause);
+        let Some(&number) = self.by_cause.get(&(service, cause)) else { return };
         let call = self.calls.get_mut(&number).expect("the index names calls");
         let position = call.position.expect("the index names acknowledged calls");
         // A stale subscription may have passed earlier outputs of the call.
         let is_stale = self.reader.as_ref().is_some_and(|reader| reader.is_stale);
-        if is_stale || call.last_output.is_some_and(|last| frame.at <= last.at) {
+        if is_stale || frame.at <= call.seen {
             return;
         }
-        call.last_output = Some(Link { at: frame.at, service, schema_id });
+        call.seen = frame.at;
+        if schema_id != 0 {
+            call.last_output = Some(Link { at: frame.at, service, schema_id, cause });
+        }
         let is_accepted = call.expected.schemas.contains(&schema_id);
         let is_last = is_accepted && call.expected.takes_first;
-        if !is_last && !call.expected.through.is_empty() {
+        if !is_last && schema_id != 0 && !call.expected.through.is_empty() {
             call.links.push(frame.at);
             self.by_cause.extend(call.expected.services().map(|service| ((service, frame.at), number)));
         }
@@ -246,11 +282,10 @@ impl Calls {
         if is_last {
             self.remove(number);
         }
-        // An output without a schema may report that the answering method has failed.
         if is_accepted || schema_id == 0 {
             let content =
                 Content { schema_id, schema_version: frame.fields.schema_version, payload: frame.payload };
-            on_event(Event::CallAnswered { number, position, content, is_last });
+            on_event(Event::CallAnswered { number, position, service, cause, content, is_last });
         }
         if is_too_long && let Some(end) = self.chain_end(number, ChainStop::TooLong) {
             self.end(number, CallEnd::Chain(end), on_event);
@@ -268,7 +303,14 @@ impl Calls {
         let Expected { schemas, takes_first, is_early, .. } = &self.calls[&number].expected;
         if *is_early && *takes_first && schemas.contains(&content.schema_id) {
             self.remove(number);
-            on_event(Event::CallAnswered { number, position, content, is_last: true });
+            on_event(Event::CallAnswered {
+                number,
+                position,
+                service,
+                cause: position,
+                content,
+                is_last: true,
+            });
         }
     }
 
@@ -290,8 +332,15 @@ impl Calls {
     }
 
     fn on_unreadable(&mut self, reason: EndReason, position: Position, on_event: &mut dyn FnMut(Event<'_>)) {
+        let is_trimmed = reason == EndReason::Trimmed;
+        if is_trimmed {
+            self.search_behind(position);
+        }
         while let Some((&number, call)) = self.calls.first_key_value()
-            && call.position.is_some_and(|at| reason != EndReason::Trimmed || at < position)
+            && match call.position {
+                Some(at) => !is_trimmed || at < position,
+                None => !is_trimmed && self.unplaced.contains_key(&number),
+            }
         {
             self.end(number, CallEnd::Unreadable(reason), on_event);
         }
@@ -309,7 +358,7 @@ impl Calls {
         let dropped: Vec<u64> = if session.is_alive() {
             self.calls
                 .range(left)
-                .filter(|(_, call)| call.position.is_none())
+                .filter(|(number, call)| call.position.is_none() && !self.unplaced.contains_key(number))
                 .map(|(number, _)| *number)
                 .collect()
         } else {
@@ -343,8 +392,12 @@ impl Calls {
                 if session.is_alive() { self.idle_since_ns? + LINGER_NS } else { 0 },
             ));
         }
-        let is_missing = self.reader.as_ref().is_none_or(|reader| reader.is_stale);
-        (is_missing && session.state == State::Open).then(|| (Reading::Begin(self.oldest()), self.ask_ns))
+        let is_missing = match self.unplaced.is_empty() {
+            true => self.reader.as_ref().is_none_or(|reader| reader.is_stale),
+            false => !self.is_searching(),
+        };
+        (is_missing && session.state == State::Open)
+            .then(|| (Reading::Begin(self.search_start().or(self.oldest())), self.ask_ns))
     }
 
     /// Filter of the next subscription.
@@ -353,8 +406,11 @@ impl Calls {
     }
 
     /// Notes that the engine has begun the subscription of the calls.
-    pub(crate) fn on_subscribed(&mut self, start: Option<Position>) {
-        self.reader = Some(Reader { start, horizon: Position::START, is_stale: false });
+    pub(crate) fn on_subscribed(&mut self, start: Option<Position>, opening: Opening, unsent: u64) {
+        let search = (!self.unplaced.is_empty()).then_some(opening);
+        self.reader =
+            Some(Reader { start, horizon: Position::START, is_stale: search.is_some(), unsent, search });
+        self.raise_floors(unsent.., opening.position);
     }
 
     /// Notes that the client's subscription has ended.
@@ -365,7 +421,7 @@ impl Calls {
 
     #[cfg(test)]
     pub(crate) fn is_empty(&self) -> bool {
-        self.calls.is_empty() && self.by_cause.is_empty()
+        self.calls.is_empty() && self.by_cause.is_empty() && self.unplaced.is_empty()
     }
 
     /// Next deadline of [`Self::expire`].

@@ -16,6 +16,8 @@ pub struct Link {
     pub service: u32,
     /// Its schema.
     pub schema_id: u16,
+    /// Frame of the chain that it answers.
+    pub cause: Position,
 }
 
 /// Why a call no longer follows its chain.

@@ -159,6 +159,11 @@ impl<S: System> Client<S> {
         self.engine.calls.remove(number)
     }
 
+    /// Returns the position of the newest frame that a waiting call wants answered: its message, or the end of its chain. `None` if that is not known yet.
+    pub fn call_front(&self, number: u64) -> Option<Position> {
+        self.engine.calls.front(number)
+    }
+
     /// Sends a query to a service outside of the log and returns its tag; [`Event::QueryAnswered`], [`Event::QueryRefused`] or [`Event::QueryTimedOut`]
     /// follows. Until `timeout` is over, the client repeats the query after a change of leader, and while no replica can answer it. The timeout in `query` is
     /// ignored.

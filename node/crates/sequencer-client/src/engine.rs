@@ -342,13 +342,15 @@ impl Engine {
     fn read_for_calls(&mut self, now_ns: u64) {
         match self.next_reading().filter(|(_, due_ns)| *due_ns <= now_ns) {
             Some((Reading::Begin(from), _)) => {
-                let filter = self.calls.filter(self.session().map_or(0, |session| session.id));
-                self.subscribe_filtered(from, SubscribeAt::Leader, filter)
+                let &Session { id, opening, sent_end, .. } = self.session().expect("calls have a session");
+                self.subscribe_filtered(from, SubscribeAt::Leader, self.calls.filter(id))
                     .expect("an open session has an id");
-                self.calls.on_subscribed(from);
+                self.calls.on_subscribed(from, opening, sent_end);
             }
             Some((Reading::End, _)) => self.unsubscribe(),
-            None if self.calls.is_reading() => self.forget_before(self.calls.wanted_from()),
+            None if self.calls.is_reading() && !self.calls.is_searching() => {
+                self.forget_before(self.calls.wanted_from())
+            }
             None => {}
         }
     }

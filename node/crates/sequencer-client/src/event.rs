@@ -127,6 +127,10 @@ pub enum Event<'a> {
         number: u64,
         /// Position of the call's message.
         position: Position,
+        /// Service that has sent the output.
+        service: u32,
+        /// Frame that the output answers: the message, or an output of its chain.
+        cause: Position,
         /// The output.
         content: Content<'a>,
         /// Whether it ends the call.

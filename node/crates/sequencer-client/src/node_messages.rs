@@ -1,6 +1,7 @@
 //! Messages from the nodes, and their effect on the engine.
 
 use sequencer_protocol::{Reply, Tell, Welcomed, decode_tell};
+use sequencer_wire::ClusterVersion;
 
 use crate::connection_state::Change;
 use crate::engine::Engine;
@@ -90,6 +91,11 @@ impl Engine {
         let outcome =
             self.handle(purpose, message, now_ns, &mut |event| calls.observe(event, now_ns, on_event));
         self.calls = calls;
+        if let Some(session) = &self.session {
+            let has_filters = self.connections[Purpose::Leader as usize].supported >= ClusterVersion::STORES;
+            let is_hidden = !has_filters && self.subscription.as_ref().is_some_and(|held| held.is_filtered);
+            self.calls.search(session, self.subscription.as_mut(), is_hidden, on_event);
+        }
         outcome
     }
 

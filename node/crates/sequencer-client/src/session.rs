@@ -17,7 +17,7 @@
 //! Invariant: a sequence is given to another record only after the leader refused the first one for good in the epoch that is open.
 
 use sequencer_protocol::{Ask, BATCH_BYTES, BatchHead, BatchKind, Open, Record, encode_ask};
-use sequencer_wire::PAYLOAD_BYTES_MAX;
+use sequencer_wire::{PAYLOAD_BYTES_MAX, Position};
 
 use crate::error::ClientError;
 use crate::refusals::PendingRefusal;
@@ -40,6 +40,14 @@ pub(crate) enum State {
     Fenced,
 }
 
+/// The frame that has opened a session.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Opening {
+    pub(crate) position: Position,
+    /// Sequence of the session's last message in front of it.
+    pub(crate) last_sequence: u64,
+}
+
 /// A batch to send: its header, and the pieces that follow.
 pub(crate) struct Outgoing<'a> {
     pub(crate) head: [u8; BATCH_BYTES],
@@ -55,6 +63,8 @@ pub(crate) struct Session {
     /// Id of the session; 0 if it was never opened.
     pub(crate) id: u32,
     pub(crate) epoch: u32,
+    /// The newest opening by this client.
+    pub(crate) opening: Opening,
     /// Role epoch that batches carry; 0 while the session does not hold the role of its group.
     pub(crate) role_epoch: u32,
     /// Next role epoch; takes effect as soon as no record of the current one is in flight.
@@ -89,6 +99,7 @@ impl Session {
             window: Window::new(settings.window_messages, settings.window_bytes, next),
             id: settings.resume,
             epoch: settings.ended_epoch,
+            opening: Opening::default(),
             role_epoch: 0,
             wanted_role: 0,
             base: 0,

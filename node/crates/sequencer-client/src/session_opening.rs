@@ -4,11 +4,12 @@
 //! the last, or higher by at most the number of this client's openings whose replies were lost.
 
 use sequencer_protocol::{Done, Reply};
+use sequencer_wire::Position;
 use serde_json::Map;
 
 use crate::event::{Event, Refusal};
 use crate::refusals::{Fate, Outlook, refusal_of};
-use crate::session::{Session, State};
+use crate::session::{Opening, Session, State};
 
 /// Time after an answered opening during which a node may still process an earlier one whose reply was lost. Such a request is left over on a connection that
 /// the client closed before it opened the next.
@@ -21,6 +22,7 @@ struct Opened {
     epoch: u32,
     last_sequence: u64,
     is_resumed: bool,
+    position: Position,
 }
 
 impl Session {
@@ -33,12 +35,13 @@ impl Session {
         on_event: &mut dyn FnMut(Event<'_>),
     ) -> Outlook {
         match reply {
-            Reply::Done(Done::Opened { session, epoch, last_sequence, is_resumed, .. }) => {
+            Reply::Done(Done::Opened { session, epoch, last_sequence, is_resumed, position }) => {
                 let opened = Opened {
                     session: *session,
                     epoch: *epoch,
                     last_sequence: *last_sequence,
                     is_resumed: *is_resumed,
+                    position: Position(*position),
                 };
                 self.on_opened(opened, next_tag, now_ns, on_event);
                 Outlook::Stay
@@ -52,7 +55,7 @@ impl Session {
     }
 
     fn on_opened(&mut self, opened: Opened, next_tag: u32, now_ns: u64, on_event: &mut dyn FnMut(Event<'_>)) {
-        let Opened { session, epoch, last_sequence, is_resumed } = opened;
+        let Opened { session, epoch, last_sequence, is_resumed, position } = opened;
         let was_open = self.was_open();
         let raised = if was_open { epoch.wrapping_sub(self.epoch.wrapping_add(1)) } else { 0 };
         if raised > self.doubts {
@@ -80,6 +83,7 @@ impl Session {
             return self.fence(on_event);
         }
         (self.id, self.epoch) = (session, epoch);
+        self.opening = Opening { position, last_sequence };
         self.state = State::Open;
         self.first_tag = next_tag;
         self.spoke_ns = now_ns;

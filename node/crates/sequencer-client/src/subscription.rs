@@ -59,6 +59,8 @@ pub(crate) struct Subscription {
     pub(crate) at: SubscribeAt,
     /// Position of the next frame; `None` until a node has reported the end of its log.
     pub(crate) position: Option<Position>,
+    /// Where a subscription from the end of the log has begun, from the node's first message until somebody takes it.
+    pub(crate) found_start: Option<Position>,
     /// Term of the frame before the position, if the client has read that frame.
     pub(crate) term: Option<Term>,
     verifies: bool,
@@ -91,6 +93,7 @@ impl Subscription {
         Self {
             at,
             position: from,
+            found_start: None,
             term,
             verifies,
             tag: None,
@@ -279,10 +282,16 @@ impl Subscription {
             }
             (Some(_), _) => Ok(()),
             (None, _) => {
+                self.found_start = Some(from);
                 self.selector.iter_mut().for_each(|selector| selector.forget_before(from));
                 Ok(())
             }
         }
+    }
+
+    /// Whether the current node has delivered the log in front of a position.
+    pub(crate) fn is_confirmed_up_to(&self, end: Position) -> bool {
+        self.is_confirmed && self.position.is_some_and(|position| position >= end)
     }
 
     /// Moves the position behind frames that are delivered.

@@ -8,6 +8,7 @@ mod chains;
 mod connections;
 mod node;
 mod outputs;
+mod position_search;
 mod queries;
 mod random;
 mod records;

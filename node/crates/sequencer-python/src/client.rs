@@ -166,6 +166,10 @@ impl Client {
         Ok(self.state()?.client.cancel_call(number).map(|position| position.0))
     }
 
+    fn call_front(&self, number: u64) -> Result<Option<u64>, Error> {
+        Ok(self.state()?.client.call_front(number).map(|position| position.0))
+    }
+
     fn wake(&self) {
         // Waking fails only when the poll is gone.
         let _woken = self.waker.as_ref().map(|waker| waker.wake());

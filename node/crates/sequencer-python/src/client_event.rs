@@ -137,12 +137,15 @@ struct Answer {
     schema: (u16, u16),
     payload: Range<usize>,
     is_last: bool,
+    service: u32,
+    cause: u64,
 }
 
 impl Answer {
     fn tuple<'py>(&self, py: Python<'py>, kept: &[u8]) -> PyResult<Bound<'py, PyTuple>> {
         let payload = PyBytes::new(py, &kept[self.payload.clone()]);
-        (self.number, self.position, self.schema.0, self.schema.1, payload, self.is_last).into_pyobject(py)
+        let Self { number, position, schema, is_last, service, cause, .. } = *self;
+        (number, position, schema.0, schema.1, payload, is_last, service, cause).into_pyobject(py)
     }
 }
 
@@ -189,13 +192,17 @@ impl Heard {
             }
             Event::Fenced { session, epoch, first, count } => Told::Fenced { session, epoch, first, count },
             Event::SessionClosed { session } => Told::SessionClosed { session },
-            Event::CallAnswered { number, position, content, is_last } => Told::CallAnswered(Answer {
-                number,
-                position: position.0,
-                schema: (content.schema_id, content.schema_version),
-                payload: self.keep(content.payload),
-                is_last,
-            }),
+            Event::CallAnswered { number, position, service, cause, content, is_last } => {
+                Told::CallAnswered(Answer {
+                    number,
+                    position: position.0,
+                    schema: (content.schema_id, content.schema_version),
+                    payload: self.keep(content.payload),
+                    is_last,
+                    service,
+                    cause: cause.0,
+                })
+            }
             Event::CallEnded { number, position, why } => {
                 Told::CallEnded { number, position: position.map(|at| at.0), why }
             }
@@ -364,7 +371,7 @@ fn tuple<'py>(
                         ChainStop::Passed => "passed",
                         ChainStop::TooLong => "too_long",
                     };
-                    let newest = newest.map(|link| (link.at.0, link.service, link.schema_id));
+                    let newest = newest.map(|link| (link.at.0, link.service, link.schema_id, link.cause.0));
                     let name = intern!(py, "chain_ended");
                     return any((name, number, position, word(py, reason), newest, behind).into_pyobject(py));
                 }

@@ -27,7 +27,12 @@ pub(crate) fn wait_for_answer(
     while let Some(left) = WAIT.checked_sub(began.elapsed()) {
         client.poll(Some(left), &mut |event| {
             is_answered |= matches!(event, Event::CallAnswered { .. });
-            is_usual &= matches!(event, Event::Admitted { .. } | Event::CallAnswered { .. });
+            is_usual &= match event {
+                Event::Admitted { .. } => true,
+                // A notice needs a decision.
+                Event::CallAnswered { content, .. } => content.schema_id != 0,
+                _ => false,
+            };
             heard.note(&event);
         })?;
         if is_answered || !is_usual || !is_lent() {

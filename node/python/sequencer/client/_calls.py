@@ -2,16 +2,23 @@
 
 The native client reads the log, matches answers to calls and keeps the timeouts. This module encodes the message,
 decodes the caller's own answer, and words the errors. A call has one future, and no task or timer.
+
+Invariant: a notice speaks for one service. It ends a call at once only if it comes from the called service, or from the
+only named one that handles the message. Any other service may merely listen while the chain goes on. So its notice is
+the result only if the call ends anyway, and the chain has not got past that input.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from weakref import WeakKeyDictionary
 
 import msgspec
 
 from sequencer._native import Client as NativeClient
+from sequencer.client import _call_problems as problems
+from sequencer.client.halts import Halt
 from sequencer.client.messages import (
     DECODING_ERRORS,
     addressing,
@@ -23,6 +30,7 @@ from sequencer.client.messages import (
 from sequencer.client.refusals import read_not_permitted
 from sequencer.errors import (
     NoAnswerError,
+    NotHandledError,
     RejectedError,
     SequencerError,
     SessionClosedError,
@@ -43,8 +51,27 @@ NO_CHECK: Final = 0
 _THROUGH_MAX: Final = 31
 """`THROUGH_MAX` of sequencer-client."""
 
-Where: TypeAlias = Callable[[Any], bool] | None
 Through: TypeAlias = Sequence[int | str]
+
+
+class Condition:
+    """The argument `where` of one call.
+
+    Attributes:
+        refused: Class of the last output that it has refused; empty for none.
+    """
+
+    def __init__(self, where: Callable[[Any], bool]) -> None:
+        self._where, self.refused = where, ""
+
+    def __call__(self, answer: object) -> bool:
+        """Return whether the caller accepts an output."""
+        if not (is_accepted := bool(self._where(answer))):
+            self.refused = type(answer).__qualname__
+        return is_accepted
+
+
+Where: TypeAlias = Condition | None
 
 
 class Route:
@@ -53,6 +80,7 @@ class Route:
     Attributes:
         native: The route as the native client takes it.
         services: The called service, and the other ones of its chain.
+        names: The same, by their ids.
         checked: Stands for what the session has to check first: schema id and service ids, or `NO_CHECK`.
         encode: Checks and encodes a message.
         kind: Class that is checked against the catalogue; bytes for a query, which its service checks.
@@ -74,10 +102,12 @@ class Route:
         number, *others = map(_id_of, self.services)
         if len(others) > _THROUGH_MAX:
             raise RejectedError(f"`through` has {len(others)} services, but takes at most {_THROUGH_MAX}.")
+        self.names = {_id_of(one): one for one in self.services}
         schemas = tuple(key[0] for key in self._decoders)
         self.native = (number, others) if others else number, schema_id, version, is_query, early, schemas
         self.checked = NO_CHECK if is_query else (schema_id, number, *others)
         self.kind = bytes if is_query else kind
+        self._class = kind.__qualname__
         self._what = f"Service {service} did not answer {kind.__qualname__}"
 
     def read(self, answer: "CallAnswer", where: Where) -> object:
@@ -87,35 +117,66 @@ class Route:
             SequencerError: The output reports a failure, or cannot be decoded.
             Exception: Whatever `where` raises.
         """
-        _, position, schema_id, version, payload, _ = answer
+        _, position, schema_id, version, payload, _, _, _ = answer
         try:
             value = self._decoders[schema_id, version](payload)
         except (KeyError, *DECODING_ERRORS):
-            value = self._read_unusual(position, schema_id, version, payload)
+            value = self._read_unusual(answer)
         if value is None or (where is not None and not where(value)):
             return None
         return QueryAnswer(value, position, 0, 0) if self.is_query else value
 
-    def _read_unusual(self, position: Position, schema_id: int, version: int, payload: bytes) -> object:
+    def _read_unusual(self, answer: "CallAnswer") -> object:
         # Import the SDK only here, because it loads slowly and clients without queries do not need it.
         from sequencer.state_machine.query_failures import read_failure
 
+        _, position, schema_id, version, payload, _, service, _ = answer
         try:
             if schema_id:
                 return decode_answer(self._answer, schema_id, version, payload)
         except RejectedError as error:
             raise self.unanswered(error, position) from error.__cause__ if self.is_query else error
+        if service != _id_of(self.service):
+            return None
+        if (notice := self.read_notice(answer)) is not None:
+            raise notice
         if (failure := read_failure(schema_id, version, payload)) is None:
             return None
         text = f"{failure.method} failed with {failure.error} at position {position}. See the logs of the replicas."
         facts = {"method": failure.method, "error": failure.error}
         raise self.unanswered(RejectedError(text, kind="query_failed", facts=facts), position)
 
+    def read_notice(self, answer: "CallAnswer") -> NotHandledError | None:
+        """Return the error for a notice of any service; None for another output, also for the notice of a timer."""
+        from sequencer.state_machine.notices import Notice, read_notice
+
+        _, position, schema_id, version, payload, _, service, cause = answer
+        if not isinstance(notice := read_notice(schema_id, version, payload), Notice):
+            return None
+        return problems.not_handled(
+            notice, self.names[service], position, cause, self._class, is_query=self.is_query
+        )
+
+    def halted(self, service: int, halt: Halt, position: Position) -> SequencerError:
+        """Return the error for a call that waits for a halted service."""
+        problem = problems.halted(self.names[service], halt, position, self._class)
+        if self.is_query:
+            return UnavailableError(problem.render(), retry_after_s=1.0, kind=problem.code)
+        return NoAnswerError(problem.render(), position=position, kind=problem.code, facts=problem.facts)
+
+    def refused(self, where: Condition, position: Position | None, how: str) -> NoAnswerError:
+        """Return the error for a call that has ended after its condition has refused an output."""
+        problem = problems.refused_by_where(where.refused)
+        text = f"{self._what} as expected. {problem.text} {how} {problem.advice()}"
+        return NoAnswerError(text, position=position, kind=problem.code, facts=problem.facts)
+
     def unanswered(self, error: SequencerError, position: Position | None) -> SequencerError:
         """Return the error for a message that is in the log, and whose answer is missing because of `error`."""
         if self.is_query:
             return error
-        unanswered = NoAnswerError(f"{self._what} as expected. {error}", position=position)
+        unanswered = NoAnswerError(
+            f"{self._what} as expected. {error}", position=position, kind=getattr(error, "kind", "")
+        )
         unanswered.__cause__ = error
         return unanswered
 
@@ -138,9 +199,9 @@ class Route:
         self, reason: str, timeout_s: float | None, position: Position, newest: "Link | None", behind: int
     ) -> SequencerError:
         """Return the error for a chain without the answer; the arguments are those of the event `chain_ended`."""
-        names = {_id_of(service): str(service) for service in reversed(self.services)}
+        names = {number: str(service) for number, service in self.names.items()}
         if newest is None:
-            end = f"The message at {position} has caused no output in {', '.join(reversed(names.values()))}"
+            end = f"The message at {position} has caused no output in {', '.join(names.values())}"
         else:
             end = (
                 f"The chain from {position} ends with schema {newest[2]} of {names[newest[1]]} at {newest[0]}"
@@ -164,12 +225,13 @@ class Route:
         return self.unanswered(RejectedError(text, kind=kind), position)
 
     def position_unknown(self) -> SequencerError:
-        """Return the error for a message that the leader has acknowledged without a position."""
+        """Return the error for a message that was acknowledged without a position, and that the search has missed."""
+        why = "but its position is unknown: the leader has trimmed that part, or hides it from this identity"
         if self.is_query:
-            text = "The query is in the log, but its position is unknown. Ask again."
+            text = f"The query is in the log, {why}. Ask again."
             return UnavailableError(text, retry_after_s=0.0)
-        text = "The message is in the log, but its position is unknown. Query its result."
-        return NoAnswerError(text, position=None)
+        text = f"The message is in the log, {why}. Query its result."
+        return NoAnswerError(text, position=None, kind="position_unknown")
 
 
 def _id_of(service: int | str) -> int:
@@ -210,12 +272,22 @@ Waiter: TypeAlias = "tuple[asyncio.Future[Any], Route, Where, float | None]"
 class Calls:
     """The waiting calls of one session.
 
+    Args:
+        is_handled_elsewhere: Whether the catalogue shows that a class has handlers, but none among these services.
+
     Attributes:
         waiting: By the number of the message.
     """
 
-    def __init__(self, native: NativeClient) -> None:
+    def __init__(
+        self, native: NativeClient, is_handled_elsewhere: Callable[[type, Collection[int]], bool]
+    ) -> None:
         self._native: NativeClient | None = native
+        self._is_handled_elsewhere = is_handled_elsewhere
+        self._notices: WeakKeyDictionary[asyncio.Future[Any], tuple[Position, NotHandledError]] = (
+            WeakKeyDictionary()
+        )
+        """For each call, the newest input about which another service of its chain has sent a notice, and the error."""
         self.waiting: dict[int, Waiter] = {}
 
     def cancel(self, number: int) -> Position | None:
@@ -223,6 +295,16 @@ class Calls:
         if self.waiting.pop(number, None) is None or self._native is None:
             return None
         return self._native.cancel_call(number)
+
+    def front(self, number: int) -> Position | None:
+        """Return the position of a waiting call's message, or of the end of its chain; None while it is unknown."""
+        return None if self._native is None or number not in self.waiting else self._native.call_front(number)
+
+    def on_halted(self, number: int, service: int, halt: Halt) -> None:
+        """End a waiting call, because one of its services has halted in front of it."""
+        future, route, _, _ = self.waiting[number]
+        if (position := self.cancel(number)) is not None and not future.done():
+            future.set_exception(route.halted(service, halt, position))
 
     def on_answers(self, answers: "list[CallAnswer]") -> None:
         """Handle the event `calls_answered`."""
@@ -233,6 +315,8 @@ class Calls:
             future, route, where, _ = waiter
             try:
                 if (result := route.read(answer, where)) is None:
+                    if not answer[2]:
+                        self._note_notice(future, route, answer)
                     continue
             except StopIteration as error:
                 # A future refuses this exception.
@@ -246,12 +330,27 @@ class Calls:
             else:
                 self.cancel(answer[0])
 
+    def _note_notice(self, future: "asyncio.Future[Any]", route: Route, answer: "CallAnswer") -> None:
+        """Keep the notice of another service of a chain. Raise it if no other named one handles the message."""
+        if (notice := route.read_notice(answer)) is None:
+            return
+        _, position, _, _, _, _, service, cause = answer
+        if cause == position and self._is_handled_elsewhere(route.kind, route.names.keys() - {service}):
+            raise notice
+        if future not in self._notices or self._notices[future][0] < cause:
+            self._notices[future] = cause, notice
+
     def on_ended(self, number: int, position: Position | None, reason: str, last_schema: int | None) -> None:
         """Handle the event `call_ended`."""
         if (waiter := self.waiting.pop(number, None)) is None or waiter[0].done():
             return
-        future, route, _, timeout_s = waiter
-        if reason == "timed_out":
+        future, route, where, timeout_s = waiter
+        if where is not None and where.refused and reason in ("timed_out", "passed"):
+            how = f"The last output for the message at {position} has schema {last_schema}."
+            if reason == "timed_out":
+                how = f"No other answer to the message at {position} has come within {timeout_s} s."
+            future.set_exception(route.refused(where, position, how))
+        elif reason == "timed_out":
             future.set_exception(route.timed_out(timeout_s, position))
         elif reason == "position_unknown":
             future.set_exception(route.position_unknown())
@@ -263,8 +362,18 @@ class Calls:
         self, number: int, position: Position, reason: str, newest: "Link | None", behind: int
     ) -> None:
         """Handle the event `chain_ended`."""
-        if (waiter := self.waiting.pop(number, None)) is not None and not waiter[0].done():
-            future, route, _, timeout_s = waiter
+        if (waiter := self.waiting.pop(number, None)) is None or waiter[0].done():
+            return
+        future, route, where, timeout_s = waiter
+        cause, notice = self._notices.get(future, (position, None))
+        # Until the called service has passed the message, it may still answer, whatever others say about it.
+        is_stuck = (newest is None or newest[3] < cause) and (cause != position or not behind & 1)
+        if notice is not None and is_stuck:
+            future.set_exception(notice)
+        elif where is not None and where.refused and reason != "too_long":
+            how = "is complete" if reason == "passed" else f"has had no other answer within {timeout_s} s"
+            future.set_exception(route.refused(where, position, f"The chain from {position} {how}."))
+        else:
             future.set_exception(route.chain_ended(reason, timeout_s, position, newest, behind))
 
     def refuse(self, first: int, count: int, error: Callable[[int], SequencerError]) -> None:
@@ -321,5 +430,5 @@ def _error_of(
             )
         case "not_permitted":
             return read_not_permitted()
-    text = f"The log cannot be read from position {position} on ({reason})."
+    text = f"The log cannot be read from {'the message' if position is None else f'position {position}'} on ({reason})."
     return SubscriptionEndedError(text, reason=reason, position=position or Position(0))

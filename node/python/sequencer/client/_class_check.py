@@ -99,7 +99,7 @@ class ClassCheck:
 
     async def check_handlers(self, state: "SessionState", kind: type, services: Collection[int]) -> None:
         """Raise `RejectedError` if a message would take effect only outside these services. As `check`."""
-        if not issubclass(kind, msgspec.Struct) or not self._other_handlers(kind, services):
+        if not self.is_handled_elsewhere(kind, services):
             return
         await self._ask_again(state)
         if others := " and ".join(self._other_handlers(kind, services)):
@@ -108,6 +108,10 @@ class ClassCheck:
                 f"answer. Call {others}, or name it in `through`.",
                 kind="wrong_service",
             )
+
+    def is_handled_elsewhere(self, kind: type, services: Collection[int]) -> bool:
+        """Return whether the last answer shows that a class has handlers, but none among these services."""
+        return issubclass(kind, msgspec.Struct) and bool(self._other_handlers(kind, services))
 
     def _other_handlers(self, kind: type[msgspec.Struct], services: Collection[int]) -> list[str]:
         """Return the services that handle a class, if the last answer shows that none of `services` does."""

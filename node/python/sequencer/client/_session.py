@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
 import msgspec
 
 from sequencer._native import Client as NativeClient
-from sequencer.client._calls import Route, Through, Where, route_of
+from sequencer.client._calls import Condition, Route, Through, Where, route_of
 from sequencer.client._class_check import ClassCheck
 from sequencer.client._pending_acks import Flow
 from sequencer.client._positions import Positions
@@ -310,7 +310,9 @@ class Session:
             timeout_s: Timeout for message and answer together.
 
         Raises:
-            NoAnswerError: No such answer arrived in time. The message may take effect nevertheless.
+            NotHandledError: The service has not handled the message, and never will. This is a `NoAnswerError`.
+            NoAnswerError: No such answer arrived in time, or a named service has halted (`service_halted`). The
+                message may take effect nevertheless.
             RejectedError: No such service is registered (`unknown_service`), or only other services handle the
                 message (`wrong_service`). Nothing was published.
             MisuseError: A class is not a message.
@@ -318,9 +320,10 @@ class Session:
         """
         route = route_of(service, type(message), answer, False, early, through)
         payload, state = route.encode(message), self._standing
+        condition = None if where is None else Condition(where)
         # This repeats `_exchange`, to save a coroutine for each call.
-        started = state.call_at_once(route, payload, where, timeout_s)
-        number, future = started or await self._call_in_turn(route, payload, where, timeout_s)
+        started = state.call_at_once(route, payload, condition, timeout_s)
+        number, future = started or await self._call_in_turn(route, payload, condition, timeout_s)
         try:
             result: A = await future
         except BaseException:
@@ -411,7 +414,8 @@ class Session:
             TimedOutError: No answer arrived in time. The query may still enter the log; it changes no state.
             RejectedError: The cluster refused the query, the answering method failed (`query_failed`), or the service
                 sent another class than `answer` (`unexpected_answer`).
-            UnavailableError: The client had to resend the query so late that its position is unknown. Ask again.
+            NotHandledError: The service has not handled the query. Here this is a `RejectedError` too.
+            UnavailableError: The service has halted (`service_halted`), or the query cannot be found after an election.
             MisuseError: A class is not a message.
             As `publish`.
         """

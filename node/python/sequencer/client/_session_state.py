@@ -11,6 +11,7 @@ from sequencer._native import Client as NativeClient
 from sequencer.client._calls import NO_CHECK, Calls, Route, Where
 from sequencer.client._class_check import ClassCheck
 from sequencer.client._driver import Driver
+from sequencer.client._halt_watch import watch_halts
 from sequencer.client._pending_acks import Flow, Pending
 from sequencer.client._window_queue import WindowQueue
 from sequencer.client.refusals import CLUSTER_GONE, ConnectionErrors, refusal_error
@@ -65,9 +66,10 @@ class SessionState:
     ) -> None:
         self.name = name
         self.pending = Pending()
-        self.calls = Calls(native)
         self.room = WindowQueue()
         self.classes = classes or ClassCheck(is_on=False)
+        self.calls = Calls(native, self.classes.is_handled_elsewhere)
+        self._watching: asyncio.Task[None] | None = None
         self.passed = self.classes.passed
         self.checked: set[int | tuple[int, ...]] = {NO_CHECK}
         self.lent: NativeClient | None = None
@@ -188,6 +190,8 @@ class SessionState:
         future: asyncio.Future[Any] = asyncio.Future(loop=self._loop)
         self.calls.waiting[number] = future, route, where, timeout_s
         self.pending.expect_call(number)
+        if self._watching is None or self._watching.done():
+            self._watching = self._loop.create_task(watch_halts(self.calls, self.command))
         return future
 
     def lend(self, adopt: Callable[[int, Any], None]) -> bool:
@@ -255,6 +259,8 @@ class SessionState:
         self._native = None
         self._give_up(len(self.pending), lambda _: end())
         self.calls.close()
+        if self._watching is not None:
+            self._watching.cancel()
         for tag in self._commands:
             self._answer(tag, None)
         if not self._opened.done():

@@ -47,8 +47,12 @@ impl Bench {
 
     /// A client whose session 5 is open in epoch 1, with nothing sent.
     pub(super) fn open() -> Self {
+        Self::open_with(settings(0))
+    }
+
+    pub(super) fn open_with(settings: SessionSettings) -> Self {
         let mut bench = Self::new();
-        bench.engine.open_session(settings(0)).expect("good settings");
+        bench.engine.open_session(settings).expect("good settings");
         bench.connect(Purpose::Leader);
         bench.leader(1, 1, "", true);
         assert_eq!(bench.say(), [Asked::Open { resume: 0, epoch: 0 }]);
@@ -93,8 +97,12 @@ impl Bench {
     }
 
     pub(super) fn opened(&mut self, epoch: u32, last_sequence: u64) {
+        self.opened_at(epoch, last_sequence, 0);
+    }
+
+    pub(super) fn opened_at(&mut self, epoch: u32, last_sequence: u64, position: u64) {
         let is_resumed = epoch > 1;
-        let done = Done::Opened { session: 5, epoch, last_sequence, is_resumed, position: 8 };
+        let done = Done::Opened { session: 5, epoch, last_sequence, is_resumed, position };
         self.answer(self.last_tag, &Reply::Done(done));
     }
 

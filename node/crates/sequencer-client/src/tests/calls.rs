@@ -1,7 +1,7 @@
 //! Calls against a scripted node that does not filter.
 //!
 //! In the seeded test, acknowledgements and frames arrive in any order, and connections break. Two services answer late, with any number of outputs, also
-//! for another session. Each call must get exactly the answers and the end that follow from its outputs.
+//! for another session. The node may have forgotten the positions of repeated messages. Each call must get exactly the answers and the end that follow from its outputs.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -16,6 +16,7 @@ use super::bench::{Asked, Bench, batch, record, refused};
 use super::world::Told;
 use crate::calls::{CallEnd, Calls, Expected};
 use crate::event::{Event, Purpose};
+use crate::session::Opening;
 
 pub(super) const SESSION: u32 = 5;
 pub(super) const ACCEPTED: u16 = 20;
@@ -39,31 +40,41 @@ pub(super) struct Stage {
     pub(super) positions: Vec<u64>,
     /// Numbers whose acknowledgements are on their way.
     unacknowledged: VecDeque<u64>,
+    /// The node acknowledges the messages up to this number without their positions.
+    forgotten: u64,
+    /// Number of positions that the node remembers from before an opening.
+    pub(super) remembered: u64,
     /// Tag and position.
-    subscription: Option<(u32, u64)>,
+    pub(super) subscription: Option<(u32, u64)>,
     /// By service: the outputs that are not in the log yet, and the number of the others.
     pub(super) services: BTreeMap<u32, (VecDeque<Unsent>, u64)>,
 }
 
 impl Stage {
     pub(super) fn new() -> Self {
+        Self::on(Bench::open())
+    }
+
+    pub(super) fn on(bench: Bench) -> Self {
         let mut log = vec![0; 72];
         let first = NewTerm { term: TERM, previous: Term::NONE, leader: NodeId(1) };
         encode_new_term(&mut log, Position(0), first, 5).expect("it fits");
         Self {
-            bench: Bench::open(),
+            bench,
             log,
             bounds: vec![0, 72],
             epoch: 1,
             plans: Vec::new(),
             positions: Vec::new(),
             unacknowledged: VecDeque::new(),
+            forgotten: 0,
+            remembered: u64::MAX,
             subscription: None,
             services: BTreeMap::new(),
         }
     }
 
-    fn call(&mut self, plan: Plan, takes_first: bool, timeout: Option<Duration>) -> Option<u64> {
+    pub(super) fn call(&mut self, plan: Plan, takes_first: bool, timeout: Option<Duration>) -> Option<u64> {
         let expected = Expected {
             service: plan.0,
             through: Vec::new(),
@@ -128,7 +139,10 @@ impl Stage {
                 Asked::Open { .. } => {
                     self.epoch += 1;
                     self.bench.last_tag = tag;
-                    self.bench.opened(self.epoch, self.positions.len() as u64);
+                    let last = self.positions.len() as u64;
+                    self.forgotten = last.saturating_sub(self.remembered);
+                    let at = self.append(FrameKind::SessionOpen, (SESSION, 0), 0, 0, 0);
+                    self.bench.opened_at(self.epoch, last, at);
                 }
                 Asked::Batch { first, count, .. } => {
                     for number in first..first + u64::from(count) {
@@ -152,7 +166,8 @@ impl Stage {
 
     pub(super) fn acknowledge(&mut self) -> bool {
         let Some(number) = self.unacknowledged.pop_front() else { return false };
-        self.bench.admitted(self.epoch, number, &[self.positions[number as usize - 1]]).expect("it was sent");
+        let position = if number > self.forgotten { self.positions[number as usize - 1] } else { 0 };
+        self.bench.admitted(self.epoch, number, &[position]).expect("it was sent");
         true
     }
 
@@ -161,7 +176,8 @@ impl Stage {
         let first = self.bounds.binary_search(&from).expect("a frame begins there");
         let end = self.bounds[(first + count).min(self.bounds.len() - 1)];
         let (commit, frames) = (Position(self.log.len() as u64), &self.log[from as usize..end as usize]);
-        let tell = Tell::Frames { from: Position(from), previous: TERM, commit, frames };
+        let previous = if from == 0 { Term::NONE } else { TERM };
+        let tell = Tell::Frames { from: Position(from), previous, commit, frames };
         self.bench.hear(Purpose::Leader, tag, &tell).expect("good frames");
         self.subscription = Some((tag, end));
     }
@@ -178,7 +194,7 @@ impl Stage {
 
     /// Delivers everything that is in the log.
     pub(super) fn settle(&mut self) {
-        for _ in 0..3 {
+        for _ in 0..4 {
             self.turn();
             self.deliver(0);
             while self.acknowledge() {}
@@ -191,7 +207,7 @@ impl Stage {
         self.bench.take().into_iter().filter(is_of_call).collect()
     }
 
-    fn end_subscription(&mut self, reason: EndReason, position: u64) {
+    pub(super) fn end_subscription(&mut self, reason: EndReason, position: u64) {
         let (tag, _) = self.subscription.take().expect("the client has subscribed");
         let tell = Tell::Ended { reason, position: Position(position) };
         self.bench.hear(Purpose::Leader, tag, &tell).expect("it makes sense");
@@ -209,6 +225,7 @@ pub(super) fn ended(number: u64, position: Option<u64>, why: CallEnd) -> Told {
 #[derive(Debug, Clone)]
 enum Step {
     Call(Plan, bool),
+    Publish,
     Foreign(Plan),
     Turn,
     Acknowledge,
@@ -222,13 +239,14 @@ fn step() -> impl Strategy<Value = Step> {
     let plan = || (7..9u32, prop::collection::vec(prop::sample::select(vec![ACCEPTED, OTHER, 0]), 0..4));
     prop_oneof![
         4 => (plan(), any::<bool>()).prop_map(|(plan, takes_first)| Step::Call(plan, takes_first)),
+        1 => Just(Step::Publish),
         1 => plan().prop_map(Step::Foreign),
         6 => Just(Step::Turn),
         4 => Just(Step::Acknowledge),
         6 => (0..6usize).prop_map(Step::Deliver),
         8 => (7..9u32).prop_map(Step::Emit),
         2 => (7..9u32).prop_map(Step::Progress),
-        1 => Just(Step::Reconnect),
+        2 => Just(Step::Reconnect),
     ]
 }
 
@@ -236,11 +254,21 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, cases: 1000, ..ProptestConfig::default() })]
 
     #[test]
-    fn each_call_gets_its_own_answers_once(steps in prop::collection::vec(step(), 1..120)) {
+    fn each_call_gets_its_own_answers_once(
+        steps in prop::collection::vec(step(), 1..120),
+        remembered in prop::sample::select(vec![0, 1, 2, u64::MAX]),
+    ) {
         let (mut stage, mut takes_first) = (Stage::new(), Vec::new());
+        stage.remembered = remembered;
         for step in steps {
             match step {
-                Step::Call(plan, is_first) => takes_first.extend(stage.call(plan, is_first, None).map(|_| is_first)),
+                Step::Call(plan, is_first) => takes_first.extend(stage.call(plan, is_first, None).map(|_| Some(is_first))),
+                Step::Publish => {
+                    if stage.bench.engine.publish(&record(), 0).is_ok() {
+                        stage.plans.push((7, vec![ACCEPTED]));
+                        takes_first.push(None);
+                    }
+                }
                 Step::Foreign(plan) => drop(stage.admit(SESSION + 1, &plan)),
                 Step::Turn => drop(stage.turn()),
                 Step::Acknowledge => drop(stage.acknowledge()),
@@ -263,15 +291,15 @@ proptest! {
         });
         let mut expected = Vec::new();
         'calls: for (index, (_, schemas)) in stage.plans.iter().enumerate() {
-            let number = index as u64 + 1;
+            let (number, Some(takes_first)) = (index as u64 + 1, takes_first[index]) else { continue };
             for (byte, schema) in (0..).zip(schemas).filter(|(_, schema)| **schema != OTHER) {
-                let is_last = *schema == ACCEPTED && takes_first[index];
+                let is_last = *schema == ACCEPTED && takes_first;
                 expected.push(answered(number, byte, is_last));
                 if is_last {
                     continue 'calls;
                 }
             }
-            let why = CallEnd::Passed { last_schema: schemas.last().copied() };
+            let why = CallEnd::Passed { last_schema: schemas.iter().copied().rfind(|schema| *schema != 0) };
             expected.push(ended(number, Some(stage.positions[index]), why));
         }
         prop_assert_eq!(found, expected);
@@ -391,7 +419,7 @@ fn an_early_answer_ends_only_a_call_that_has_asked_for_it() {
         );
         assert_eq!(matches!(calls.filter(SESSION), Filter::SessionEarly(SESSION)), is_early);
     }
-    calls.on_subscribed(Some(Position(8)));
+    calls.on_subscribed(Some(Position(8)), Opening::default(), 1);
     let positions = [8u64, 16, 24].map(u64::to_le_bytes).concat();
     calls.observe(
         Event::Admitted { first: 1, sequence: 1, positions: Positions::new(&positions) },

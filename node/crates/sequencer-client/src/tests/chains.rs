@@ -34,7 +34,7 @@ fn answer(stage: &mut Stage, service: u32, cause: u64, schema_id: u16) -> Link {
     let at = Position(stage.log.len() as u64);
     stage.services.entry(service).or_default().0.push_back((cause, schema_id, 0));
     stage.emit(service);
-    Link { at, service, schema_id }
+    Link { at, service, schema_id, cause: Position(cause) }
 }
 
 fn chain_ended(number: u64, position: u64, stop: ChainStop, newest: Option<Link>, behind: u32) -> Told {
@@ -70,7 +70,7 @@ fn walk(stage: &Stage, number: u64, takes_first: bool) -> Vec<Told> {
             && chain.contains(&frame.fields.cause)
         {
             chain.insert(frame.at);
-            newest = Some(Link { at: frame.at, service, schema_id });
+            newest = Some(Link { at: frame.at, service, schema_id, cause: frame.fields.cause });
             if schema_id == ACCEPTED {
                 told.push(answered(number, frame.payload[0], takes_first));
                 if takes_first {
@@ -92,6 +92,7 @@ proptest! {
         mut choices in prop::collection::vec(any::<u8>(), 0..400),
     ) {
         let (mut stage, mut takes_first, mut read) = (Stage::new(), Vec::new(), 1);
+        stage.remembered = choices.len() as u64 % 3;
         for (step, choice) in steps {
             match step {
                 0..3 => takes_first.extend(call(&mut stage, choice < 3, None).map(|_| choice < 3)),
@@ -138,6 +139,23 @@ fn a_timeout_names_the_newest_output_and_the_services_behind_it() {
     stage.bench.pass(100);
     stage.turn();
     assert_eq!(stage.outcomes(), [chain_ended(1, 72, ChainStop::TimedOut, Some(newest), 0b10)]);
+}
+
+#[test]
+fn an_output_without_a_schema_is_reported_once_and_is_no_part_of_the_chain() {
+    let mut stage = Stage::new();
+    call(&mut stage, true, Some(Duration::from_secs(10)));
+    stage.settle();
+    let newest = answer(&mut stage, 7, 72, OTHER);
+    answer(&mut stage, 8, newest.at.0, 0);
+    stage.settle();
+    stage.reconnect();
+    stage.settle();
+    assert_eq!(stage.bench.engine.calls.front(1), Some(newest.at));
+    stage.bench.pass(8000);
+    stage.turn();
+    let timed_out = chain_ended(1, 72, ChainStop::TimedOut, Some(newest), 0b11);
+    assert_eq!(stage.outcomes(), [answered(1, 0, false), timed_out]);
 }
 
 #[test]

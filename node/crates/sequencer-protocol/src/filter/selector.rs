@@ -95,6 +95,11 @@ impl Selector {
         }
     }
 
+    /// Returns the positions of the session's messages that were read and not forgotten, ascending.
+    pub fn messages(&self) -> impl Iterator<Item = Position> {
+        self.chains.iter().filter(|(at, origin)| at == origin).map(|(at, _)| *at)
+    }
+
     /// Notes that the log up to `end` arrives without the session's messages.
     pub fn hide_until(&mut self, end: Position) {
         self.hidden_until = end;

@@ -16,7 +16,7 @@ from typing import Any
 
 import msgspec
 
-from sequencer.client._calls import Route, Where
+from sequencer.client._calls import Condition, Route, Where
 from sequencer.client._session import Session as AsyncSession
 from sequencer.client.blocking._portal import Portal
 
@@ -53,9 +53,15 @@ class DirectCalls:
         self._timer: asyncio.TimerHandle | None = None
         self._was_used = False
 
-    def run(self, route: Route, message: msgspec.Struct, where: Where, timeout_s: float | None) -> object:
+    def run(
+        self,
+        route: Route,
+        message: msgspec.Struct,
+        where: Callable[[Any], bool] | None,
+        timeout_s: float | None,
+    ) -> object:
         """Make a call, and return its result."""
-        call = _Call(route, None if where is None else partial(_contained, where), timeout_s)
+        call = _Call(route, None if where is None else Condition(partial(_contained, where)), timeout_s)
         payload, native = route.encode(message), self._state.lent
         try:
             if (
@@ -66,12 +72,13 @@ class DirectCalls:
             ):
                 self._was_used = True
                 answer = native.call_directly(route.native, payload, timeout_s, where is None, call)
-                if answer is not None and (result := route.read(answer, where)) is not None:
+                if answer is not None and (result := route.read(answer, call.where)) is not None:
                     if not native.end_direct_call(answer[0]):
                         self._portal.tell(partial(self._cancel, call))
                     return result
             return self._portal.run(self._run_in_loop(call, payload))
         except _EscapedError as escaped:
+            self._portal.tell(partial(self._cancel, call))
             raise escaped.__cause__ or escaped from None
         except BaseException:
             self._portal.tell(partial(self._cancel, call))
