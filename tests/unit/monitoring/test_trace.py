@@ -9,6 +9,7 @@ import msgspec
 import pytest
 from rich.console import Console
 from sequencer._native import Frame
+from sequencer.cli.frames import to_json, to_text
 from sequencer.cli.trace import parse_within
 from sequencer.cli.trace_view import notes, to_tree
 from sequencer.cli.typed_messages import load_types
@@ -17,6 +18,7 @@ from sequencer.gateway._role import Sign, encode_sign
 from sequencer.monitoring.trace import CAUSES_MAX, make_trace
 from sequencer.monitoring.tree import Ended, Hop, Trace
 from sequencer.state_machine.message_types import MessageTypes
+from sequencer.state_machine.notices import Notice, TimerNotice
 from sequencer.types import FrameKind, Position
 from support.logs.builder import LogBuilder
 
@@ -161,6 +163,20 @@ def test_messages_are_decoded_by_the_classes_of_a_module(log: LogBuilder) -> Non
 def test_a_heartbeat_of_a_gateway_is_named(log):
     at = log.add(FrameKind.MESSAGE, encode_sign(Sign(1, 1, "")), source=5, epoch=1)
     assert f"{at}  heartbeat" in str(to_tree(traced(log, at)).label)
+
+
+@pytest.mark.parametrize(
+    ("notice", "reason", "words"),
+    [(Notice("too_new", 5, 2), "too_new", "schema 5 v2"), (TimerNotice(7), "timer_skipped", "timer 7")],
+)
+def test_traces_and_subscriptions_explain_a_notice(log, notice, reason, words):
+    at = log.message()
+    log.add(FrameKind.OUTPUT, msgspec.msgpack.encode(notice), source=RISK, epoch=1, cause=at)
+    found, frame = traced(log, at), log.frames()[-1]
+    assert found.root.effects[0].notice == msgspec.json.decode(to_json(frame))["notice"]
+    assert found.root.effects[0].notice["reason"] == reason
+    assert words in str(to_tree(found).children[0].label)
+    assert words in to_text(frame)
 
 
 def test_frames_without_a_cause_are_no_effects_of_the_first_frame(log):

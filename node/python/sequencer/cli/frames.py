@@ -18,6 +18,7 @@ from sequencer.monitoring.frames import (
     kind_name,
     learn_types,
     message_of,
+    notice_of,
     service_name,
 )
 from sequencer.types import FrameKind
@@ -90,6 +91,8 @@ def _content_text(frame: Frame, types: "MessageTypes | None") -> str:
         return str(record)
     if heartbeat := heartbeat_text(frame):
         return heartbeat
+    if notice := notice_of(frame):
+        return f"notice: {notice['text']}"
     if types is None or not frame.schema_id:
         return payload_text(frame.payload)
     return types.show(*content_of(frame))
@@ -118,6 +121,8 @@ def to_json(frame: Frame, types: "MessageTypes | None" = None) -> str:
         fields |= {"record": record.name, "record_fields": record.fields}
     if heartbeat_text(frame):
         fields["heartbeat"] = True
+    if notice := notice_of(frame):
+        fields["notice"] = notice
     if (message := message_of(frame, types)) is not None:
         from sequencer.state_machine.json_values import json_fields
 

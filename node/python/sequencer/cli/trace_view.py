@@ -34,7 +34,7 @@ def to_tree(trace: Trace) -> Tree:
 
 
 def to_label(hop: Hop, *, is_root: bool = False) -> Text:
-    """Format a frame on one line, or on two if its message is decoded."""
+    """Format a frame on one line, or on two if its message is decoded or a notice."""
     who = hop.source_name or f"{'service' if hop.is_from_service else 'session'} {hop.source}"
     words = [
         f"{hop.position}",
@@ -58,6 +58,8 @@ def to_label(hop: Hop, *, is_root: bool = False) -> Text:
         if len(line) > _MESSAGE_CHARACTERS:
             line = f"{line[: _MESSAGE_CHARACTERS - 3]}..."
         text.append(f"\n{line}", style="dim")
+    if hop.notice is not None:
+        text.append(f"\nnotice: {printable(hop.notice['text'])}", style="yellow")
     return text
 
 

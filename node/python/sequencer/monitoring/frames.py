@@ -1,7 +1,7 @@
 """What a frame is, for programs that show or select frames: its kind, its source and its message."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -39,6 +39,23 @@ def heartbeat_text(frame: Frame) -> str | None:
     if (check := read_check(frame.payload)) is not None:
         return f"{type(check).__name__.lower()} in the check of a gateway's canary"
     return None
+
+
+def notice_of(frame: Frame) -> "dict[str, Any] | None":
+    """Return the fields of a notice, with a sentence in `text`; None for any other frame."""
+    if frame.schema_id or frame.kind != FrameKind.OUTPUT:
+        return None
+    # Import the SDK only here, because it loads slowly.
+    from sequencer.state_machine.notices import Notice, read_notice
+
+    if (notice := read_notice(*content_of(frame))) is None:
+        return None
+    if isinstance(notice, Notice):
+        schema = f"schema {notice.schema_id} v{notice.schema_version}"
+        text = f"the input at {frame.cause} ({schema}) was not handled, because {notice.explanation}"
+    else:
+        text = f"an administrator has skipped timer {notice.timer}, which was due at {frame.cause}"
+    return {"reason": "timer_skipped", **msgspec.structs.asdict(notice), "text": text}
 
 
 def is_from_service(frame: Frame) -> bool:
