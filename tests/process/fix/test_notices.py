@@ -10,6 +10,8 @@ from support.fix.venue import IN_LINE, run_venue
 from support.processes.dev_cluster import wait_for
 
 DESK, WIDE, NARROW = (f"support.fix.fussy:{name}" for name in ("Desk", "WideGateway", "NarrowGateway"))
+PATIENT = ("--timeout", "60")
+"""No takeover in these tests waits for a timeout."""
 
 
 def answer(peer, client_id, lots=1):
@@ -21,7 +23,7 @@ def answer(peer, client_id, lots=1):
 
 
 def test_each_order_that_does_not_run_gets_one_reject_also_from_the_next_gateway(tmp_path):
-    with run_venue(tmp_path, ACME, gateway=WIDE, machine=DESK) as venue:
+    with run_venue(tmp_path, ACME, gateway=WIDE, machine=DESK, options=PATIENT) as venue:
         first, cluster = venue.active(), venue.cluster
         first.wait_for_text("FIX session acme: has new terms")
         with log_on(venue, "acme") as peer:
@@ -47,7 +49,7 @@ def test_each_order_that_does_not_run_gets_one_reject_also_from_the_next_gateway
 
 
 def test_a_gateway_halts_at_a_report_that_it_cannot_decode_and_its_successor_sends_it(tmp_path):
-    with run_venue(tmp_path, ACME, gateway=NARROW, machine=DESK, names=("a",)) as venue:
+    with run_venue(tmp_path, ACME, gateway=NARROW, machine=DESK, names=("a",), options=PATIENT) as venue:
         narrow = venue.active()
         narrow.wait_for_text("FIX session acme: has new terms")
         with log_on(venue, "acme") as peer:

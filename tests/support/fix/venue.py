@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import sys
 from collections.abc import Iterator, Mapping, Sequence
 from http.client import HTTPConnection
 from pathlib import Path
@@ -46,6 +47,7 @@ class Venue:
         options: Further options of all gateways, such as `--relay-host`.
         settings: Further top-level settings, such as `tls`.
         stores: Options that name object stores, for the replica and the gateways.
+        pythons: Interpreters of other builds, by the name of the gateway.
         ports: FIX ports by the name of the gateway; by default free ones.
 
     Attributes:
@@ -65,8 +67,10 @@ class Venue:
         settings: Mapping[str, object] | None = None,
         stores: Sequence[str] = (),
         ports: Mapping[str, int] | None = None,
+        pythons: Mapping[str, str | Path] | None = None,
         finalizes: bool = True,
     ) -> None:
+        self._pythons = pythons or {}
         self.cluster, self._finalizes, self._machine = cluster, finalizes, machine
         self.counterparties = {name: dict(terms) for name, terms in counterparties.items()}
         self.gateways: dict[str, GatewayProcess] = {}
@@ -107,7 +111,9 @@ class Venue:
         given = ["--config", str(self._write(name)), "--metrics", f"127.0.0.1:{self._probes[name]}"]
         given += ["--lifeline", f"{self.cluster.directory}/lifeline-*", *self._options, *options]
         self.gateways[name] = self._stack.enter_context(
-            GatewayProcess(self.cluster, gateway, GROUP, name, *given)
+            GatewayProcess(
+                self.cluster, gateway, GROUP, name, *given, python=self._pythons.get(name, sys.executable)
+            )
         )
         return self.gateways[name]
 
