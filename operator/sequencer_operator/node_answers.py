@@ -137,6 +137,7 @@ def logged_service(found: JsonObject) -> LoggedService:
         },
         is_down=found.get("down_s") is not None,
         is_deleted=bool(found.get("is_deleted")),
+        is_strict=bool(found.get("is_strict")),
         active_replicas=len(active) - len(halts),
         is_released=bool(released) if active else None,
         history=tuple(_logged_switch(one) for one in found.get("history") or ()),

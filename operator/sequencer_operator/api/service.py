@@ -361,6 +361,8 @@ class ActiveVersion(Model):
     """Version whose replicas run this code, after a return; empty if it has replicas of its own."""
     epoch: int = 0
     """Epoch of the service in the log."""
+    strict: bool = False
+    """Whether that epoch is strict: the service drops no message without a notice."""
     image: str | None = None
     """Image of the replicas that answer, while the resource asks for another version."""
     entrypoints: list[str] | None = None

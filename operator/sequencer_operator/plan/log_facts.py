@@ -70,6 +70,8 @@ class LoggedService:
     is_down: bool = False
     """Too few working replicas of the active version are connected to the leader."""
     is_deleted: bool = False
+    is_strict: bool = False
+    """The current epoch is strict; never before cluster version 5."""
     active_replicas: int = 0
     """Connected replicas of the active version that have not stopped."""
     is_released: bool | None = None

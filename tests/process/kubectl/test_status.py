@@ -58,6 +58,13 @@ def test_it_shows_a_healthy_cluster_on_one_screen(stage: PluginStage) -> None:
     assert not any("other" in line for line in lines)
 
 
+def test_it_names_each_service_that_is_not_strict(stage: PluginStage) -> None:
+    for name, is_strict in (("audit", False), ("bank", True), ("risk", False)):
+        stage.add_service(name, {}, active={"version": 1, "strict": is_strict})
+    stage.confirm()
+    assert [line.split()[1] for line in stage.lines("status") if "not strict" in line] == ["audit", "risk"]
+
+
 def test_it_shows_the_operation_in_progress(stage: PluginStage) -> None:
     operation = {
         "type": "Upgrade",

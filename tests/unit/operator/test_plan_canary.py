@@ -300,3 +300,9 @@ def test_another_image_is_not_advised_if_the_code_of_the_previous_version_is_mis
     halt = Halt(position=80, error=f"{NO_SKIP}: start it with the code of that version (`previous`)")
     message = condition(among(2, TWO, log=replace(SECOND, halt=halt)), "Ready").message
     assert ("Bring a service back" in message, "spec.image" in message) == (True, False)
+
+
+@pytest.mark.parametrize("is_strict", [False, True])
+def test_the_status_says_whether_the_active_epoch_is_strict(*, is_strict: bool) -> None:
+    facts = replace(beginning(), log=replace(LOG, is_strict=is_strict))
+    assert judge_service(facts).active.strict is is_strict

@@ -813,6 +813,9 @@ spec:
                   epoch:
                     description: Epoch of the service in the log.
                     type: integer
+                  strict:
+                    description: 'Whether that epoch is strict: the service drops no message without a notice.'
+                    type: boolean
                   image:
                     type: string
                     description: Image of the replicas that answer, while the resource asks for another version.

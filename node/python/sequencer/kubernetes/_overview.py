@@ -35,6 +35,8 @@ class ServicePart(Part, frozen=True):
     active_pod: str | None = None
     verdict: str = "unknown"
     """`ok`, `unknown`, or what is slow, as `kubectl get sms` shows it."""
+    strict: bool | None = None
+    """Whether a service drops no message without a notice; None if the operator does not say."""
 
 
 class BackupPart(Part, frozen=True):
@@ -158,4 +160,5 @@ def _part(service: Service, active_pod: str | None) -> ServicePart:
         canary=service.status.canary,
         active_pod=active_pod,
         verdict=service.status.performance.summary,
+        strict=None if active is None else active.strict,
     )

@@ -204,6 +204,8 @@ class ActiveVersion(Part, frozen=True):
     version: int
     run_by: int | None = None
     epoch: int = 0
+    strict: bool | None = None
+    """None if the operator is of a release before 0.4.0."""
     image: str | None = None
     entrypoints: list[str] | None = None
     client_schemas: list[int] | None = None

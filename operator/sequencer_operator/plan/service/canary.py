@@ -121,7 +121,8 @@ def judge_active(facts: ServiceFacts) -> ActiveVersion | None:
     """Return the version that answers; the last known one while no leader answers."""
     if facts.log is None:
         return facts.status.active if facts.leader is None else None
-    found = ActiveVersion(version=facts.log.version, run_by=facts.log.run_by, epoch=facts.log.epoch)
+    log = facts.log
+    found = ActiveVersion(version=log.version, run_by=log.run_by, epoch=log.epoch, strict=log.is_strict)
     active = serving(facts)
     if active is None or active.spec.version == facts.spec.version:
         return found

@@ -105,6 +105,7 @@ def _parts(found: Overview) -> Iterator[RenderableType]:
                 for one in found.services
             ],
         )
+        yield from map(make_line, _not_strict(found))
     if found.gateways:
         yield make_line("")
         yield make_table(
@@ -131,6 +132,17 @@ def _parts(found: Overview) -> Iterator[RenderableType]:
         )
     yield make_line("")
     yield from _attention(found)
+
+
+def _not_strict(found: Overview) -> Iterator[str]:
+    names = [one.name for one in found.services if one.strict is False]
+    for name in names:
+        yield f"Service {name} is not strict: it drops a message that it cannot decode, and tells no sender."
+    if names:
+        yield (
+            "A service becomes strict with its next `spec.version`, if its image has release 0.4.0 or later, and the "
+            "members have finalized such a release."
+        )
 
 
 def _attention(found: Overview) -> Iterator[RenderableType]:
