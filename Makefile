@@ -233,7 +233,7 @@ soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first 
 	for seed in $(SOAK_CHAOS); do "$(MAKE)" chaos CHAOS="--seconds 300 --seed $$seed" || exit 1; done
 	"$(MAKE)" released-builds
 	$(BIN)/pytest -n 2 --dist loadfile -m soak tests/released
-	for release in 0.1.0 0.2.0; do "$(MAKE)" chaos-released CHAOS="--released $$release --seconds 300" || exit 1; done
+	for release in 0.1.0 0.2.0 0.3.0; do "$(MAKE)" chaos-released CHAOS="--released $$release --seconds 300" || exit 1; done
 	$(BIN)/python -m e2e -m soak
 	"$(MAKE)" soak-kind
 

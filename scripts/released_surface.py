@@ -4,11 +4,11 @@
 release, with the Python of a checkout of its commit after `make setup`: it lists the public names of the installed
 packages, and of the files in their checkout. Each entry consists of a path and a fact. There are five sections:
 
-- `python`: names in the `__all__` of a package, their attributes, and the parameters of callables;
+- `python`: names in the `__all__` of a package or module, their attributes, and the parameters of callables;
 - `commands`: commands of all programs, their flags, arguments, choices and environment variables, and the exit codes;
 - `settings`: fields of custom resources, of the chart's values, of a node's configuration, and of the admin endpoint;
 - `numbers`: numbers of the kinds of frames and messages, in the log and on the wire;
-- `names`: names of refusals and of the operator's metrics.
+- `names`: names of refusals, of the operator's metrics, and of alerts.
 """
 
 import enum
@@ -44,10 +44,10 @@ REQUIRED: Final = " required"
 Surface = dict[str, dict[str, str]]
 
 _MODULES: Final = (
-    *("sequencer", "sequencer.errors", "sequencer.types"),
-    *("sequencer.gateway.testing", "sequencer.service.native"),
+    *("sequencer.counters", "sequencer.errors", "sequencer.types"),
+    *("sequencer.gateway.testing", "sequencer.service.echo", "sequencer.testing.plugin"),
 )
-"""Public modules besides the subpackages."""
+"""Public modules that are no package and have no `__all__`."""
 _ENUMS: Final = ("Kind", "PeerKind", "RefusalCode", "QueryOutcome", "EndReason")
 _ENUM = r"pub enum %s \{(.*?)\n\}"
 _KEYWORD: Final = inspect.Parameter.KEYWORD_ONLY
@@ -77,15 +77,19 @@ def surface() -> Surface:
 
 
 def _python() -> Iterator[tuple[str, str]]:
-    modules = [importlib.import_module(name) for name in _MODULES]
-    modules += [
-        importlib.import_module(module.name)
-        for module in pkgutil.walk_packages(sequencer.__path__, "sequencer.")
-        if module.ispkg
-    ]
-    for module in modules:
+    for module in _public_modules():
         for name in _public_names(module):
             yield from _python_name(f"{module.__name__}.{name}", getattr(module, name))
+
+
+def _public_modules() -> Iterator[ModuleType]:
+    """Yield the packages, the modules that have an `__all__`, and `_MODULES`."""
+    yield sequencer
+    for found in pkgutil.walk_packages(sequencer.__path__, "sequencer."):
+        if "._" not in found.name:
+            module = importlib.import_module(found.name)
+            if found.ispkg or hasattr(module, "__all__") or found.name in _MODULES:
+                yield module
 
 
 def _public_names(module: ModuleType) -> list[str]:
@@ -296,6 +300,9 @@ def _names() -> Iterator[str]:
     for file in sorted((ROOT / "operator/sequencer_operator").rglob("*.py")):
         for name in re.findall(r'"(sequencer_operator_\w+)"', file.read_text(encoding="utf-8")):
             yield f"metric {name}"
+    alerts = (ROOT / "charts/sequencer/files/monitoring/alerts.yaml").read_text(encoding="utf-8")
+    for name in re.findall(r"- alert: (\w+)", alerts):
+        yield f"alert {name}"
 
 
 if __name__ == "__main__":

@@ -19,10 +19,13 @@ from e2e.cluster.cache import REPOSITORY, cache_root, locked, mark_used
 
 FIRST: Final = "0.1.0"
 """The only release that supports cluster version 1 alone, and that has no TLS, object stores or canaries."""
-LATEST: Final = "0.2.0"
+SECOND: Final = "0.2.0"
+"""The last release without typed records: it supports cluster version 2, and switches versions by a frame."""
+LATEST: Final = "0.3.0"
 RELEASES: Final = {
     FIRST: "285f33de1e3125064b8d5078336fbf4717a59b1d",
-    LATEST: "564c7b2e0e6ab53a060f4a925d76f85904eafff8",
+    SECOND: "564c7b2e0e6ab53a060f4a925d76f85904eafff8",
+    LATEST: "0c4167f7ac0267b1441db05decd63cdaa73ab65f",
 }
 """The commit of each release that the current build must be compatible with, oldest first."""
 

@@ -1,13 +1,19 @@
 """Fixtures of this suite: the released builds. The first run on a host makes them."""
 
 import pytest
-from released.build import CURRENT, LATEST, RELEASES, Build, released_build
+from released.build import CURRENT, FIRST, LATEST, SECOND, Build, released_build
 
 
 @pytest.fixture(scope="session")
 def builds() -> tuple[Build, ...]:
-    """Return all builds, oldest first."""
-    return (*map(released_build, RELEASES), CURRENT)
+    """Return a build for each of three members: the two releases without typed records, and the current build."""
+    return (released_build(FIRST), released_build(SECOND), CURRENT)
+
+
+@pytest.fixture(scope="session")
+def second() -> Build:
+    """Return the build of 0.2.0."""
+    return released_build(SECOND)
 
 
 @pytest.fixture(scope="session")

@@ -9,6 +9,7 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
+from pathlib import Path
 
 import msgspec
 from released.bank import PAID, PAY, REFUSED, REMIND_EVERY, REMINDER, Balance, Paid, Pay, Refused, Reminder
@@ -16,6 +17,7 @@ from released.mixed_cluster import SERVICE
 from released.payers import PayerRecord
 from sequencer import _native
 from sequencer._native import Frame
+from sequencer.replay import RecordedLog
 from sequencer.types import FrameKind, Position, Term, service_id
 from support.processes.audit import UNTOLD_POSITION
 
@@ -45,6 +47,13 @@ def check_log(
         check_promises(payer, payments, balances)
     assert may_differ or not [frame.at for frame in frames if frame.kind == FrameKind.DIVERGENCE_REPORT]
     return frames
+
+
+def read_outputs(data: Path) -> list[Frame]:
+    """Return the outputs and the ends of epochs in the data directory of a member whose log is not trimmed."""
+    parts = RecordedLog(data, stores=()).stream(Position(0))
+    kinds = {FrameKind.OUTPUT, FrameKind.OUTPUT_END}
+    return [frame for part in parts for frame in part.decode() if frame.kind in kinds]
 
 
 def check_order(frames: Iterable[Frame], payments: Mapping[Position, Pay]) -> None:

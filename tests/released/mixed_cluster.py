@@ -12,7 +12,7 @@ from typing import Any, Self
 
 import pytest
 from released.bank import HOW_MUCH, PAY
-from released.build import RELEASES, Build
+from released.build import FIRST, LATEST, RELEASES, SECOND, Build
 from sequencer.cli.exits import ExitCode
 from sequencer.client.blocking import Client
 from sequencer.node.config import Limits
@@ -21,11 +21,14 @@ from support.processes.dev_cluster import WAIT_S, wait_for
 from support.processes.services import TESTS, ReplicaProcess
 
 SERVICE = "bank"
+CLUSTER_VERSIONS = {FIRST: 1, SECOND: 2, LATEST: 4}
+"""The newest cluster version that each release supports."""
 
 
-def with_each_release(*always: str) -> pytest.MarkDecorator:
-    """Run a test with each release as `released`; those that are not named run only in `make soak`."""
-    cases = [pytest.param(name, marks=() if name in always else pytest.mark.soak) for name in RELEASES]
+def with_each_release(*always: str, since: str = FIRST) -> pytest.MarkDecorator:
+    """Run a test with each release from `since` on as `released`; those that are not named run only in `make soak`."""
+    names = list(RELEASES)[list(RELEASES).index(since) :]
+    cases = [pytest.param(name, marks=() if name in always else pytest.mark.soak) for name in names]
     return pytest.mark.parametrize("released", cases, indirect=True)
 
 
@@ -123,15 +126,15 @@ def run(build: Build, *arguments: str | Path) -> str:
 
 
 @contextlib.contextmanager
-def running(build: Build, log: Path, *arguments: str) -> Iterator[None]:
+def running(build: Build, log: Path, *arguments: str) -> Iterator[subprocess.Popen[bytes]]:
     """Run a command for the duration of the body. After a failure, the error includes the command's output."""
     command = [str(build.python), "-m", "sequencer.cli", *arguments]
     with (
         log.open("ab") as output,
-        subprocess.Popen(command, stdin=subprocess.PIPE, stdout=output, stderr=output) as process,
+        subprocess.Popen(command, stdin=subprocess.PIPE, stdout=output, stderr=output, cwd=TESTS) as process,
     ):
         try:
-            yield
+            yield process
         except BaseException as error:
             error.add_note(f"{log}:\n{log.read_text(encoding='utf-8')[-2000:]}")
             raise

@@ -29,9 +29,9 @@ def pack(archive: tarfile.TarFile, name: str, directory: Path, patterns: Iterabl
             archive.add(path, f"{name}/{path.name}")
 
 
-def unpack(release: Build, archive: str, name: str, directory: Path) -> dict[str, Any]:
+def unpack(release: str, archive: str, name: str, directory: Path) -> dict[str, Any]:
     """Copy the folder `name` of an archive into a directory, and return the content of its `facts.json`."""
-    with tarfile.open(archive_path(release.name, archive)) as packed:
+    with tarfile.open(archive_path(release, archive)) as packed:
         # The filters of `extract` are missing in Python 3.11.2, and newer versions warn without one.
         for member in packed:
             folder, _, path = member.name.partition("/")
@@ -40,6 +40,19 @@ def unpack(release: Build, archive: str, name: str, directory: Path) -> dict[str
                 (directory / path).write_bytes(content.read())
     facts: dict[str, Any] = json.loads((directory / "facts.json").read_text(encoding="utf-8"))
     return facts
+
+
+def new_cluster(released: Build, directory: Path) -> MixedCluster:
+    """Return three members of the release."""
+    return MixedCluster(directory, dict.fromkeys((1, 2, 3), released), limits=LIMITS)
+
+
+def stop(cluster: MixedCluster) -> int:
+    """Stop the members, one of them by a kill, and return the commit position."""
+    end = cluster.wait_until_all_agree()
+    cluster.kill(3)
+    assert (cluster.terminate(1), cluster.terminate(2)) == (0, 0)
+    return end
 
 
 def cluster_of(directory: Path, builds: Mapping[int, Build], *, start: bool = True) -> MixedCluster:

@@ -2,7 +2,7 @@
 
 import contextlib
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from released.build import CURRENT, Build
 from released.mixed_cluster import SERVICE, MixedCluster, run_command, start_replica
@@ -103,6 +103,24 @@ class Rollout:
         for replica in replicas:
             replica.wait_for_text(f"(?s)(?:{_STARTED}.*){{{self._starts[first_number]}}}ready: ")
         return replicas
+
+
+def promote_standby(cluster: MixedCluster, build: Build, service: str, publish: Callable[[], object]) -> None:
+    """Promote the standby of a service with the command of one build; `publish` gives it messages to compare."""
+    refusal = ""
+
+    def look() -> bool | None:
+        nonlocal refusal
+        publish()
+        words = ["service", "canary", "promote", service, *cluster.access, *cluster.admin_access]
+        done = run_command(build, words)
+        refusal = done.stderr
+        return done.returncode == ExitCode.OK or None
+
+    try:
+        wait_for(look, f"a promotion by {build.name}")
+    except AssertionError as error:
+        raise AssertionError(refusal) from error
 
 
 def stop_replicas(replicas: Sequence[ReplicaProcess]) -> None:

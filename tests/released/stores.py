@@ -5,12 +5,13 @@ The store is a directory. Processes of all builds take its key from `SEQUENCER_S
 
 import contextlib
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
 from released.books import Books, balance_of
-from released.build import CURRENT, Build
-from released.mixed_cluster import SERVICE, MixedCluster, read_metrics, run, running
+from released.build import SECOND, Build
+from released.mixed_cluster import SERVICE, MixedCluster, read_metrics, run, run_command, running
 from released.old_data import cluster_of
 from released.rollout import Rollout, second_version, stop_replicas
 from released.scene import service_command
@@ -89,11 +90,20 @@ class Store:
             drill = json.loads(run(build, "backup", "drill", "released.bank:FeeBank", *options))
             assert drill["is_equal"] and drill["outputs"] and drill["digests"], drill
 
+    def restore(self, build: Build, source: str, directory: Path) -> None:
+        """Write the members of a cluster that replaces the cluster `source`."""
+        replace = ("--replace", *(("--assume-dead", "--wait", "0") if build.name != SECOND else ()))
+        words = ["backup", "restore", "--from", source, "--into", str(directory), *replace, *self.option]
+        if (done := run_command(build, words)).returncode != ExitCode.OK:
+            # Since cluster version 4, the log names the store. An unpacked one is a copy, so the advice applies.
+            advice = re.search(r"add --skip-store (\S+)\.$", done.stderr, re.MULTILINE)
+            assert advice and advice[1] != self.option[1], done.stderr
+            run(build, *words, "--skip-store", advice[1])
+
     @contextlib.contextmanager
     def restored(self, build: Build, source: str, directory: Path, books: Books) -> Iterator[MixedCluster]:
         """Replace a cluster, and check the books with a new replica, which must start from a stored snapshot."""
-        replace = ("--replace", *(("--assume-dead", "--wait", "0") if build is CURRENT else ()))
-        run(build, "backup", "restore", "--from", source, "--into", directory, *replace, *self.option)
+        self.restore(build, source, directory)
         with (
             cluster_of(directory, dict.fromkeys((1, 2, 3), build)) as cluster,
             contextlib.ExitStack() as stack,

@@ -1,4 +1,4 @@
-"""Canaries of the latest release and of the current build are promoted together, and continue the same state.
+"""Canaries of a release and of the current build are promoted together, and continue the same state.
 
 Version 2 charges a fee, so the balance shows which version has booked each payment. Each version has a replica of each
 build. Processes, loopback sockets and files are real. The first release has no canaries.
@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from released.bank import FATAL_CENTS, FEE
 from released.books import Books
-from released.build import CURRENT, Build
-from released.mixed_cluster import SERVICE, MixedCluster
+from released.build import CURRENT, LATEST, SECOND, Build
+from released.mixed_cluster import SERVICE, MixedCluster, with_each_release
 from released.old_data import cluster_of, unpack
 from released.rollout import Rollout, stop_replicas
 from released.scene import compare_snapshots, service_command
@@ -19,6 +19,7 @@ from released.stores import KEY_VARIABLE, Store
 from sequencer.object_store import new_key
 
 
+@with_each_release(LATEST, since=SECOND)
 @pytest.mark.parametrize(
     "is_promoted_by_release",
     [
@@ -27,18 +28,18 @@ from sequencer.object_store import new_key
     ],
 )
 def test_observers_of_the_release_are_promoted_and_rolled_back_and_the_release_restores_the_result(
-    tmp_path: Path, latest: Build, monkeypatch: pytest.MonkeyPatch, *, is_promoted_by_release: bool
+    tmp_path: Path, released: Build, monkeypatch: pytest.MonkeyPatch, *, is_promoted_by_release: bool
 ) -> None:
     monkeypatch.setenv(KEY_VARIABLE, "" if is_promoted_by_release else new_key())
-    books = Books(**unpack(latest, "canary", "observing", tmp_path)["books"])
+    books = Books(**unpack(released.name, "canary", "observing", tmp_path)["books"])
     # Only processes of the current build write to the store.
     store = Store(tmp_path / "store")
     with (
-        cluster_of(tmp_path, {1: latest, 2: CURRENT, 3: CURRENT}) as cluster,
+        cluster_of(tmp_path, {1: released, 2: CURRENT, 3: CURRENT}) as cluster,
         store.copying(cluster, CURRENT),
         contextlib.ExitStack() as stack,
     ):
-        rollout = Rollout(cluster, stack, (latest, CURRENT), options={CURRENT: store.option})
+        rollout = Rollout(cluster, stack, (released, CURRENT), options={CURRENT: store.option})
         rollout.start_old()
         rollout.start_new()
         for replica in (*rollout.old, *rollout.new):
@@ -47,33 +48,33 @@ def test_observers_of_the_release_are_promoted_and_rolled_back_and_the_release_r
         assert "snapshot stored" in store.run_teller(cluster, CURRENT)
         books.pay(cluster)
         cluster.hand_over(1)
-        rollout.promote(latest if is_promoted_by_release else CURRENT)
+        rollout.promote(released if is_promoted_by_release else CURRENT)
         books.pay(cluster, fee=FEE)
         store.snapshot(cluster, CURRENT)
         cluster.hand_over(2)
-        assert rollout.roll_back(latest) == ""
+        assert rollout.roll_back(released) == ""
         books.pay(cluster)
         compare_snapshots(cluster, CURRENT, SERVICE, rollout.new)
         store.snapshot(cluster, CURRENT)
         books.pay(cluster)
         stop_replicas(rollout.new)
     assert store.is_encrypted() != is_promoted_by_release
-    store.verify(latest, [cluster.name])
-    with store.restored(latest, cluster.name, tmp_path / "restored", books) as restored:
+    store.verify(released, [cluster.name])
+    with store.restored(released, cluster.name, tmp_path / "restored", books) as restored:
         books.pay(restored)
-        store.run_teller(restored, latest)
+        store.run_teller(restored, released)
 
 
 def test_canaries_of_both_builds_take_over_from_a_version_that_has_halted_and_return_after_an_upgrade(
-    tmp_path: Path, latest: Build
+    tmp_path: Path, second: Build
 ) -> None:
     books = Books()
     with (
-        MixedCluster(tmp_path, {1: latest, 2: CURRENT, 3: CURRENT}) as cluster,
+        MixedCluster(tmp_path, {1: second, 2: CURRENT, 3: CURRENT}) as cluster,
         contextlib.ExitStack() as stack,
     ):
         cluster.hand_over(1)
-        rollout = Rollout(cluster, stack, (latest, CURRENT), first="FragileBank")
+        rollout = Rollout(cluster, stack, (second, CURRENT), first="FragileBank")
         rollout.start_old()
         rollout.start_new()
         books.pay(cluster)

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import pytest
-from released.build import CURRENT, FIRST, Build
+from released.build import CURRENT, FIRST, LATEST, Build
 from released.mixed_cluster import MixedCluster, run, run_command, with_each_release
 from released.scene import Scene, audit
 from sequencer.cli.exits import ExitCode
@@ -55,11 +55,13 @@ def test_each_member_leads_whichever_build_has_the_majority(
     let_each_member_lead(tmp_path, [released] * (3 - newer) + [CURRENT] * newer)
 
 
-@with_each_release()
+@with_each_release(LATEST)
 def test_members_are_upgraded_and_downgraded_one_after_another(tmp_path: Path, released: Build) -> None:
     with scene(tmp_path, [released] * 3, (released, CURRENT)) as found:
         cluster = found.cluster
         found.wait_for_more()
+        if released.name == LATEST:
+            run(released, "finalize", *cluster.admin_access)
         # A member is down while the others are upgraded; it restarts with its old build, and leads.
         cluster.kill(3)
         for node in (1, 2):
@@ -77,14 +79,14 @@ def test_members_are_upgraded_and_downgraded_one_after_another(tmp_path: Path, r
 
 
 @pytest.mark.parametrize("released", [FIRST], indirect=True)
-def test_after_the_finalization_old_programs_go_on_but_no_member_of_the_first_release_starts(
-    tmp_path: Path, released: Build, latest: Build
+def test_after_the_finalization_old_programs_go_on_but_no_old_member_starts(
+    tmp_path: Path, released: Build, second: Build, latest: Build
 ) -> None:
     with scene(tmp_path, [released] * 3, (released, CURRENT)) as found:
         cluster = found.cluster
         finalize = ["finalize", *cluster.admin_access]
         found.wait_for_more()
-        for node, build in ((1, CURRENT), (2, latest)):
+        for node, build in ((1, CURRENT), (2, second)):
             cluster.replace(node, build)
             cluster.wait_until_caught_up(node)
         cluster.hand_over(1)
@@ -111,14 +113,15 @@ def test_after_the_finalization_old_programs_go_on_but_no_member_of_the_first_re
         cluster.hand_over(3)
         found.wait_for_more()
 
-        cluster.replace(2, CURRENT)
-        cluster.wait_until_caught_up(2)
-        assert "Cluster version 4 is finalized" in run(CURRENT, *finalize)
-        cluster.wait_until_all_agree()
-        cluster.replace(2, latest)
-        assert cluster.wait_for_end(2) != ExitCode.OK
-        assert "hardstate has format version 4" in cluster.log_text(2)
-        cluster.builds[2] = CURRENT
-        cluster.start(2)
-        found.wait_for_more()
+        for newer, version, older in ((latest, 4, second), (CURRENT, 5, latest)):
+            cluster.replace(2, newer)
+            cluster.wait_until_caught_up(2)
+            assert f"Cluster version {version} is finalized" in run(CURRENT, *finalize)
+            cluster.wait_until_all_agree()
+            cluster.replace(2, older)
+            assert cluster.wait_for_end(2) != ExitCode.OK
+            assert f"hardstate has format version {version}" in cluster.log_text(2)
+            cluster.builds[2] = newer
+            cluster.start(2)
+            found.wait_for_more()
         audit(cluster, found.stop(), found.payers, found.builds)

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 from released.bank import PAY
-from released.build import CURRENT, Build
+from released.build import CURRENT, LATEST, SECOND, Build
 from released.log_audit import check_log
-from released.mixed_cluster import MixedCluster, read_metrics, start_replica
+from released.mixed_cluster import MixedCluster, read_metrics, start_replica, with_each_release
 from released.tellers import IN_LINE, Tellers
 from sequencer.cli.exits import ExitCode
 from sequencer.local.setup import free_ports
@@ -33,9 +33,9 @@ EACH_WAY = ("killed", "killed", "handed over", "handed over", "stopped", "stoppe
     ],
 )
 def test_gateways_of_each_release_and_of_this_build_take_over_from_each_other(
-    tmp_path: Path, builds: Sequence[Build], ends: Sequence[str]
+    tmp_path: Path, builds: Sequence[Build], latest: Build, ends: Sequence[str]
 ) -> None:
-    *releases, _ = builds
+    releases = (*builds[:-1], latest)
     with MixedCluster(tmp_path, dict(enumerate(builds, 1))) as cluster:
         with start_replica(cluster, builds[0], 1) as replica:
             replica.wait_until_ready()
@@ -54,7 +54,7 @@ def test_gateways_of_each_release_and_of_this_build_take_over_from_each_other(
 
 
 def test_a_canary_beside_a_gateway_of_a_release_needs_a_snapshot_of_it(
-    tmp_path: Path, builds: Sequence[Build]
+    tmp_path: Path, builds: Sequence[Build], second: Build
 ) -> None:
     with (
         MixedCluster(tmp_path, dict(enumerate(builds, 1))) as cluster,
@@ -62,7 +62,7 @@ def test_a_canary_beside_a_gateway_of_a_release_needs_a_snapshot_of_it(
     ):
         replica.wait_until_ready()
         tellers, store = Tellers(cluster), ("--store", str(tmp_path / "store"))
-        with tellers.start(builds[-2], "old", *store) as old:
+        with tellers.start(second, "old", *store) as old:
             tellers.wait_until_active(old)
             with tellers.start(CURRENT, "new", "--check-code") as unproved:
                 unproved.wait_for_text("canary")
@@ -76,14 +76,15 @@ def test_a_canary_beside_a_gateway_of_a_release_needs_a_snapshot_of_it(
                 tellers.wait_until_active(new)
                 assert new.stop() == ExitCode.OK
             # The release reads the snapshot of this build.
-            with tellers.start(builds[-2], "new") as back:
+            with tellers.start(second, "new") as back:
                 tellers.wait_until_active(back)
                 assert back.text().count("a snapshot was taken up") == 1
         tellers.check()
 
 
-def test_gateways_of_the_latest_release_and_of_this_build_relay_to_each_other(tmp_path, latest):
-    ports = dict(zip((latest, CURRENT), free_ports(2), strict=True))
+@with_each_release(SECOND, LATEST, since=SECOND)
+def test_gateways_of_a_release_and_of_this_build_relay_to_each_other(tmp_path, released):
+    ports = dict(zip((released, CURRENT), free_ports(2), strict=True))
 
     def start(build):
         config = tmp_path / f"mirror-{build.name}.toml"
@@ -101,13 +102,13 @@ def test_gateways_of_the_latest_release_and_of_this_build_relay_to_each_other(tm
             return client.recv(100) == b"%d\n" % by.process.pid or None
         return None
 
-    with MixedCluster(tmp_path, dict.fromkeys((1, 2, 3), CURRENT)) as cluster, start(latest) as old:
+    with MixedCluster(tmp_path, dict.fromkeys((1, 2, 3), CURRENT)) as cluster, start(released) as old:
         old.wait_for_text(IN_LINE)
         with start(CURRENT) as new:
             new.wait_for_text(IN_LINE)
             wait_for(lambda: is_answered(CURRENT, by=old), "an answer of the release through this build")
             old.hand_over()
-            wait_for(lambda: is_answered(latest, by=new), "an answer of this build through the release")
+            wait_for(lambda: is_answered(released, by=new), "an answer of this build through the release")
 
 
 def take_turns(tellers: Tellers, released: Build, ends: Sequence[str]) -> None:

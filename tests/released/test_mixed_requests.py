@@ -46,13 +46,13 @@ async def ask_as_operator(cluster: MixedCluster) -> dict[int, NodeFacts]:
 
 
 def test_commands_of_each_build_are_carried_out_by_the_others(
-    cluster: MixedCluster, builds: Sequence[Build]
+    cluster: MixedCluster, builds: Sequence[Build], latest: Build
 ) -> None:
     client, admin = cluster.access, cluster.admin_access
-    first, latest, _ = builds
+    first, second, _ = builds
     cluster.hand_over(2)
     published: list[str] = []
-    for leader, build in ((1, CURRENT), (3, first), (2, CURRENT), (3, latest)):
+    for leader, build in ((1, CURRENT), (3, first), (2, CURRENT), (3, second), (1, latest)):
         cluster.wait_until_all_agree()
         transfer = partial(run, build, "leader", "transfer", "--to", str(leader), *admin)
         assert hand_over(cluster.leader, leader, transfer)
@@ -72,7 +72,7 @@ def test_commands_of_each_build_are_carried_out_by_the_others(
         }
 
 
-def test_top_serves_the_metrics_of_the_latest_release(cluster: MixedCluster, latest: Build) -> None:
+def test_top_serves_the_metrics_of_the_releases(cluster: MixedCluster, second: Build, latest: Build) -> None:
     def served_by(build: Build) -> set[str]:
         address = f"127.0.0.1:{free_ports(1)[0]}"
 
@@ -96,11 +96,11 @@ def test_top_serves_the_metrics_of_the_latest_release(cluster: MixedCluster, lat
         with running(build, cluster.directory / f"top-{build.name}.log", "top", *options):
             return wait_for(look, f"the metrics of `top` of {build.name}")
 
-    assert not served_by(latest) - served_by(CURRENT)
+    assert not (served_by(second) | served_by(latest)) - served_by(CURRENT)
 
 
 def test_replicas_in_rust_of_all_builds_give_the_same_answers(
-    cluster: MixedCluster, builds: Sequence[Build]
+    cluster: MixedCluster, builds: Sequence[Build], latest: Build
 ) -> None:
     replicas = [
         # A reply enters the log once all replicas have sent the same bytes.
@@ -108,14 +108,14 @@ def test_replicas_in_rust_of_all_builds_give_the_same_answers(
             cluster,
             "native",
             number,
-            *("--replicas", "3", "--agree", "3"),
+            *("--replicas", "4", "--agree", "4"),
             machine="sequencer.service.native:Echo",
             schemas=(ECHO_MESSAGE,),
             python=build.python,
         )
-        for number, build in enumerate(builds, 1)
+        for number, build in enumerate((*builds, latest), 1)
     ]
-    with replicas[0], replicas[1], replicas[2], cluster.client() as client:
+    with replicas[0], replicas[1], replicas[2], replicas[3], cluster.client() as client:
         for replica in replicas:
             replica.wait_until_ready()
         payloads = [msgspec.msgpack.encode(EchoMessage(b"%d" % number)) for number in range(MESSAGES)]
@@ -133,7 +133,7 @@ def test_replicas_in_rust_of_all_builds_give_the_same_answers(
             with client.subscribe(schemas=[ECHO_ANSWER], at=address) as frames:
                 assert [frame.payload for frame in itertools.islice(frames, MESSAGES)] == payloads
         compare_snapshots(cluster, CURRENT, "native", replicas)
-        assert [replica.stop() for replica in replicas] == [ExitCode.OK] * 3
+        assert [replica.stop() for replica in replicas] == [ExitCode.OK] * 4
 
 
 def test_calls_are_answered_under_a_leader_of_each_build(cluster: MixedCluster) -> None:

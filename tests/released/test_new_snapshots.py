@@ -4,7 +4,7 @@ import subprocess
 from datetime import UTC, datetime
 from uuid import uuid4
 
-from released.build import CURRENT, FIRST, LATEST
+from released.build import CURRENT, RELEASES
 from released.mixed_cluster import with_each_release
 from sequencer._anchors import Anchor
 from sequencer.backup import Origin, SnapshotFacts, SnapshotStore
@@ -56,7 +56,7 @@ print(sum(order.cents for order in kernel.machine(Book).orders))
 """
 
 
-@with_each_release(FIRST, LATEST)
+@with_each_release(*RELEASES)
 def test_a_state_with_messages_passes_between_a_release_and_this_build(tmp_path, released):
     def add_order(build):
         command = [build.python, "-I", "-c", _KEEP, tmp_path / "snapshot"]
@@ -65,7 +65,7 @@ def test_a_state_with_messages_passes_between_a_release_and_this_build(tmp_path,
     assert [add_order(build) for build in (CURRENT, released, CURRENT)] == [5, 10, 15]
 
 
-def test_the_release_takes_a_snapshot_with_an_anchor_into_a_restored_cluster(tmp_path, latest):
+def test_the_release_takes_a_snapshot_with_an_anchor_into_a_restored_cluster(tmp_path, second):
     old, new, url = str(uuid4()), str(uuid4()), f"file://{tmp_path}/store"
     anchor, store = Anchor(4032, 4096, 1_750_000_000 * 10**9), ObjectStore(url)
     head = SnapshotHead(cluster=old, service=7, name="bank", version=1, position=4096).anchored(anchor)
@@ -76,6 +76,6 @@ def test_the_release_takes_a_snapshot_with_an_anchor_into_a_restored_cluster(tmp
     replace_cluster(store, old, by=new)
     fields = {"position": 4096, "term": 1, "time_ns": 1, "start": 1 << 42, "state": ""}
     create_origin(store, new, Origin(cluster=old, restored_at=datetime.now(UTC), **fields))
-    subprocess.run([latest.python, "-I", "-c", _FETCH, url, old, new, tmp_path / "fetched"], check=True)
+    subprocess.run([second.python, "-I", "-c", _FETCH, url, old, new, tmp_path / "fetched"], check=True)
     fetched = read_snapshot(tmp_path / "fetched")
     assert (fetched.head.cluster, fetched.head.anchor, fetched.kernel) == (new, anchor, b"state")

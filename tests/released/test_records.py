@@ -1,4 +1,4 @@
-"""Records mean in the current build what they mean in 0.2.0, and both releases skip typed records.
+"""Records mean in the current build what they mean in 0.2.0, and the releases before 0.3.0 skip typed records.
 
 Processes, loopback sockets and files are real. No released leader admits a typed record, so one test writes some into
 the log file of a stopped member, from where they reach all other processes in the usual way.
@@ -74,13 +74,13 @@ print(json.dumps(commands))
 """
 
 
-def test_the_vectors_are_the_bytes_that_the_latest_release_writes(tmp_path: Path, latest: Build) -> None:
-    program = [str(latest.python), "-c", COMMANDS_OF_THE_RELEASE]
+def test_the_vectors_are_the_bytes_that_the_second_release_writes(tmp_path: Path, second: Build) -> None:
+    program = [str(second.python), "-c", COMMANDS_OF_THE_RELEASE]
     commands = json.loads(subprocess.run(program, capture_output=True, check=True).stdout)
     for case in (case for case in VECTORS["requests"] if "type" not in case):
         assert commands[case["name"]] == [case["sequence"], case["hex"]], case["name"]
 
-    with MixedCluster(tmp_path, dict.fromkeys((1, 2, 3), latest)) as cluster:
+    with MixedCluster(tmp_path, dict.fromkeys((1, 2, 3), second)) as cluster:
         cluster.admin(cluster.leader()).send("POST", "/v1/lease", {"name": "operator", "timeout_ms": 30_000})
         client = _native.Client(cluster.name, list(cluster.addresses.values()), role="operator")
 
@@ -122,15 +122,15 @@ def test_the_vectors_are_the_bytes_that_the_latest_release_writes(tmp_path: Path
 
 
 def test_all_programs_of_the_releases_skip_typed_records(
-    tmp_path: Path, builds: Sequence[Build], latest: Build
+    tmp_path: Path, builds: Sequence[Build], second: Build
 ) -> None:
     first, store, places = builds[0], Store(tmp_path / "store"), []
     with MixedCluster(tmp_path, dict(enumerate(builds, 1)), limits=ONE_SEGMENT) as cluster:
         with contextlib.ExitStack() as stack:
             scene, tellers = Scene(cluster, stack, builds, pause_s=0.1), Tellers(cluster)
-            with store.copying(cluster, latest):
+            with store.copying(cluster, second):
                 # Each release reads records from its disk and leads behind them, while the other one follows.
-                for writer, follower, build in ((1, 2, first), (2, 1, latest)):
+                for writer, follower, build in ((1, 2, first), (2, 1, second)):
                     with tellers.start(build, build.name) as teller:
                         tellers.wait_until_active(teller)
                         cluster.hand_over(writer)
@@ -148,10 +148,10 @@ def test_all_programs_of_the_releases_skip_typed_records(
                 end = scene.stop()
         log = audit(cluster, end, scene.payers, builds)
     assert [frame.at for frame in decode(log) if frame.kind == FrameKind.CLUSTER_VERSION] == places
-    for build in (first, latest):
+    for build in (first, second):
         assert_is_listed(places, run(build, "log", "dump", data_path(tmp_path, 1), "-o", "json"))
         run(build, "log", "verify", data_path(tmp_path, 2))
-    run(latest, "backup", "restore", "--from", cluster.name, "--into", tmp_path / "restored", *store.option)
+    run(second, "backup", "restore", "--from", cluster.name, "--into", tmp_path / "restored", *store.option)
 
 
 def test_a_released_leader_refuses_a_lookup_in_a_way_that_ends_it(
@@ -169,27 +169,27 @@ def test_a_released_leader_refuses_a_lookup_in_a_way_that_ends_it(
 
 
 def test_the_finalization_waits_for_the_archiver_and_released_programs_go_on_beside_a_transfer(
-    tmp_path: Path, builds: Sequence[Build], latest: Build
+    tmp_path: Path, builds: Sequence[Build], second: Build
 ) -> None:
     store = Store(tmp_path / "store")
     with MixedCluster(tmp_path, dict.fromkeys((1, 2, 3), CURRENT), limits=ONE_SEGMENT) as cluster:
         finalize = ["finalize", *cluster.admin_access]
         with contextlib.ExitStack() as stack:
             scene, tellers = Scene(cluster, stack, builds, pause_s=0.1), Tellers(cluster)
-            teller = stack.enter_context(tellers.start(latest, latest.name))
+            teller = stack.enter_context(tellers.start(second, second.name))
             scene.wait_for_more()
-            with store.copying(cluster, latest):
+            with store.copying(cluster, second):
                 wait_for(
                     lambda: cluster.admin(cluster.leader()).status().retention.archived,
                     "the archiver's report",
                 )
-                assert "no archiver that supports cluster version 4" in run_command(CURRENT, finalize).stderr
+                assert "no archiver that supports cluster version 5" in run_command(CURRENT, finalize).stderr
             with store.copying(cluster, CURRENT):
                 wait_for(lambda: run_command(CURRENT, finalize).returncode == 0 or None, "the finalization")
                 client = _native.Client(cluster.name, list(cluster.addresses.values()), role="operator")
                 transfer_another_service(client)
                 for words in (["rollback", "other"], ["promote", "other", "--version", "1"]):
-                    refused = run_command(latest, ["service", *words, "--service", "5", *cluster.access])
+                    refused = run_command(second, ["service", *words, "--service", "5", *cluster.access])
                     assert "canary rollback" in refused.stderr
                     assert refused.returncode == ExitCode.REFUSED
                 base = encode(ExportWanted(purpose=ExportPurpose.BASE, version=1))

@@ -10,7 +10,14 @@ from hashlib import blake2b
 from pathlib import Path
 
 from released.build import CURRENT, FIRST, LATEST, Build
-from released.mixed_cluster import SERVICE, MixedCluster, run, run_command, with_each_release
+from released.mixed_cluster import (
+    CLUSTER_VERSIONS,
+    SERVICE,
+    MixedCluster,
+    run,
+    run_command,
+    with_each_release,
+)
 from released.old_data import cluster_of, unpack
 from released.payers import PayerRecord
 from released.scene import Scene, audit
@@ -25,10 +32,10 @@ PAYLOAD = bytes(4000)
 
 @with_each_release(FIRST, LATEST)
 def test_a_cluster_of_the_release_goes_on_in_this_build_and_back(tmp_path: Path, released: Build) -> None:
-    facts = unpack(released, "cluster", "whole", tmp_path)
+    facts = unpack(released.name, "cluster", "whole", tmp_path)
     with cluster_of(tmp_path, dict.fromkeys((1, 2, 3), CURRENT)) as cluster:
         assert cluster.wait_until_all_agree() >= facts["end"]
-        assert cluster.admin(1).status().cluster_version == (1 if released.name == FIRST else 2)
+        assert cluster.admin(1).status().cluster_version == CLUSTER_VERSIONS[released.name]
         tellers = Tellers(cluster)
         payers = [PayerRecord(tmp_path, f"payer-{number}") for number in (1, 2)]
         end = 0
@@ -54,7 +61,7 @@ def test_a_cluster_of_the_release_goes_on_in_this_build_and_back(tmp_path: Path,
 
 @with_each_release(FIRST)
 def test_a_member_far_behind_is_given_a_snapshot_by_the_other_build(tmp_path: Path, released: Build) -> None:
-    facts = unpack(released, "cluster", "trimmed", tmp_path)
+    facts = unpack(released.name, "cluster", "trimmed", tmp_path)
     with cluster_of(tmp_path, {1: released, 2: CURRENT, 3: CURRENT}, start=False) as cluster:
         cluster.start(1, 2)
         behind = facts["end"]

@@ -1,4 +1,4 @@
-"""The current build verifies, drills and restores the stores that the latest release has written.
+"""The current build verifies, drills and restores the stores that the releases have written.
 
 Input: a plain and an encrypted store, each with a promoted version, a gateway, and a cluster that was restored once
 already (see `write_data`). Processes, loopback sockets and files are real. The restored bank must have the balance that
@@ -9,19 +9,30 @@ from pathlib import Path
 
 import pytest
 from released.books import Books, balance_of
-from released.build import CURRENT, Build
+from released.build import CURRENT, LATEST, SECOND, Build
 from released.old_data import unpack
 from released.stores import KEY_VARIABLE, Store
 from released.tellers import GROUP
 from sequencer.backup import Merger, _merging, log_archives
 from sequencer.object_store import ObjectStore
 
+with_each_store = pytest.mark.parametrize(
+    ("released", "name"),
+    [
+        (SECOND, "plain"),
+        (LATEST, "encrypted"),
+        pytest.param(SECOND, "encrypted", marks=pytest.mark.soak),
+        pytest.param(LATEST, "plain", marks=pytest.mark.soak),
+    ],
+    indirect=["released"],
+)
 
-@pytest.mark.parametrize("name", ["plain", "encrypted"])
+
+@with_each_store
 def test_a_store_of_the_release_is_restored_with_the_right_books(
-    tmp_path: Path, latest: Build, name: str, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, released: Build, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    facts = unpack(latest, "stores", name, tmp_path)
+    facts = unpack(released.name, "stores", name, tmp_path)
     monkeypatch.setenv(KEY_VARIABLE, facts["key"])
     store, books = Store(tmp_path / "store"), Books(**facts["books"])
     assert store.is_encrypted() == (name == "encrypted")
@@ -36,11 +47,11 @@ def test_a_store_of_the_release_is_restored_with_the_right_books(
     assert facts["metrics"] and not set(facts["metrics"]) - store.metrics
 
 
-@pytest.mark.parametrize("name", ["plain", "encrypted"])
+@with_each_store
 def test_the_release_still_reads_its_store_after_it_was_merged(
-    tmp_path: Path, latest: Build, name: str, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, released: Build, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    facts = unpack(latest, "stores", name, tmp_path)
+    facts = unpack(released.name, "stores", name, tmp_path)
     monkeypatch.setenv(KEY_VARIABLE, facts["key"])
     monkeypatch.setattr(_merging, "PART_BYTES_MAX", 15_000)
     monkeypatch.setattr(_merging, "GRACE_S", -60)
@@ -51,4 +62,4 @@ def test_the_release_still_reads_its_store_after_it_was_merged(
             pass
         counts.append(len(archive.own_parts()) / len(before))
     assert min(counts) < 0.5
-    store.verify(latest, facts["clusters"])
+    store.verify(released, facts["clusters"])

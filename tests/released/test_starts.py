@@ -1,4 +1,4 @@
-"""Replicas of the releases would begin at the registration, so the leader keeps them out of an announced service."""
+"""Replicas before 0.3.0 would begin at the registration, so the leader keeps them out of an announced service."""
 
 from released.build import CURRENT
 from released.mixed_cluster import MixedCluster
@@ -7,11 +7,11 @@ from sequencer.types import FrameKind
 from support.processes.services import Asker, ReplicaProcess, change_service
 
 
-def test_a_released_replica_neither_registers_nor_answers_an_announced_service(tmp_path, latest):
+def test_a_released_replica_neither_registers_nor_answers_an_announced_service(tmp_path, second):
     with MixedCluster(tmp_path, dict.fromkeys((1, 2, 3), CURRENT)) as cluster:
         cluster.finalize()
         assert change_service(cluster, "expect", "late").returncode == ExitCode.OK
-        with ReplicaProcess(cluster, "late", 1, python=latest.python) as old:
+        with ReplicaProcess(cluster, "late", 1, python=second.python) as old:
             assert old.wait() != ExitCode.OK
             assert "start_unsupported" in old.text()
             assert cluster.status(cluster.leader()).services == ()

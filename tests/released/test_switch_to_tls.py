@@ -1,6 +1,6 @@
 """A cluster of the first release changes to TLS under load, while one member is down.
 
-Afterwards one member runs the latest release, and two run the current build.
+Afterwards one member runs 0.2.0, and two run the current build.
 """
 
 from pathlib import Path
@@ -27,7 +27,7 @@ class WithToken(MixedCluster):
 
 @pytest.mark.parametrize("released", [FIRST], indirect=True)
 def test_members_switch_first_and_programs_when_the_administrator_says_so(
-    tmp_path: Path, released: Build, latest: Build, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, released: Build, second: Build, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     certificates = Certificates(tmp_path / "tls")
     monkeypatch.setenv(
@@ -54,7 +54,7 @@ def test_members_switch_first_and_programs_when_the_administrator_says_so(
     with cluster:
         cluster.wait_until_all_agree()
         with Load(cluster, rate_per_s=100) as load:
-            cluster.replace(2, latest)
+            cluster.replace(2, second)
             cluster.wait_until_caught_up(2)
             cluster.replace(1, CURRENT)
             cluster.wait_until_caught_up(1)

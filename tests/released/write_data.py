@@ -14,6 +14,8 @@ two replicas of version 1, and of two observers, which are the canaries of versi
 - `encrypted`: the store of a cluster after the promotion of version 2, with snapshots of both versions and of a
   gateway; and in the same store, the origin, log and snapshots of the cluster that has replaced it.
 - `plain`: the same without a key, and with a rollback before the restore.
+
+The releases with typed records also write `records.tar.xz`; see `write_records`.
 """
 
 import contextlib
@@ -29,13 +31,14 @@ from typing import Final
 
 from released.bank import FEE
 from released.books import Books, balance_of
-from released.build import FIRST, Build, released_build
+from released.build import FIRST, SECOND, Build, released_build
 from released.mixed_cluster import SERVICE, MixedCluster, run, start_replica
-from released.old_data import LIMITS, archive_path, pack
+from released.old_data import archive_path, new_cluster, pack, stop
 from released.rollout import Rollout, stop_replicas
 from released.scene import Scene, service_command
 from released.stores import KEY_VARIABLE, Store
 from released.tellers import GROUP, Tellers
+from released.write_records import write_records
 from sequencer.cli.exits import ExitCode
 from sequencer.node.config import MIB
 from support.processes.dev_cluster import wait_for
@@ -52,6 +55,8 @@ def main() -> None:
     writers: dict[str, Callable[[Build, Path, tarfile.TarFile], None]] = {"cluster": write_cluster}
     if version != FIRST:
         writers |= {"canary": write_canary, "stores": write_stores}
+    if version not in {FIRST, SECOND}:
+        writers |= {"records": write_records}
     for name, write in writers.items():
         path = archive_path(version, name)
         with tempfile.TemporaryDirectory() as folder, tarfile.open(path, "w:xz", preset=9) as archive:
@@ -138,11 +143,6 @@ def fill_store(
         stop_replicas(rollout.new)
 
 
-def new_cluster(released: Build, directory: Path) -> MixedCluster:
-    """Return three members of the release."""
-    return MixedCluster(directory, dict.fromkeys((1, 2, 3), released), limits=LIMITS)
-
-
 def finalize(cluster: MixedCluster, released: Build) -> None:
     """Finalize the newest cluster version of the release."""
     cluster.wait_until_all_agree()
@@ -188,14 +188,6 @@ def trim(cluster: MixedCluster, released: Build) -> int:
         return starts.pop() if len(starts) == 1 and 0 not in starts else None
 
     return wait_for(look, "a trimmed log of each member")
-
-
-def stop(cluster: MixedCluster) -> int:
-    """Stop the members, one of them by a kill, and return the commit position."""
-    end = cluster.wait_until_all_agree()
-    cluster.kill(3)
-    assert (cluster.terminate(1), cluster.terminate(2)) == (0, 0)
-    return end
 
 
 if __name__ == "__main__":
