@@ -4,7 +4,11 @@ import asyncio
 import os
 import secrets
 import tempfile
-from collections.abc import Mapping
+import threading
+from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from itertools import groupby, pairwise
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +31,7 @@ CODE: Mapping[int, Mapping[str, Any]] = {
 }
 """Arguments of `write_bank` for the image of each version."""
 CENTS = 1000
+_PAUSE_S = 0.02
 TURNS_MAX = 50_000_000
 """Largest cost of a slow payment: about a second."""
 SMALL = {"resources": {"cpu": "200m", "memory": "256Mi"}}
@@ -49,10 +54,11 @@ def load_banks(provider: Provider, *versions: int, release: str | None = None) -
             for path in (code, *code.rglob("*")):
                 os.utime(path, (0, 0))
             folders = [code] if release is None else [code, released_packages(release)]
-            load_variant(provider, "sequencer-node", _image(version, release), *folders)
+            load_variant(provider, "sequencer-node", bank_image(version, release), *folders)
 
 
-def _image(version: int, release: str | None) -> str:
+def bank_image(version: int, release: str | None = None) -> str:
+    """Return the name of the image of a version."""
     return f"localhost/bank:{version}" + ("" if release is None else f"-{release}")
 
 
@@ -71,7 +77,7 @@ class Bank:
     def apply(self, version: int, release: str | None = None, **canary: object) -> None:
         """Apply the manifest of a version, with some fields of `spec.canary`."""
         lenient = {"minMessages": 0, "minSeconds": 1, "approval": "Automatic", "expected": EXPECTED}
-        code = {"image": _image(version, release), "version": version, "canary": lenient | canary}
+        code = {"image": bank_image(version, release), "version": version, "canary": lenient | canary}
         self.resource.apply(SPEC | SMALL | code)
 
     def reaches(self, phase: str) -> None:
@@ -80,16 +86,48 @@ class Bank:
 
     def answers(self, version: int, release: str | None = None) -> None:
         """Wait until only the image of one version runs, and check a payment against the rules of that version."""
+        self.runs(version, release)
+        self.balance -= cost(version)
+        assert asyncio.run(self.pay()) == self.balance
+
+    def runs(self, version: int, release: str | None = None) -> None:
+        """Wait until only the image of one version runs."""
 
         def look() -> bool:
             status, pods = self.resource.status(), self.pods()
             images = [one["image"].partition("@")[0] for pod in pods for one in pod["containers"]]
             is_active = status.get("active", {}).get("version") == version and status["phase"] == "Ready"
-            return is_active and images == [_image(version, release)] * 2
+            return is_active and images == [bank_image(version, release)] * 2
 
         wait(self.resource, f"only version {version} runs, and answers", look)
-        self.balance -= cost(version)
-        assert asyncio.run(self.pay()) == self.balance
+
+    @contextmanager
+    def paying(self, *versions: int) -> Iterator[None]:
+        """Call the bank again and again during the body, in one session.
+
+        No call may fail, and each must be booked once, by these versions in this order.
+        """
+        ending = threading.Event()
+
+        async def call() -> list[int]:
+            balances = [self.balance]
+            async with self.cluster.client() as client:
+                session = await client.open_session(_session())
+                while not ending.is_set():
+                    await asyncio.sleep(_PAUSE_S)
+                    balances.append((await session.call("bank", Pay(CENTS), Paid, timeout_s=STEP_S)).balance)
+            return balances
+
+        with ThreadPoolExecutor(1) as thread:
+            calling = thread.submit(asyncio.run, call())
+            try:
+                yield
+            finally:
+                ending.set()
+            balances = calling.result()
+        costs = [paid for paid, _ in groupby(before - after for before, after in pairwise(balances))]
+        assert costs == [cost(version) for version in versions]
+        self.balance = balances[-1]
 
     def halt(self) -> str:
         """Send the payment at which faulty code raises, and return the message of the condition that reports it."""
