@@ -67,6 +67,10 @@ READER_SEEDS := $(if $(filter file,$(origin SEEDS)),200,$(SEEDS))
 LIFE_READER_FIRST ?= 1
 LIFE_READER_SEEDS ?= 60
 SOAK_READER_SEEDS ?= 5000
+APPLICATION_SEEDS := $(if $(filter file,$(origin SEEDS)),200,$(SEEDS))
+# Histories of the application that `make life` plays. Each commit tests new ones.
+LIFE_APPLICATION_SEEDS ?= 100
+SOAK_APPLICATION_SEEDS ?= 2000
 SOAK_LIFE_SEEDS ?= 5000
 SOAK_BACKUP_SEEDS ?= 2000
 SOAK_SEEDS ?= 50000
@@ -99,7 +103,7 @@ K ?=
 RUN ?=
 
 .PHONY: help setup build check fix gen unit quick test rust-tests released-builds test-rust test-python test-process test-released chaos chaos-released sim \
-	second-opinion sim-mutations life life-backups life-operator life-fix life-readers sim-teeth bench-core soak soak-kind replay run demo story demo-down bench e2e e2e-programs e2e-down images release push audit clean
+	second-opinion sim-mutations life life-application life-backups life-operator life-fix life-readers sim-teeth bench-core soak soak-kind replay run demo story demo-down bench e2e e2e-programs e2e-down images release push audit clean
 
 help:  ## List the targets.
 	@echo "usage: make TARGET [NAME=value]"
@@ -184,10 +188,14 @@ sim-mutations: setup  ## Mutation testing: inject each known bug in turn; the si
 
 life: setup  ## Play SEEDS=200 lives of a service against an oracle, and plant the known faults. Each commit tests new seeds; FIRST=1 sets the first.
 	PYTHONPATH=.:tests $(BIN)/python -m life --first $(FIRST) --seeds $(LIFE_SEEDS) $(LIFE)
+	$(if $(filter file,$(origin LIFE)),PYTHONPATH=.:tests $(BIN)/python -m life.application --first $(FIRST) --seeds $(LIFE_APPLICATION_SEEDS) $(LIFE))
 	$(if $(filter file,$(origin LIFE)),PYTHONPATH=.:tests $(BIN)/python -m life.backups --first $(LIFE_BACKUP_FIRST) --seeds $(LIFE_BACKUP_SEEDS) $(LIFE))
 	$(if $(filter file,$(origin LIFE)),PYTHONPATH=.:tests $(BIN)/python -m life.operator --first $(LIFE_OPERATOR_FIRST) --seeds $(LIFE_OPERATOR_SEEDS) $(LIFE))
 	$(if $(filter file,$(origin LIFE)),PYTHONPATH=.:tests $(BIN)/python -m life.fix --first $(LIFE_FIX_FIRST) --seeds $(LIFE_FIX_SEEDS) $(LIFE))
 	$(if $(filter file,$(origin LIFE)),PYTHONPATH=.:tests $(BIN)/python -m life.readers --first $(LIFE_READER_FIRST) --seeds $(LIFE_READER_SEEDS) $(LIFE))
+
+life-application: setup  ## Play SEEDS=200 histories of three services, a reader and a client against an oracle, and plant the known faults. Each commit tests new seeds; FIRST=1 sets the first.
+	PYTHONPATH=.:tests $(BIN)/python -m life.application --first $(FIRST) --seeds $(APPLICATION_SEEDS) $(LIFE)
 
 life-backups: setup  ## Play SEEDS=50 histories of backups and restores against an oracle, and plant the known faults. Each commit tests new seeds; FIRST=1 sets the first.
 	PYTHONPATH=.:tests $(BIN)/python -m life.backups --first $(FIRST) --seeds $(BACKUP_SEEDS) $(LIFE)
@@ -220,7 +228,7 @@ soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first 
 	cd node && FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS) cargo test --release --locked -p sequencer-fix --test suite fuzz_
 	"$(MAKE)" life SEEDS=$(SOAK_LIFE_SEEDS) LIFE_BACKUP_FIRST=$(COMMIT_SEED) LIFE_BACKUP_SEEDS=$(SOAK_BACKUP_SEEDS) LIFE_OPERATOR_FIRST=$(COMMIT_SEED) LIFE_OPERATOR_SEEDS=$(SOAK_OPERATOR_SEEDS) \
 		LIFE_FIX_FIRST=$(COMMIT_SEED) LIFE_FIX_SEEDS=$(SOAK_FIX_SEEDS) \
-		LIFE_READER_FIRST=$(COMMIT_SEED) LIFE_READER_SEEDS=$(SOAK_READER_SEEDS)
+		LIFE_READER_FIRST=$(COMMIT_SEED) LIFE_READER_SEEDS=$(SOAK_READER_SEEDS) LIFE_APPLICATION_SEEDS=$(SOAK_APPLICATION_SEEDS)
 	$(BIN)/pytest -n auto --hypothesis-profile=soak tests/property
 	FUZZ_EXAMPLES=50000 $(BIN)/pytest tests/property/test_parsers.py
 	for seed in $(SOAK_EXCHANGES); do \

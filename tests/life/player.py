@@ -72,6 +72,10 @@ class Player:
         self.counts.update(outputs=len(self.log.outputs), queries=len(self.customer.answers))
         self.counts.update(self.log.counts)
 
+    def read(self):
+        """Add the newest records of the log to the story."""
+        self.log.read()
+
     def _do(self, step):
         getattr(self, step.kind)(step.what, random.Random(step.dice))  # noqa: S311  # as above
 

@@ -49,14 +49,14 @@ def play(seed, kept=None, *, tells=False):
     return play_steps(setting, [steps[index] for index in kept], tells=tells)._replace(kept=kept)
 
 
-def play_steps(setting, steps, *, tells=False):
-    """Play any steps."""
+def play_steps(setting, steps, *, tells=False, make=None):
+    """Play any steps; `make` takes the ground, and returns another history than that of the bank."""
     story, began_s, broken, text = Story(), time.process_time(), "", ""
     with (
         tempfile.TemporaryDirectory(prefix="life-", dir=_MEMORY) as directory,
         SteppedGround(setting, Path(directory), story) as ground,
     ):
-        history = History(ground, _site(setting))
+        history = make(ground) if make else History(ground, _site(setting))
         try:
             history.play(steps)
         except Violation as violation:
@@ -65,8 +65,8 @@ def play_steps(setting, steps, *, tells=False):
                 text += "\n" + "".join(traceback.format_exception(violation.__cause__, limit=-8))
         except Exception as error:  # noqa: BLE001  # the other seeds go on
             broken, text = "no crash", "".join(traceback.format_exception(error, limit=-8))
-        with contextlib.suppress(Exception):
-            history.log.read()
+        with contextlib.suppress(Exception, Violation):
+            history.read()
         log = hashlib.sha256(ground.cluster.log.data).hexdigest()
     told = f"{setting}\n{story}" if broken or tells else ""
     return Outcome(setting.seed, (), broken, text, told, history.counts, log, time.process_time() - began_s)

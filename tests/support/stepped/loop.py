@@ -1,11 +1,13 @@
 """An event loop that is a program of the stepped cluster, for the asyncio client and the hosts that use it."""
 
 import asyncio
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Callable, Sized
+from typing import Any, TypeVarTuple
 
 from support.stepped.program import Program
+from support.stepped.scheduler import FOREVER_S
 
+_Arguments = TypeVarTuple("_Arguments")
 _ITERATIONS_MAX = 100
 """Iterations in one turn. A task that never waits must not stop the time."""
 
@@ -17,11 +19,14 @@ class SteppedLoop(asyncio.BaseEventLoop):
     retrieves fails the test.
     """
 
+    _ready: Sized
+    """The callbacks that wait in the base class."""
+
     def __init__(self, program: Program) -> None:
         super().__init__()
         self.program, self._selector = program, self
         self._readers: dict[int, Callable[[], object]] = {}
-        self._iterations, self._traffic = 0, -1
+        self._iterations, self._traffic, self._due_s = 0, -1, 0.0
         self._errors: list[BaseException] = []
         self.set_exception_handler(
             lambda _, facts: self._errors.append(facts.get("exception") or RuntimeError(facts["message"]))
@@ -33,7 +38,7 @@ class SteppedLoop(asyncio.BaseEventLoop):
         """Return the cluster's monotonic time."""
         return self.program.scheduler.node.monotonic_ns / 1e9
 
-    def add_reader(self, fd: Any, callback: Callable[..., object], *args: Any) -> None:
+    def add_reader(self, fd: Any, callback: Callable[[*_Arguments], Any], *args: *_Arguments) -> None:
         """Call a function whenever a client may have received something."""
         self._readers[fd] = lambda: callback(*args)
 
@@ -59,8 +64,10 @@ class SteppedLoop(asyncio.BaseEventLoop):
             self._traffic = traffic
             for reader in self._readers.values():
                 self.call_soon(reader)
-        self._iterations = 0
-        self.run_forever()
+        if self._ready or self.time() >= self._due_s:
+            self._iterations = 0
+            self.run_forever()
+        self.program.scheduler.wake_in(min(FOREVER_S, max(0, self._due_s - self.time())))
         if self._errors:
             raise self._errors[0]
 
@@ -70,7 +77,7 @@ class SteppedLoop(asyncio.BaseEventLoop):
         """End the turn instead of waiting."""
         self._iterations += 1
         if timeout != 0 or self._iterations >= _ITERATIONS_MAX:
-            self.program.scheduler.wake_in(timeout)
+            self._due_s = self.time() + (FOREVER_S if timeout is None else timeout)
             self.stop()
 
     def _process_events(self, events: None) -> None:

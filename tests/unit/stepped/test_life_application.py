@@ -1,0 +1,86 @@
+"""Histories of the application: the oracle refuses wrong books, a seed repeats its log, and the mutations fit."""
+
+import ast
+from pathlib import Path
+
+import pytest
+from life.application import mutations, oracle, search
+from life.application.oracle import ACCEPTED, AUDIT, NOTED, PAID, PAY, WALLETS, Books, Entry, Payment
+from life.application.steps import Setting, parse
+from life.story import Violation
+
+
+def test_the_status_names_the_way_out_of_a_divergence_at_which_all_replicas_have_ended():
+    steps = parse("pay, wait, release:rule, pay, wait, lose_disk:wallets")
+    outcome = search.play_steps(Setting(1), steps)
+    assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
+    assert outcome.counts["halts: diverged"] and not outcome.counts["advice: force-promote"]
+
+
+def books_after(*outputs, excuse="", sent=(("cents", 100),)):
+    books = Books()
+    books.payments[1], books.excuses, books.is_faulty = Payment(1, 100), {excuse}, True
+    books.add(Entry(8, 0.0, "client", PAY, 0, {"key": 1, **dict(sent)}))
+    for at, (source, schema, fields) in enumerate(outputs, 100):
+        books.add(Entry(at, 0.0, source, schema, 8, {"key": 1, **fields}))
+    return books
+
+
+def noted(cents, total=None):
+    return AUDIT, NOTED, {"cents": cents, "total": total or cents}
+
+
+NOTICE = AUDIT, 0, {"reason": "undecodable"}
+
+
+def test_a_booking_or_a_notice_speaks_for_one_consumer():
+    assert books_after().waiting(0) == {WALLETS: 100, AUDIT: 100}
+    assert books_after(noted(100)).waiting(0) == books_after(NOTICE).waiting(0) == {WALLETS: 100}
+
+
+@pytest.mark.parametrize(
+    ("outputs", "name"),
+    [
+        ([noted(100), noted(100, 200)], "booked once"),
+        ([noted(100), NOTICE], "booked once"),
+        ([NOTICE, noted(100)], "booked once"),
+        ([(AUDIT, 0, {"reason": "skipped"})], "skips are true"),
+        ([noted(99)], "the amount is right"),
+        ([noted(100, 113)], "state keeps each cent"),
+    ],
+)
+def test_the_oracle_refuses_wrong_books(outputs, name):
+    with pytest.raises(Violation, match=name):
+        books_after(*outputs)
+
+
+def test_an_excuse_covers_only_its_own_wrong_amount():
+    debited = (WALLETS, ACCEPTED, {"timer": 0}), (WALLETS, PAID, {"cents": 101, "total": 101})
+    assert books_after(noted(200), excuse=oracle.CHANGED_DEFAULT, sent=()).counts["excused: changed default"]
+    assert WALLETS not in books_after(*debited, excuse=oracle.CHANGED_RULE).waiting(0)
+    for outputs, options in (
+        ([noted(200)], {"sent": ()}),
+        ([noted(200)], {"excuse": oracle.CHANGED_DEFAULT}),
+        ([noted(101)], {"excuse": oracle.CHANGED_RULE}),
+        (debited, {"excuse": oracle.CHANGED_DEFAULT, "sent": ()}),
+    ):
+        with pytest.raises(Violation, match="the amount is right"):
+            books_after(*outputs, **options)
+
+
+def test_the_same_seed_gives_the_same_log():
+    first, again = search.play(27), search.play(27)
+    assert (first.broken, first.log) == ("", again.log)
+    assert first.counts["bookings"] > 0
+
+
+def test_each_mutation_fits_the_product():
+    for name in mutations.MUTATIONS:
+        with mutations.planted(name):
+            pass
+
+
+def test_the_oracle_imports_nothing_of_the_product():
+    tree = ast.parse(Path(oracle.__file__).read_text())
+    imports = [one for one in ast.walk(tree) if isinstance(one, ast.Import | ast.ImportFrom)]
+    assert imports and not any("sequencer" in ast.unparse(one) for one in imports)
