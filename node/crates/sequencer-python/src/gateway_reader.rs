@@ -31,6 +31,8 @@ struct Decoder {
     prefix: Vec<u8>,
     /// Beginning of the notes of this group, which `message` decodes; `None` if the gateway reads none.
     note_prefix: Option<Vec<u8>>,
+    /// Whether `message` gets the outputs without a schema, among which are the notices.
+    reads_notices: bool,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -159,8 +161,7 @@ impl GatewayReader {
                 if let Some(message) = self.decode(py, position, &head)? {
                     self.cursor().messages += 1;
                     run.deliver(message)?;
-                } else if head.kind != FrameKind::Message || head.payload().starts_with(&self.decoder.prefix)
-                {
+                } else if self.is_for_host(&head) {
                     run.end()?;
                     is_for_host = true;
                     self.on_frame.call1(py, (input(py, position, &head)?,))?;
@@ -183,8 +184,16 @@ impl GatewayReader {
         use FrameKind::{ClusterVersion, Message, Output, RoleGranted, SessionClose, SessionOpen};
         match head.kind {
             Message if head.schema_id() == 0 => true,
+            Output if head.schema_id() == 0 => self.decoder.reads_notices,
             Message | Output => self.decoder.current.contains_key(&head.schema_id()),
             kind => matches!(kind, SessionOpen | SessionClose | RoleGranted | ClusterVersion),
+        }
+    }
+
+    fn is_for_host(&self, head: &Head<'_>) -> bool {
+        match head.kind {
+            FrameKind::Message => head.payload().starts_with(&self.decoder.prefix),
+            kind => kind != FrameKind::Output,
         }
     }
 
@@ -197,7 +206,8 @@ impl GatewayReader {
             _ => return Ok(None),
         };
         let Some((version, decode)) = current.get(&head.schema_id()) else {
-            if !note_prefix.as_ref().is_some_and(|prefix| head.payload().starts_with(prefix)) {
+            let is_note = note_prefix.as_ref().is_some_and(|prefix| head.payload().starts_with(prefix));
+            if !is_note && head.kind != FrameKind::Output {
                 return Ok(None);
             }
             return Ok(Some(message.bind(py).call1((input(py, at, head)?,))?).filter(|note| !note.is_none()));

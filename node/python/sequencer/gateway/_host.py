@@ -37,7 +37,6 @@ from sequencer.gateway._group_start import find_group_start
 from sequencer.gateway._hours import Hours
 from sequencer.gateway._lifeline import Lifeline
 from sequencer.gateway._member import SIGNS_PER_TIMEOUT, Member, RoleSession
-from sequencer.gateway._notices import NoticeSorter
 from sequencer.gateway._relay import Relay
 from sequencer.gateway._requests import Requests
 from sequencer.gateway._role import RoleView
@@ -97,10 +96,8 @@ class GatewayHost:
             self._role.holders,
             lambda: self._role.cluster_version >= STRICT_CLUSTER_VERSION,
         )
-        self._sorter = sorter = NoticeSorter(gateway, decoder, self._on_frame, self._look)
-        target = (sorter, sorter) if decoder.reads_notices else (gateway, decoder)
-        self._reader = GatewayReader(
-            *target, on_frame=self._on_frame, on_hour=self._on_hour, hour_ns=AFTER_CHANGE_NS
+        self._reader = reader = GatewayReader(
+            gateway, decoder, on_frame=self._on_frame, on_hour=self._on_hour, hour_ns=AFTER_CHANGE_NS
         )
         self._hours = Hours()
         self._is_live = False
@@ -130,7 +127,7 @@ class GatewayHost:
             gateway,
             self._role,
             self.member,
-            messages=self._count_messages,
+            messages=lambda: reader.messages,
             spawn=self.spawn,
             clock=now_s,
         )
@@ -458,9 +455,6 @@ class GatewayHost:
     def _read(self, batch: Batch, *, end: Position | None = None) -> None:
         self._reader.read(batch.bytes, at=batch.position, commit=batch.commit, end=end)
 
-    def _count_messages(self) -> int:
-        return self._reader.messages - self._sorter.others
-
     def _look(self) -> None:
         self.member.look()
         self.relay.look()
@@ -486,7 +480,7 @@ class GatewayHost:
 
     def _on_hour(self, time_ns: int) -> None:
         """Take a snapshot for the stores in front of a frame, if one is due. The hours of old log get none."""
-        if self._is_live and self._hours.take_due(time_ns, self._count_messages()):
+        if self._is_live and self._hours.take_due(time_ns, self._reader.messages):
             self._snapshots.require()
             self._save_if_due()
 
