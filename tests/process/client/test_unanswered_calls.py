@@ -13,7 +13,7 @@ from sequencer import _native
 from sequencer.client import Client as AsyncClient
 from sequencer.client.blocking import Client
 from sequencer.client.messages import encode_message
-from sequencer.errors import NoAnswerError, NotHandledError, RejectedError, UnavailableError
+from sequencer.errors import NoAnswerError, NotHandledError, RejectedError, TimedOutError, UnavailableError
 from sequencer.node.config import Durability
 from sequencer.state_machine import message
 from sequencer.types import FrameKind, service_id
@@ -245,6 +245,7 @@ def test_calls_to_a_halted_service_end_without_their_timeout_and_run_later(clust
     with pytest.raises(UnavailableError) as raised:
         session.ask("divider", Divide(1, 1), Quotient, timeout_s=2 * WAIT_S)
     assert raised.value.kind == "service_halted"
+    assert isinstance(raised.value, TimedOutError), "programs of earlier releases catch that"
     assert (asyncio.run(halt_of("divider")).position, asyncio.run(halt_of("doubler"))) == (
         poison.position,
         None,

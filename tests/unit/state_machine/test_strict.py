@@ -9,6 +9,7 @@ from typing import Annotated
 
 import msgspec
 import pytest
+from sequencer.errors import NotHandledError
 from sequencer.state_machine import (
     BadInputPolicy,
     MisuseError,
@@ -112,6 +113,15 @@ def test_a_service_goes_on_with_a_notice_only_if_all_its_handlers_of_the_output_
     log.start(Statistics, Shop, name="both")
     with pytest.raises(PoisonError, match="service both"):
         log.publish(Buy("opera", 30))
+
+
+def test_a_call_in_a_test_raises_the_notice_of_its_chain():
+    log = MemoryLog()
+    wallets, statistics = log.start(Wallets), log.start(Statistics)
+    with pytest.raises(NotHandledError) as raised:
+        log.call(wallets, Buy("opera", 30), Buy, through=[statistics])
+    assert (raised.value.service, raised.value.reason) == (statistics.name, "undecodable")
+    assert raised.value.facts["input"] > raised.value.position
 
 
 def test_an_unknown_wish_of_a_handler_is_refused():

@@ -148,20 +148,18 @@ class Route:
 
     def read_notice(self, answer: "CallAnswer") -> NotHandledError | None:
         """Return the error for a notice of any service; None for another output, also for the notice of a timer."""
-        from sequencer.state_machine.notices import Notice, read_notice
+        from sequencer.state_machine.notices import Notice, not_handled, read_notice
 
         _, position, schema_id, version, payload, _, service, cause = answer
         if not isinstance(notice := read_notice(schema_id, version, payload), Notice):
             return None
-        return problems.not_handled(
-            notice, self.names[service], position, cause, self._class, is_query=self.is_query
-        )
+        return not_handled(notice, self.names[service], position, cause, self._class, is_query=self.is_query)
 
     def halted(self, service: int, halt: Halt, position: Position) -> SequencerError:
         """Return the error for a call that waits for a halted service."""
         problem = problems.halted(self.names[service], halt, position, self._class)
         if self.is_query:
-            return UnavailableError(problem.render(), retry_after_s=1.0, kind=problem.code)
+            return problems.HaltedQueryError(problem.render(), retry_after_s=1.0, kind=problem.code)
         return NoAnswerError(problem.render(), position=position, kind=problem.code, facts=problem.facts)
 
     def refused(self, where: Condition, position: Position | None, how: str) -> NoAnswerError:

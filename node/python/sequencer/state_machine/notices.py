@@ -6,7 +6,10 @@ The frame names the service as its source, and the input as its cause. The engin
 
 import msgspec
 
+from sequencer._problems import Problem, Step
+from sequencer.errors import NotHandledError, RejectedError
 from sequencer.state_machine.query_failures import NO_SCHEMA
+from sequencer.types import Position
 
 _REASONS = {
     "skipped": "an administrator has skipped it",
@@ -54,6 +57,37 @@ def read_notice(schema_id: int, version: int, payload: bytes) -> Notice | TimerN
     except msgspec.MsgspecError:
         return None
     return found
+
+
+class _QueryNotHandledError(NotHandledError, RejectedError):
+    """Every failed query is a `RejectedError`. A call is none, because that would say that it has had no effect."""
+
+
+def not_handled(
+    notice: Notice, service: int | str, position: Position, cause: Position, what: str, *, is_query: bool
+) -> NotHandledError:
+    """Return the error for a notice about the input at `cause`; the message of class `what` is at `position`."""
+    subject = what if cause == position else f"schema {notice.schema_id}"
+    text = f"Service {service} has not handled {subject} at position {cause}, because {notice.explanation}."
+    if cause != position:
+        text += f" The chain of {what} at {position} has taken effect up to there."
+    if notice.reason == "skipped":
+        step = Step("To see the input and its effects", "trace", (str(cause),))
+    else:
+        step = Step("To see the class that the service has", "schema show", (str(notice.schema_id),))
+    # The kinds of queries are those that they have without a notice.
+    kind = (
+        "not_handled" if not is_query else "unknown_query" if notice.reason == "no_answer" else "query_failed"
+    )
+    problem = Problem(kind, text, {"input": cause, "schema_id": notice.schema_id}, (step,))
+    return (_QueryNotHandledError if is_query else NotHandledError)(
+        problem.render(),
+        service=service,
+        position=position,
+        reason=notice.reason,
+        kind=kind,
+        facts=problem.facts,
+    )
 
 
 _DECODER = msgspec.msgpack.Decoder(Notice | TimerNotice)

@@ -24,7 +24,7 @@ from sequencer.state_machine.inputs import CAUSE, PAYLOAD, SCHEMA_ID, SCHEMA_VER
 from sequencer.state_machine.log_time import duration_ns
 from sequencer.state_machine.message_check import encode_checked
 from sequencer.state_machine.messages import message_classes
-from sequencer.state_machine.notices import read_notice
+from sequencer.state_machine.notices import Notice, not_handled, read_notice
 from sequencer.state_machine.query_failures import read_failure
 from sequencer.state_machine.sent_messages import sent_schemas, shared_outputs
 from sequencer.state_machine.versions import LogVersion
@@ -267,7 +267,7 @@ class MemoryLog(MemoryLeader):
             through: The other services of a chain; the answer may come from any of them.
 
         Raises:
-            NoAnswerError: The service sent no such answer.
+            NoAnswerError: The service sent no such answer; a `NotHandledError` if it sent a notice.
             As `publish`.
         """
         first, at = len(self._inputs), self.publish(message)
@@ -290,6 +290,10 @@ class MemoryLog(MemoryLeader):
                 found = read_answer(named[one.source], repr(message), answer, content)
                 if where is None or where(found):
                     return found
+        for one in outputs:
+            if isinstance(notice := read_notice(one.schema_id, one.schema_version, one.payload), Notice):
+                name, what = named[one.source].name, type(message).__qualname__
+                raise not_handled(notice, name, at, Position(one.cause), what, is_query=False)
         sent = ", ".join(repr(one.message) for one in outputs) or "nothing"
         names = sorted({it.kernels[0].name for it in self._services if it.service in others})
         hint = f"; to follow the chain, add {' and '.join(names)} to `through`" if names else ""
