@@ -123,5 +123,6 @@ def test_after_the_finalization_old_programs_go_on_but_no_old_member_starts(
             assert f"hardstate has format version {version}" in cluster.log_text(2)
             cluster.builds[2] = newer
             cluster.start(2)
+            cluster.wait_until_caught_up(2)
             found.wait_for_more()
         audit(cluster, found.stop(), found.payers, found.builds)
