@@ -65,7 +65,7 @@ MUTATIONS = {
     ),
     # Ways out.
     "divergence-needs-the-whole-past": _mutation(
-        233,
+        156,
         "rule",
         ("sequencer.admin._service_health:_describe_divergence", "remedies | {", "{"),
     ),
