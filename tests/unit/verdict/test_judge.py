@@ -257,6 +257,14 @@ def test_a_canary_without_a_round_may_rehearse_whatever_it_has_compared():
     assert not verdict(view(active(), standby(2, found={"messages": {}}))).may_rehearse
 
 
+@pytest.mark.parametrize("force", [False, True])
+def test_the_successor_of_a_halted_version_needs_consent_to_drop_a_handler(force):
+    service = view(active(halted_at=80), standby(2, schemas=()))
+    found = verdict(service, force=force)
+    assert (found.is_ready, found.lost) == (False, ("waiting messages of type Deposit",))
+    assert verdict(service, force=force, may_lose=found.lost).is_ready
+
+
 def test_a_rollback_names_the_messages_that_the_older_code_would_skip():
     emitted = [{"id": 401, "version": 2, "emitter": 77}]
     found = verdict(

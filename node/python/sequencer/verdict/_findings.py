@@ -12,6 +12,7 @@ from sequencer.verdict.service_facts import DISPUTED_ANSWERS
 
 _CORRECT: Final = "Correct the code, or declare intended differences with --expect, and restart the replicas."
 _READERS: Final = "If all services and gateways read the new schema version, pass --readers-know."
+_MESSAGES: Final = " messages of type "
 _UNACCEPTABLE: Final = 2**32 - 1
 """Count of an objection that no gate accepts, such as a violated invariant."""
 
@@ -46,7 +47,9 @@ def judge_schemas(case: Case) -> tuple[list[Obstacle], list[str]]:
             continue
         name, newest = schema.name or f"schema {schema.id}", min(schema.version, owner.version)
         if schema.id not in reads:
-            lost += [f"future messages of type {name}"] if case.is_rollback else []
+            # Other promotions compare the answers. At a halt, nobody has answered the messages that wait.
+            if case.is_rollback or case.is_halted:
+                lost.append(f"{'future' if case.is_rollback else 'waiting'}{_MESSAGES}{name}")
         elif reads[schema.id] >= newest or (case.is_rollback and not owner.emitter):
             # A rollback lowers the schemas of clients.
             continue
@@ -66,6 +69,10 @@ def judge_losses(case: Case, lost: Sequence[str], terms: Terms) -> Iterator[Obst
     """Yield the losses that the caller has not accepted."""
     if "*" not in terms.may_lose and (names := ", ".join(one for one in lost if one not in terms.may_lose)):
         advice = "Convert attributes in a method marked with `@migrates`, or accept the loss with --may-lose."
+        if f"waiting{_MESSAGES}" in names:
+            advice = (
+                "Keep the handlers of these messages in a higher version, or accept the loss with --may-lose."
+            )
         if DISPUTED_ANSWERS in names:
             advice = (
                 f"No replica of version {case.view.version} computes the answers in the log again. Those answers stay: "
