@@ -275,3 +275,17 @@ def test_the_skip_of_a_timer_needs_its_name_and_leaves_the_message_at_its_frame(
     till.skip(at, timer=1)
     notice = [TimerNotice(1)] * (cluster_version == 5)
     assert wait_for_answers(bank, 4)[: 4 + len(notice)] == [7, 15, *notice, -100, 24]
+
+
+def test_the_status_counts_each_notice_once_although_each_skip_restarts_the_kernel(make_bank):
+    bank = make_bank()
+    _, till = admin_of(bank)
+    bank.start_version(FragileTill, 1)
+    bank.publish(b"\xc1", 401)
+    for count in (2, 3, 4):
+        at = bank.deposit(13)
+        bank.cluster.run_until(lambda: set(bank.modes().values()) == {Mode.STOPPED})
+        till.skip(at)
+        wait_for_answers(bank, count)
+        (found,) = till.health().warnings
+        assert (found.facts["count"], found.steps[0].arguments[:2]) == (count, (str(at), "--within"))

@@ -4,7 +4,7 @@ import logging
 from typing import Final
 
 from sequencer.service._native_kernel import NativeKernel
-from sequencer.state_machine import BadInputReason, Kernel
+from sequencer.state_machine import BadInput, BadInputReason, Kernel
 from sequencer.types import Position
 from sequencer.verdict._values import UnhandledInputs
 
@@ -21,6 +21,7 @@ class BadInputLog:
     def __init__(self) -> None:
         self._told = 0
         self._upto = Position(-1)
+        self._newest: list[BadInput] = []
         self._not_before_s = 0.0
         self._recent: UnhandledInputs | None = None
 
@@ -36,7 +37,8 @@ class BadInputLog:
         if count == self._told or now_s < self._not_before_s:
             return
         # A kernel that restarts after a skip reads the same messages again; they have been logged.
-        found = [one for one in kernel.bad_inputs if one.position > self._upto]
+        kept = kernel.bad_inputs
+        found = [one for one in kept if one.position >= self._upto and one not in self._newest]
         for one in found:
             facts = {
                 "position": one.position,
@@ -48,7 +50,8 @@ class BadInputLog:
             if one.reason is not BadInputReason.SKIPPED:
                 _LOG.warning("a message that cannot be decoded is skipped", extra={"facts": facts})
         if found:
-            unnamed = count - self._told - len(found)
+            # Only inputs in front of all those that the kernel has kept can be missing.
+            unnamed = count - self._told - len(found) if len(found) == len(kept) else 0
             if unnamed > 0:
                 _LOG.warning(
                     "more undecodable messages were skipped before these", extra={"facts": {"count": unnamed}}
@@ -61,5 +64,6 @@ class BadInputLog:
                 reason=last.reason.value,
             )
             self._upto = last.position
+            self._newest = [one for one in kept if one.position == last.position]
             self._not_before_s = now_s + EVERY_S
         self._told = count

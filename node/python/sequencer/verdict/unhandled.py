@@ -84,7 +84,9 @@ def _describe_unhandled(service: ServiceStatus) -> Problem | None:
         "position": found.position,
         "reason": found.reason,
     }
-    steps = (Step("To see it", "trace", (str(found.position),)),)
+    # A person skips an input minutes or hours after it.
+    within = ("--within", "86400") if found.reason == "skipped" else ()
+    steps = (Step("To see it", "trace", (str(found.position), *within)),)
     return Problem("inputs_dropped" if is_silent else "inputs_unhandled", text, facts, steps)
 
 
