@@ -1,7 +1,6 @@
 """Analyses of logs that real nodes and replicas have written: on the stepped cluster, and in the releases."""
 
 from collections import Counter
-from types import SimpleNamespace
 
 import pytest
 from released.old_data import unpack
@@ -56,7 +55,7 @@ def check_against_frames(log, found):
 @pytest.mark.parametrize("release", ["0.1.0", "0.2.0"])
 @pytest.mark.parametrize("name", ["whole", "trimmed"])
 def test_the_disk_of_a_release(tmp_path, release, name):
-    unpack(SimpleNamespace(name=release), "cluster", name, tmp_path)
+    unpack(release, "cluster", name, tmp_path)
     log = RecordedLog(tmp_path / "node-1")
     found = analyze_log(log)
     check_against_frames(log, found)
@@ -69,7 +68,7 @@ def test_the_disk_of_a_release(tmp_path, release, name):
 
 
 def test_the_store_of_a_release_across_its_restore(tmp_path):
-    facts = unpack(SimpleNamespace(name="0.2.0"), "stores", "plain", tmp_path)
+    facts = unpack("0.2.0", "stores", "plain", tmp_path)
     log = StoredLog([str(tmp_path / "store")], cluster=facts["clusters"][-1])
     found = analyze_log(log)
     check_against_frames(log, found)

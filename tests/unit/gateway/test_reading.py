@@ -199,7 +199,7 @@ def test_only_a_gateway_that_lists_notices_gets_them_and_nothing_else_changes(ga
     notices = [(6, 72, notice)] * (gateway_class is Attentive)
     assert [(one.source_id, one.cause, one.value) for one in gateway.read[1:-1]] == notices
     assert gateway.read == list(Decoder(gateway.messages).messages(batch))
-    assert (gateway.ends, host._count_messages()) == ([1, len(gateway.read)], len(gateway.read))
+    assert (gateway.ends, host._reader.messages) == ([1, len(gateway.read)], len(gateway.read))
     assert host.active_address == "door://west"
 
 

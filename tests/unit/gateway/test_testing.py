@@ -1,6 +1,7 @@
 """The test kit for gateways causes the events of a real group, and finds state that does not follow the log."""
 
 import asyncio
+import itertools
 
 import msgspec
 import pytest
@@ -10,6 +11,8 @@ from sequencer.gateway import DemoteReason, Gateway, LogMessage
 from sequencer.gateway.testing import MemoryGateways
 from sequencer.testing import MemoryLog, ReplayMismatchError
 from sequencer.types import Position
+
+KEYS = itertools.count()
 
 
 class Counting(Gateway):
@@ -55,7 +58,7 @@ def pair(kind: type[Counting]) -> MemoryGateways[Counting]:
 
 
 def pay(gateway: Gateway) -> "asyncio.Future[Position]":
-    return gateway.link.publish(Transfer("a", "ann", "bob", 1))
+    return gateway.link.publish(Transfer(str(next(KEYS)), "ann", "bob", 1))
 
 
 @pytest.mark.parametrize("commit", [False, True])
