@@ -152,6 +152,35 @@ def test_a_state_that_has_gone_wrong_in_memory_is_not_handed_over_from_any_later
     assert (desk.deposit(1), corrected.kernel.machine(FeeTill).ballast) == (199, b"")
 
 
+@pytest.mark.parametrize("has_own_snapshot", [False, True])
+def test_a_replica_that_has_diverged_does_not_bring_its_wrong_state_into_the_next_epoch(
+    desk, has_own_snapshot
+):
+    """Replica 1 has also registered the service, so the leader had nothing to tell it at its start."""
+    right, wrong = (
+        desk.start(FreeTill, 1, number, settings=TWO, may_fail=True, standby=False) for number in (1, 2)
+    )
+    assert desk.deposit(100) == 100
+    desk.programs[2].is_paused = True
+    wrong.kernel.machine(FreeTill).cents -= 40
+    if has_own_snapshot:
+        desk.programs[2].is_paused = False
+        desk.cluster.requester.publish(b"any message")
+        desk.cluster.run(0.01)
+        wrong.save()
+        desk.programs[2].is_paused = True
+    desk.bank.mark()
+    desk.cluster.run(0.3)
+    desk.programs[2].is_paused = False
+    desk.cluster.run_until(lambda: desk.programs[2].error)
+    desk.cluster.run_until(lambda: right.mode is Mode.RECOMPUTED)
+    desk.stop(1)
+    desk.stop(2)
+    desk.run("force-promote till --version 1 --wait 0")
+    desk.start(FreeTill, 1, 2, settings=TWO, standby=False)
+    assert desk.deposit(1) == 101
+
+
 def test_the_same_version_goes_on_if_the_log_is_correct_and_can_diverge_again(desk):
     extra = [-1]
     promote(desk, odd_till(lambda: extra), odd_till(lambda: [-2]))

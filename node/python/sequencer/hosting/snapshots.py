@@ -251,6 +251,16 @@ class SnapshotDirectory:
         except OSError as error:
             raise StorageError(f"{path} cannot be renamed: {error.strerror}.") from error
 
+    def doubt(self, first: Position, upto: Position) -> None:
+        """Set aside all snapshots up to a position, except those at a marker in front of the first difference.
+
+        Raises:
+            StorageError: A file cannot be renamed.
+        """
+        for path in self._paths():
+            if position_of(path) <= upto and not (path.name.endswith(_MARKED) and position_of(path) < first):
+                self.set_aside(path)
+
     def positions(self) -> list[Position]:
         """Return the positions of the snapshots, newest first."""
         return [position_of(path) for path in self._paths()]

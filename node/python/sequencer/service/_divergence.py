@@ -48,7 +48,7 @@ def own_error(divergence: Divergence) -> DivergenceError:
     return _error(
         f"This replica ({divergence.replica}) differs from the log in {_what(divergence)}: its hash is "
         f"{divergence.expected:#018x}, but the log has {divergence.actual:#018x}. Replay the log up to there to find "
-        "out which one is correct; if it is the log, restart this replica with an empty state directory.",
+        "out which one is correct; if it is the log, restart this replica. It computes the state again.",
         divergence,
     )
 

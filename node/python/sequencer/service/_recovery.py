@@ -6,6 +6,7 @@ service halts, and so does that one once it is started again: a switch needs a p
 
 import logging
 from collections.abc import Mapping
+from functools import partial
 
 from sequencer import _native
 from sequencer._switch_records import SWITCH_CLUSTER_VERSION
@@ -53,6 +54,7 @@ class Recovery:
         """Epoch of the last dispute that has ended without a switch of the state."""
         self._what = ""
         self._told: object = None
+        self._doubted: Divergence | None = None
 
     @property
     def may_stay(self) -> bool:
@@ -63,9 +65,11 @@ class Recovery:
     def _is_possible(self) -> bool:
         # Changed code would book the past by its own rules.
         found = self._follower.start.found
+        # The leader's answer may be older than the service or the finalization. A strict epoch needs a later version.
+        has_records = found is not None and found.cluster_version >= SWITCH_CLUSTER_VERSION
         return (
             self._settings.replicas > 0
-            and (found is not None and found.cluster_version >= SWITCH_CLUSTER_VERSION)
+            and (has_records or self._follower.kernel.skipping.is_strict)
             and not self._snapshots.code.names_other_code
             and self._follower.kernel.epoch > self._given_up
         )
@@ -77,6 +81,9 @@ class Recovery:
             DivergenceError: A frame has promoted other replicas, which need no state from this one.
         """
         follower = self._follower
+        found = follower.kernel.divergence
+        if found is not None and found is not self._doubted and follower.mode is Mode.DIVERGED:
+            self._doubt(found)
         if (dispute := follower.dispute) is None:
             reported = follower.kernel.reported if follower.ahead is None else follower.ahead.reported
             if (reported or follower.kernel.divergence) and self._reader.has_read_all:
@@ -93,6 +100,18 @@ class Recovery:
             if follower.kernel.position < dispute.answered_to:
                 dispute.limit = dispute.answered_to
                 follower.resume()
+
+    def _doubt(self, found: Divergence) -> None:
+        """Set aside the snapshots that may contain what has made this replica differ.
+
+        Invariant: once the log has its report, a replica never starts from a state that no other one has confirmed.
+        Otherwise that state could become the truth of the next epoch.
+        """
+        self._doubted, snapshots, upto = found, self._snapshots, self._follower.kernel.position
+        snapshots.finish()
+        snapshots.failures.write(
+            "new name of a doubtful snapshot", partial(snapshots.directory.doubt, found.cause, upto)
+        )
 
     def _consider(self, reported: Mapping[int, Divergence]) -> None:
         follower, kernel, own = self._follower, self._follower.kernel, self._settings.replica
