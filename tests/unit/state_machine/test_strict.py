@@ -4,6 +4,8 @@ Input: services that read each other, with invalid outputs, changed classes and 
 Checked: where a service halts, the notices in the log, and that a replay with restarts agrees.
 """
 
+import signal
+import sys
 from datetime import UTC, datetime, timedelta
 from typing import Annotated
 
@@ -283,3 +285,20 @@ def test_a_timer_for_the_year_9999_waits():
     log.advance(timedelta(days=365 * 200))
     assert [one.seat for one in seats.outputs] == [-1]
     log.check()
+
+
+@pytest.mark.parametrize(("cents", "expected"), [(1, PoisonError), (2, SystemExit)])
+def test_an_exit_in_a_handler_halts_the_service_unless_a_signal_has_caused_it(cents, expected):
+    class Quitter(StateMachine):
+        @handles(Buy)
+        def buy(self, buy, ctx):
+            sys.exit(0) if buy.cents == 1 else signal.raise_signal(signal.SIGUSR2)
+
+    log = MemoryLog()
+    log.start(Quitter)
+    before = signal.signal(signal.SIGUSR2, lambda *_: sys.exit(0))
+    try:
+        with pytest.raises(expected):
+            log.publish(Buy("opera", cents))
+    finally:
+        signal.signal(signal.SIGUSR2, before)

@@ -7,6 +7,8 @@ Invariant: the state depends only on the log and on the classes. Neither the div
 position of a restore changes it.
 """
 
+import signal
+import traceback
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import Any, NoReturn, TypeVar
@@ -347,10 +349,18 @@ class Applying(EngineView):
             schema_version=schema_version,
             handler=handler,
         )
-        if not isinstance(error, Exception | HandlerTimeout):
+        if not (isinstance(error, Exception | HandlerTimeout) or _is_exit_of_handler(error)):
             # Ctrl-C, for instance: not caused by the input, but the state is equally uncertain.
             raise error
         raise self.stopped from error
+
+
+def _is_exit_of_handler(error: BaseException) -> bool:
+    """Return whether a state machine has called `sys.exit`, and not a program's own reaction to a signal."""
+    if not isinstance(error, SystemExit):
+        return False
+    reactions = {getattr(signal.getsignal(one), "__code__", None) for one in signal.valid_signals()}
+    return not any(frame.f_code in reactions for frame, _ in traceback.walk_tb(error.__traceback__))
 
 
 def _handler_of(error: BaseException) -> str:
