@@ -6,7 +6,9 @@ node, hosts, kernels and files are real.
 """
 
 import random
+from contextlib import nullcontext
 from datetime import timedelta
+from functools import partial
 
 import msgspec
 import pytest
@@ -16,7 +18,7 @@ from sequencer._switch_records import Converted
 from sequencer.admin import Admin
 from sequencer.errors import RefusedError
 from sequencer.service import Mode, echo, native
-from sequencer.state_machine import StateMachine, handles, on_timer
+from sequencer.state_machine import Kernel, MisuseError, StateMachine, handles, on_timer
 from sequencer.state_machine._snapshot import pack, unpack
 from sequencer.state_machine.notices import Notice, TimerNotice, read_notice
 from sequencer.types import FrameKind
@@ -107,7 +109,8 @@ def test_a_service_becomes_strict_at_its_first_switch_after_the_finalization(mak
     bank.publish(b"\xc1", 401)
     bank.deposit(1)
     assert wait_for_answers(bank, 3) == [1, UNDECODABLE, 2]
-    assert till.health().is_strict and codes(till) == ["inputs_unhandled"]
+    assert till.health().is_strict and codes(till) == ["inputs_dropped", "inputs_unhandled"]
+    assert [one.facts["count"] for one in till.health().warnings] == [2, 1]
     for number in (20, 21):
         bank.restart(number, loses_disk=number == 21)
     bank.publish(b"\xc1", 401)
@@ -287,5 +290,43 @@ def test_the_status_counts_each_notice_once_although_each_skip_restarts_the_kern
         bank.cluster.run_until(lambda: set(bank.modes().values()) == {Mode.STOPPED})
         till.skip(at)
         wait_for_answers(bank, count)
+        assert till._view().last_skipped == at
         (found,) = till.health().warnings
         assert (found.facts["count"], found.steps[0].arguments[:2]) == (count, (str(at), "--within"))
+
+
+def test_the_count_of_dropped_messages_outlasts_a_restart(make_bank):
+    bank = make_bank(cluster_version=4)
+    _, till = admin_of(bank)
+    bank.start(Till, 10)
+    for count in (1, 2, 3):
+        bank.publish(b"\xc1", 401)
+        bank.deposit(1)
+        wait_for_answers(bank, count)
+        bank.mark()
+        bank.cluster.run(3)
+        bank.restart(10)
+        bank.cluster.run(3)
+        assert till.health().warnings[0].facts["count"] == count
+
+
+class DeafTill(StateMachine, name="Till"):
+    cents: int = 0
+
+    @handles(Balance)
+    def balance(self, balance, ctx):
+        pass
+
+
+@pytest.mark.parametrize("cluster_version", [4, 5])
+def test_the_same_version_without_a_handler_refuses_the_snapshot_of_a_strict_epoch(
+    make_bank, cluster_version
+):
+    bank = make_bank(cluster_version=cluster_version)
+    host = bank.start(Till, 10)
+    bank.deposit(1)
+    wait_for_answers(bank, 1)
+    restore = partial(Kernel.restore, host.kernel.snapshot(), service=SERVICE, version=1)
+    assert restore([Till]).machine(Till).cents == 1
+    with pytest.raises(MisuseError, match="schema 401") if cluster_version == 5 else nullcontext():
+        restore([DeafTill])

@@ -265,6 +265,18 @@ def test_the_successor_of_a_halted_version_needs_consent_to_drop_a_handler(force
     assert verdict(service, force=force, may_lose=found.lost).is_ready
 
 
+@pytest.mark.parametrize(
+    ("last_skipped", "saved_at", "lost"),
+    [(80, None, ("final skips",)), (96, None, ("final skips",)), (72, None, ()), (96, 0, ())],
+)
+def test_a_rollback_at_a_halt_needs_consent_if_an_earlier_release_would_run_a_skipped_input(
+    last_skipped, saved_at, lost
+):
+    service = view(active(halted_at=80), standby(2, 1, saved_at=saved_at), last_skipped=last_skipped)
+    found = verdict(service, rollback=True)
+    assert (found.lost, found.is_ready) == (lost, not lost)
+
+
 def test_a_rollback_names_the_messages_that_the_older_code_would_skip():
     emitted = [{"id": 401, "version": 2, "emitter": 77}]
     found = verdict(

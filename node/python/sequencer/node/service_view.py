@@ -97,6 +97,9 @@ class ServiceView(ServiceStatus, frozen=True, kw_only=True):
         int | None,
         Meta(description="Start of this cluster's log, if it was restored with this service; else null."),
     ] = None
+    last_skipped: Annotated[
+        int | None, Meta(description="Highest position of an input that a strict epoch skips; null for none.")
+    ] = None
     history: Annotated[
         tuple[SwitchEntry, ...],
         Meta(description="The last 128 switches since cluster version 3, oldest first, with a pending one."),

@@ -185,7 +185,7 @@ class Host(ReplicaView):
             queries=self.queries.sample,
             on_export=self._on_export,
         )
-        self.bad_inputs = BadInputLog()
+        self.bad_inputs = BadInputLog(keeper.directory.path, keeper.failures, environment.clock)
         self._readiness = Readiness(self._clock())
         self._reports = StatusReports(native, settings, self.requests, self._clock(), keeper.previous)
         self._replica_reports = ReplicaReports(native, self, recomputes=recomputes)

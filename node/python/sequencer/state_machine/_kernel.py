@@ -287,8 +287,9 @@ class Kernel(Switching):
         if self.stopped is not None:
             raise self.stopped
         check_loadable(self._machines)
+        running = self._machines
         return self._pack(
-            self._machines.keep(), self._machines.message_versions, is_continued=self.is_observer
+            running.keep(), running.message_versions, running.routes.messages, is_continued=self.is_observer
         )
 
     @classmethod

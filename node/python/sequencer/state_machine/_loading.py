@@ -46,6 +46,9 @@ def load_state(running: RunningMachines, body: ExactBody, *, version: int) -> No
         raise _refusal(running, body, version, error.path, why) from error
     if found is not None:
         raise _refusal(running, body, version, found.path, f"it {found.kind.value}")
+    if saved_by == version and (lost := [one for one in body.handled if one not in running.routes.messages]):
+        why = "the code has lost its handler, so these messages would get neither an answer nor a notice"
+        raise _refusal(running, body, version, f"schema {lost[0]}", why)
 
 
 def check_loadable(running: RunningMachines) -> None:

@@ -11,7 +11,7 @@
 ```
 A release that only knows format 2 would misread state in the exact form, so it must reject such a snapshot. One that
 does not know format 4 would apply the rules of the new version too early. These releases ignore `versions`, the
-`next_id` behind it, and the mark of a strict epoch; they must read such an export at a rollback. All other
+fields behind it, and the mark of a strict epoch; they must read such an export at a rollback. All other
 snapshots are byte for byte as they write them.
 """
 
@@ -102,6 +102,8 @@ class ExactBody(Body, frozen=True, array_like=True):
     """`RunningMachines.message_versions` of the code that has written the snapshot."""
     next_id: int = 0
     """Next id, if the timers at the last frames have taken more ids than their positions give; otherwise 0."""
+    handled: list[int] = msgspec.field(default_factory=list)
+    """Schemas of the messages that the code has handlers for; empty in exports, and before the first strict epoch."""
 
 
 _ENCODER = Encoder()
@@ -117,7 +119,9 @@ def pack(body: ExactBody, *, is_continued: bool = False) -> bytes:
     layout = _FORMAT_CONTINUED if is_continued else _FORMAT_EXACT if any(body.exact) else _FORMAT
     epochs = [one if one.is_strict else msgspec.structs.astuple(one)[:-1] for one in body.epochs]
     parts = msgspec.structs.astuple(msgspec.structs.replace(body, epochs=epochs))
-    omitted = 0 if body.next_id else 1 if body.versions else 3 if layout == _FORMAT else 2
+    omitted = (
+        0 if body.handled else 1 if body.next_id else 2 if body.versions else 4 if layout == _FORMAT else 3
+    )
     data = _ENCODER.encode(parts[: len(parts) - omitted])
     return _HEAD.pack(_MAGIC, layout, len(data), _digest(data)) + data
 

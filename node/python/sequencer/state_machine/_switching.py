@@ -1,6 +1,6 @@
 """The part of a kernel that passes its state to another version, or continues the state of one."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Any, Self
 
 import msgspec
@@ -123,7 +123,7 @@ class Switching(Applying):
             started=running.started,
             schemas={schema_id: route.version for schema_id, route in running.routes.messages.items()},
             # Unlike a snapshot, an export does not depend on whether an observer has made it.
-            state=memoryview(self._pack(kept, {}, is_continued=False)),
+            state=memoryview(self._pack(kept, {}, (), is_continued=False)),
             queries=sample_queries(self.answer, queries),
         )
         return write_export(export)
@@ -244,10 +244,18 @@ class Switching(Applying):
         self._native.reload()
         self._start()
 
-    def _pack(self, kept: KeptMachines, versions: dict[str, dict[int, int]], *, is_continued: bool) -> bytes:
-        """Encode a snapshot at `position` with these state machines, and the versions of their messages."""
+    def _pack(
+        self,
+        kept: KeptMachines,
+        versions: dict[str, dict[int, int]],
+        handled: Collection[int],
+        *,
+        is_continued: bool,
+    ) -> bytes:
+        """Encode a snapshot at `position` with these state machines; `ExactBody` describes the other arguments."""
         position, time_ns, mark, index, epochs, reported = self._native.place()
         timers, next_timer = self._machines.save_timers()
+        saved_epochs = [SavedEpoch(*epoch) for epoch in epochs]
         body = ExactBody(
             service=self.service,
             version=self._acting,
@@ -256,12 +264,13 @@ class Switching(Applying):
             machines=kept.machines,
             timers=timers,
             next_timer=next_timer,
-            epochs=[SavedEpoch(*epoch) for epoch in epochs],
+            epochs=saved_epochs,
             epoch_index=index,
             mark=mark,
             reported=[Divergence(*report) for report in reported],
             exact=kept.exact,
             versions=versions,
             next_id=self._native.next_id(),
+            handled=sorted(handled) if any(one.is_strict for one in saved_epochs) else [],
         )
         return pack(body, is_continued=is_continued)

@@ -162,6 +162,17 @@ class EngineView:
         """Say that an epoch is strict; return False if this state has a part of that epoch by other rules."""
         return not self.knows_strict or bool(self._native.expect_strict(epoch))
 
+    def strictness(self) -> Callable[[Position], bool]:
+        """Return a function that says whether the epoch at a recent position is strict."""
+        if not hasattr(self._native, "place"):
+            # A state machine in Rust tells only of its current epoch.
+            is_strict = self.skipping.is_strict
+            return lambda _: is_strict
+        epochs = [(start, any(rest[5:])) for _, _, start, *rest in self._native.place()[4]] or [(0, False)]
+        return lambda at: next(
+            (is_strict for start, is_strict in reversed(epochs) if start <= at), epochs[0][1]
+        )
+
     @property
     def skipping(self) -> Skipping:
         """Where the engine stands with the skips of the log."""

@@ -8,11 +8,12 @@ import msgspec
 from sequencer.canary._report import CanaryReport, CanaryState, Gates, unmet
 from sequencer.verdict._case import Case
 from sequencer.verdict._values import Obstacle, Terms
-from sequencer.verdict.service_facts import DISPUTED_ANSWERS
+from sequencer.verdict.service_facts import DISPUTED_ANSWERS, halt_of
 
 _CORRECT: Final = "Correct the code, or declare intended differences with --expect, and restart the replicas."
 _READERS: Final = "If all services and gateways read the new schema version, pass --readers-know."
 _MESSAGES: Final = " messages of type "
+_SKIPS: Final = "final skips"
 _UNACCEPTABLE: Final = 2**32 - 1
 """Count of an objection that no gate accepts, such as a violated invariant."""
 
@@ -65,6 +66,14 @@ def judge_schemas(case: Case) -> tuple[list[Obstacle], list[str]]:
     return obstacles, lost
 
 
+def lost_skips(case: Case) -> list[str]:
+    """Return a loss if the next epoch begins in front of a final skip, and its replicas would run that input."""
+    halt, skipped = halt_of(case.view), case.view.last_skipped
+    # Only replicas before release 0.4.0 report no `saved_at`.
+    is_lenient = any(one.saved_at is None for one in case.reports)
+    return [_SKIPS] if is_lenient and halt is not None and skipped is not None and skipped >= halt else []
+
+
 def judge_losses(case: Case, lost: Sequence[str], terms: Terms) -> Iterator[Obstacle]:
     """Yield the losses that the caller has not accepted."""
     if "*" not in terms.may_lose and (names := ", ".join(one for one in lost if one not in terms.may_lose)):
@@ -72,6 +81,11 @@ def judge_losses(case: Case, lost: Sequence[str], terms: Terms) -> Iterator[Obst
         if f"waiting{_MESSAGES}" in names:
             advice = (
                 "Keep the handlers of these messages in a higher version, or accept the loss with --may-lose."
+            )
+        if _SKIPS in names:
+            advice = (
+                f"Replicas before release 0.4.0 would run the skipped input at {case.view.last_skipped}. Restart them "
+                "with this release, or accept that with --may-lose."
             )
         if DISPUTED_ANSWERS in names:
             advice = (

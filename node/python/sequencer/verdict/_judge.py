@@ -21,6 +21,7 @@ from sequencer.verdict._findings import (
     judge_losses,
     judge_schemas,
     judge_successor,
+    lost_skips,
 )
 from sequencer.verdict._rehearsals import Rehearsed, judge_return, judge_rounds
 from sequencer.verdict._replicas import choose_method, judge_method, judge_replicas
@@ -50,7 +51,7 @@ def judge(view: ServiceView, terms: Terms, gates: Gates) -> Verdict:
         may_rehearse = has_rounds and not obstacles and (not is_compared or has_compared_enough(case, gates))
         rehearsed = _judge_rehearsal(case, method, terms)
         schema_obstacles, lost_messages = judge_schemas(case)
-        rehearsed = rehearsed._replace(lost=[*rehearsed.lost, *lost_messages])
+        rehearsed = rehearsed._replace(lost=[*rehearsed.lost, *lost_messages, *lost_skips(case)])
         obstacles += [*rehearsed.obstacles, *schema_obstacles, *judge_losses(case, rehearsed.lost, terms)]
         if is_compared or not has_rounds:
             obstacles += judge_comparison(case, terms, gates, known={one.text for one in obstacles})

@@ -29,18 +29,20 @@ class HandledSchema(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class UnhandledInputs(msgspec.Struct, frozen=True, kw_only=True):
-    """Inputs that reached no handler of a replica, since its start or its last whole day without one.
+    """Inputs that reached no handler of a replica, since its last whole day without one.
 
     Attributes:
         position: Position of the newest one.
         schema_id: Its schema; 0 for a timer.
         reason: Its `BadInputReason`.
+        time_s: Time at which the replica has counted it, in seconds since 1970.
     """
 
     count: int
     position: int
     schema_id: int
     reason: str
+    time_s: float = 0.0
 
 
 class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
@@ -65,7 +67,8 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
         halted_at: Position of an input that it cannot process; None for none.
         snapshot_at: Position of the newest snapshot in the directory of a standby; 0 for none, and for other replicas.
         halted_timer: Id of the timer that has failed there; 0 if the message has.
-        unhandled: Recent inputs that reached no handler; None for none.
+        unhandled: Recent inputs that have a notice or a skip in the log; None for none.
+        dropped: Recent inputs that an epoch without strict rules has left out silently; None for none.
         problem: Error at that input, or why it can take part in no switch; empty for none.
         canary: Results of its comparisons and rehearsals; None if it makes none.
         saved_at: Position of its newest snapshot that is complete on its disk; 0 for none, and None before release
@@ -92,6 +95,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
     snapshot_at: int = 0
     halted_timer: int = 0
     unhandled: UnhandledInputs | None = None
+    dropped: UnhandledInputs | None = None
     problem: str = ""
     canary: CanaryReport | None = None
     saved_at: int | None = None

@@ -1,12 +1,13 @@
 """Problems with inputs that a service does not handle: skips that need consent, dropped messages, and lenient rules."""
 
 import shlex
+from collections.abc import Iterable
 
 from sequencer._problems import Problem, Step
 from sequencer._starts import STRICT_CLUSTER_VERSION
 from sequencer.node.service_view import ServiceView
 from sequencer.node.status import ServiceStatus
-from sequencer.verdict._values import ReplicaReport
+from sequencer.verdict._values import ReplicaReport, UnhandledInputs
 from sequencer.verdict.service_facts import (
     id_option,
     next_version,
@@ -56,7 +57,15 @@ def check_skip(service: ServiceStatus, position: int, timer: int) -> Problem | N
 
 def find_warnings(service: ServiceStatus) -> list[Problem]:
     """Return the inputs that the replicas have recently left out, and whether the service may drop one silently."""
-    found = [_describe_unhandled(service), _describe_lenient(service)]
+    replicas = read_replicas(service) if isinstance(service, ServiceView) else []
+    active = [one.report for one in replicas if one.is_active and one.report is not None]
+    # What an earlier version has dropped is still missing after the switch.
+    earlier = [one for one in _reports(service) if one.version < runner_of(service)]
+    found = [
+        _describe(service, "inputs_dropped", (one.dropped for one in (*active, *earlier))),
+        _describe(service, "inputs_unhandled", (one.unhandled for one in active)),
+        _describe_lenient(service),
+    ]
     return [one for one in found if one is not None]
 
 
@@ -65,17 +74,17 @@ def _reports(service: ServiceStatus) -> list[ReplicaReport]:
     return [one.report for one in replicas if one.report is not None]
 
 
-def _describe_unhandled(service: ServiceStatus) -> Problem | None:
-    replicas = read_replicas(service) if isinstance(service, ServiceView) else ()
-    reported = (one.report.unhandled for one in replicas if one.is_active and one.report is not None)
+def _describe(
+    service: ServiceStatus, code: str, reported: Iterable[UnhandledInputs | None]
+) -> Problem | None:
     found = max(filter(None, reported), key=lambda one: (one.position, one.count), default=None)
     if found is None:
         return None
-    is_silent = not service.is_strict and found.reason != "skipped"
+    has_notice = service.is_strict and code == "inputs_unhandled"
     inputs = "1 input" if found.count == 1 else f"{found.count:,} inputs"
     what = f"schema {found.schema_id}" if found.schema_id else "a timer"
     text = (
-        f"Service {service.name} has skipped {inputs}, {'each with' if service.is_strict else 'without'} a notice. "
+        f"Service {service.name} has skipped {inputs}, {'each with' if has_notice else 'without'} a notice. "
         f"The newest is at position {found.position} ({what}, {found.reason})."
     )
     facts = {
@@ -86,8 +95,7 @@ def _describe_unhandled(service: ServiceStatus) -> Problem | None:
     }
     # A person skips an input minutes or hours after it.
     within = ("--within", "86400") if found.reason == "skipped" else ()
-    steps = (Step("To see it", "trace", (str(found.position), *within)),)
-    return Problem("inputs_dropped" if is_silent else "inputs_unhandled", text, facts, steps)
+    return Problem(code, text, facts, (Step("To see it", "trace", (str(found.position), *within)),))
 
 
 def _describe_lenient(service: ServiceStatus) -> Problem | None:
