@@ -309,6 +309,11 @@ impl<S: System> Client<S> {
         self.engine.end_outputs(epoch, k, at)
     }
 
+    /// Largest payload that the last leader has announced; before that, the limit of a frame.
+    pub fn payload_bytes_max(&self) -> usize {
+        self.engine.payload_bytes_max
+    }
+
     /// Free room for outputs, in bytes; 0 without a leader, and after a refusal.
     pub fn output_room(&self) -> usize {
         self.engine.output_room()

@@ -358,6 +358,11 @@ impl Client {
     }
 
     #[getter]
+    fn payload_bytes_max(&self) -> Result<usize, Error> {
+        Ok(self.state()?.client.payload_bytes_max())
+    }
+
+    #[getter]
     pub(crate) fn output_room(&self) -> Result<usize, Error> {
         Ok(self.state()?.client.output_room())
     }

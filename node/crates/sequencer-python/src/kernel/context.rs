@@ -1,6 +1,6 @@
 //! Native part of a handler's context, for the operations of every message: position and time, outputs, ids and timers.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use pyo3::exceptions::PyRuntimeError;
@@ -24,6 +24,8 @@ pub(crate) struct ServiceClock {
     ids: Mutex<Ids>,
     /// Whether the epoch of the current input is strict.
     is_strict: AtomicBool,
+    /// Largest payload that the leader admits.
+    output_bytes_max: AtomicUsize,
 }
 
 pub(crate) fn locked<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -72,7 +74,13 @@ impl ServiceClock {
             due_ns: AtomicU64::new(NEVER_NS),
             ids: Mutex::default(),
             is_strict: AtomicBool::new(false),
+            output_bytes_max: AtomicUsize::new(sequencer_wire::PAYLOAD_BYTES_MAX),
         }
+    }
+
+    /// Let a strict epoch stop at an output with a larger payload.
+    fn limit_outputs(&self, bytes_max: usize) {
+        self.output_bytes_max.store(bytes_max, Ordering::Relaxed);
     }
 
     /// Return number, due time, kind and payload of each timer, ordered by number, and the number of the next timer.
@@ -202,17 +210,22 @@ impl MachineContext {
     fn emit(slf: &Bound<'_, Self>, message: &Bound<'_, PyAny>) -> PyResult<()> {
         let py = slf.py();
         let index = Self::index_of(slf, &message.get_type())?;
-        let (schema, decode) = {
+        let (schema, decode, bytes_max) = {
             let this = slf.borrow();
             let (_, schema, decode) = &this.schemas[index];
-            (*schema, this._is_strict().then(|| decode.clone_ref(py)))
+            let bytes_max = this.clock.get().output_bytes_max.load(Ordering::Relaxed);
+            (*schema, this._is_strict().then(|| decode.clone_ref(py)), bytes_max)
         };
-        let payload = encoder(py)?.call1((message,))?;
-        // Invariant: in a strict epoch, an output's own class decodes it.
-        if let Some(Err(error)) = decode.map(|decode| decode.bind(py).call1((&payload,))) {
-            slf.call_method1("_refuse", (message, error.into_value(py)))?;
+        let payload = encoder(py)?.call1((message,))?.cast_into::<PyBytes>()?;
+        // Invariant: in a strict epoch, an output's own class decodes it, and it fits into the log.
+        if let Some(decode) = decode {
+            if let Err(error) = decode.bind(py).call1((&payload,)) {
+                slf.call_method1("_refuse", (message, error.into_value(py)))?;
+            }
+            if payload.as_bytes().len() > bytes_max {
+                slf.call_method1("_refuse_size", (message, payload.as_bytes().len(), bytes_max))?;
+            }
         }
-        let payload = payload.cast::<PyBytes>()?;
         slf.borrow_mut()._append(schema.id, schema.version, payload.as_bytes())
     }
 
