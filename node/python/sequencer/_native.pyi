@@ -452,6 +452,8 @@ class ServiceClock:
         """Return the earliest due time from this time on; None without such a timer."""
     def load(self, timers: list[tuple[int, int, int, bytes]], next_number: int) -> None:
         """Replace all timers."""
+    def limit_outputs(self, bytes_max: int) -> None:
+        """Let a strict epoch stop at an output with a larger payload."""
 
 @disjoint_base
 class MachineContext:
@@ -1164,6 +1166,10 @@ class Client:
         Raises:
             ConfigError: The outcome is unknown.
         """
+
+    @property
+    def payload_bytes_max(self) -> int:
+        """Largest payload that the last leader has announced; before that, the limit of a frame."""
 
     @property
     def output_room(self) -> int:

@@ -6,7 +6,7 @@ node, hosts, kernels and files are real.
 """
 
 import random
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from datetime import timedelta
 from functools import partial
 
@@ -18,7 +18,7 @@ from sequencer._switch_records import Converted
 from sequencer.admin import Admin
 from sequencer.errors import RefusedError
 from sequencer.service import Mode, echo, native
-from sequencer.state_machine import Kernel, MisuseError, StateMachine, handles, on_timer
+from sequencer.state_machine import Kernel, MisuseError, StateMachine, handles, message, on_timer
 from sequencer.state_machine._snapshot import pack, unpack
 from sequencer.state_machine.notices import Notice, TimerNotice, read_notice
 from sequencer.types import FrameKind
@@ -330,3 +330,37 @@ def test_the_same_version_without_a_handler_refuses_the_snapshot_of_a_strict_epo
     assert restore([Till]).machine(Till).cents == 1
     with pytest.raises(MisuseError, match="schema 401") if cluster_version == 5 else nullcontext():
         restore([DeafTill])
+
+
+@message(schema=499)
+class Receipt(msgspec.Struct, frozen=True):
+    text: str
+
+
+class WordyTill(Till, name="Till"):
+    @handles(Deposit)
+    def deposit(self, deposit, ctx):
+        ctx.emit(Balance(self.cents + deposit.cents))
+        self.cents += deposit.cents
+        with suppress(Exception):
+            if deposit.cents == 7:
+                ctx.emit(Receipt("x" * 70_000))
+
+
+@pytest.mark.parametrize("way", ["skip", "switch"])
+def test_an_output_that_is_too_large_halts_the_service_in_front_of_its_input(make_bank, way):
+    bank = make_bank()
+    _, till = admin_of(bank)
+    bank.start_version(WordyTill, 1)
+    at = bank.deposit(7)
+    bank.deposit(1)
+    bank.cluster.run_until(lambda: set(bank.modes().values()) == {Mode.STOPPED})
+    bank.restart(10)
+    bank.cluster.run(3)
+    assert ({one.halted_at for one in till.status().connected}, answers(bank)) == ({at}, [])
+    if way == "skip":
+        till.skip(at)
+    else:
+        bank.start_version(Till, 2, standby=True)
+        bank.switch(2)
+    assert wait_for_answers(bank, 2) == ([SKIPPED, 1] if way == "skip" else [7, 8])

@@ -23,6 +23,7 @@ from sequencer.state_machine._errors import (
     HandlerTimeout,
     HandoverError,
     MisuseError,
+    OutputTooLarge,
     PoisonError,
     StoppedError,
 )
@@ -88,6 +89,7 @@ class Applying(EngineView):
             self._machines = self._versions.machines(self._acting)
         self._runner = Runner(self._machines, has_guard=guard)
         self._has_guard = guard
+        self._output_bytes_max = _native.PAYLOAD_BYTES_MAX
         if guard:
             _guard.install(self._machines.modules())
         native = _native.Engine(
@@ -238,10 +240,16 @@ class Applying(EngineView):
         self._look()
         return True
 
+    def _limit_outputs(self, bytes_max: int) -> None:
+        """Stop in front of an input with a larger output, in a strict epoch. The leader would refuse it for ever."""
+        self._output_bytes_max = bytes_max
+        self._machines.clock.limit_outputs(bytes_max)
+
     def _act_as(self, number: int, versions: Versions) -> None:
         """Run the code of a version from now on."""
         machines = versions.machines(number)
         self._acting, self._machines = number, machines
+        self._limit_outputs(self._output_bytes_max)
         self._runner = Runner(machines, has_guard=self._has_guard)
         if self._has_guard:
             _guard.install(machines.modules())
@@ -349,7 +357,7 @@ class Applying(EngineView):
             schema_version=schema_version,
             handler=handler,
         )
-        if not (isinstance(error, Exception | HandlerTimeout) or _is_exit_of_handler(error)):
+        if not (isinstance(error, Exception | HandlerTimeout | OutputTooLarge) or _is_exit_of_handler(error)):
             # Ctrl-C, for instance: not caused by the input, but the state is equally uncertain.
             raise error
         raise self.stopped from error

@@ -89,6 +89,13 @@ class HandlerTimeout(BaseException):
     """
 
 
+class OutputTooLarge(BaseException):
+    """A handler emits an output that the leader would never admit; the cause of a `PoisonError`.
+
+    It is no `Exception`, because the limit is a setting of the nodes: no state may depend on it.
+    """
+
+
 def is_timeout(error: StoppedError | None) -> bool:
     """Return whether a stop is the replica's own decision, because a handler has not returned."""
     return error is not None and isinstance(error.__cause__, HandlerTimeout)

@@ -12,7 +12,7 @@ from msgspec.msgpack import Decoder, Encoder
 
 from sequencer._native import MachineContext, ServiceClock
 from sequencer.state_machine._context import Source
-from sequencer.state_machine._errors import MisuseError
+from sequencer.state_machine._errors import MisuseError, OutputTooLarge
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._random import Random
 from sequencer.state_machine.log_time import to_datetime, to_ns
@@ -111,6 +111,12 @@ class RunningContext(MachineContext):
             f"{error}",
             path=self._path,
         ) from error
+
+    def _refuse_size(self, message: msgspec.Struct, size: int, size_max: int) -> NoReturn:
+        raise OutputTooLarge(
+            f"ctx.emit got a {type(message).__qualname__} of {size} bytes, and the log admits {size_max}. To keep the "
+            "code, raise `limits.payload_bytes` on all nodes, and restart the replicas"
+        )
 
     def schedule(self, name: str, *, at: int | datetime, payload: object = None) -> int:
         if name not in self._payloads:
