@@ -8,12 +8,13 @@ import select
 import sys
 from dataclasses import replace
 
+import msgspec
 import pytest
 from sequencer.service import Mode
 from sequencer.service._handler_watch import LIMIT_S, TICK_S
-from sequencer.state_machine import Context, Reject, handles, validates
-from support.machines.bank import Balance, Deposit
-from support.machines.switching_bank import FeeTill, FreeTill
+from sequencer.state_machine import Context, Reject, answers, handles, schema_of, validates
+from support.machines.bank import SERVICE, Balance, Deposit
+from support.machines.switching_bank import FeeTill, FreeTill, GetBalance
 from support.stepped.cluster import SteppedCluster
 from support.stepped.desk import open_desk
 
@@ -106,6 +107,23 @@ def test_a_rollback_answers_the_message_whatever_the_handler_catches(desk, machi
     desk.follow(hang(desk, machine)["service canary rollback"])
     desk.deposit(1)
     assert desk.bank.balances() == [100, 109, 122, 142, 143]
+
+
+@pytest.mark.parametrize("body", [plain, retries])
+def test_an_endless_query_fails_and_the_service_goes_on(desk, body):
+    class CuriousTill(FeeTill, name="Till"):
+        @answers(GetBalance)
+        def balance(self, _query, _moment):
+            self.cents = 0
+            body(None)
+            return Balance(-1)
+
+    host = promote(desk, CuriousTill)
+    schema = schema_of(GetBalance, "").schema_id
+    query = msgspec.msgpack.encode(GetBalance())
+    desk.bank.requester.client.query_service(SERVICE, query, timeout_s=3, schema_id=schema, schema_version=1)
+    desk.bank.requester.next_event("query_answered", "query_refused", "query_timed_out")
+    assert (host.queries.outcomes["query_failed"], desk.deposit(10)) == (1, 109)
 
 
 def test_corrected_code_answers_the_message(desk):

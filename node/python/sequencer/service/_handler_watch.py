@@ -5,6 +5,7 @@
    state in front of the input, and obeys a skip.
 2. No time tells a slow handler from an endless one. So a copy of the process runs the input again, without a limit.
    If that returns, the replica raises its limit, and restarts from a snapshot.
+3. An unsequenced query is interrupted in the same way, once its sender has given up too. It fails, and stops nothing.
 
 Invariants:
 1. An interrupted handler fails, whatever it catches. So no output, and no state, ever depends on the limit.
@@ -29,6 +30,7 @@ from sequencer._anchors import anchor_at
 from sequencer.environment import Clock, Environment
 from sequencer.hosting.process_copies import CopyOutcome, ProcessCopies
 from sequencer.service._follower import Follower
+from sequencer.service._queries import QueryQueue
 from sequencer.service._replica_view import ReplicaView
 from sequencer.service._sampler import is_application
 from sequencer.state_machine import Kernel, StoppedError
@@ -44,7 +46,10 @@ _DEBUGGERS: Final = ("bdb", "pdb", "debugpy", "pydevd", "_pydevd")
 class HandlerWatch:
     """Watches the handlers of one replica. Times are in seconds of a monotonic clock."""
 
-    def __init__(self, replica: ReplicaView, follower: Follower, environment: Environment) -> None:
+    def __init__(
+        self, replica: ReplicaView, follower: Follower, queries: QueryQueue, environment: Environment
+    ) -> None:
+        self._queries = queries
         self._replica = replica
         self._follower = follower
         self._environment = environment
@@ -83,6 +88,9 @@ class HandlerWatch:
         Raises:
             HandlerTimeout: The handler that runs is overdue.
         """
+        if (query := self._queries.running) is not None:
+            self._tick_query(query, frame)
+            return
         kernel, gauge = self._replica.gauged
         position, running, totals = (0, None, []) if gauge is None else gauge.read()
         call = kernel, position, sum(count for _, count, _ in totals)
@@ -95,14 +103,19 @@ class HandlerWatch:
         if overdue >= 0:
             # Many timers of one kind may run at a position.
             self._suspect = None if work[0] else (position, work)
-            self._hooks = self._hooks or (sys.gettrace(), sys.getprofile())
-            own = next((one for one in frames[::-1] if is_application(one.f_code.co_filename)), frames[-1])
-            where = f"{Path(own.f_code.co_filename).name}:{own.f_lineno}"
-            _interrupt(
-                frames,
-                f"it has not returned for {self._limit_s:.0f} s, and was at {where}",
-                insists=overdue >= 1,
-            )
+            self._end(frames, self._limit_s, insists=overdue >= 1)
+
+    def _tick_query(self, query: tuple[int, float], frame: FrameType | None) -> None:
+        self._call, self._ticks = query, self._ticks + 1 if query == self._call else 0
+        limit_s = max(LIMIT_S, query[1])
+        if (overdue := self._ticks - limit_s / TICK_S) >= 0 and (frames := _handler_frames(frame)):
+            self._end(frames, limit_s, insists=overdue >= 1)
+
+    def _end(self, frames: list[FrameType], limit_s: float, *, insists: bool) -> None:
+        self._hooks = self._hooks or (sys.gettrace(), sys.getprofile())
+        own = next((one for one in frames[::-1] if is_application(one.f_code.co_filename)), frames[-1])
+        where = f"{Path(own.f_code.co_filename).name}:{own.f_lineno}"
+        _interrupt(frames, f"it has not returned for {limit_s:.0f} s, and was at {where}", insists=insists)
 
     def turn(self, now_s: float) -> None:
         """Postpone the signal, and find out whether an interrupted handler returns."""
@@ -162,7 +175,7 @@ def _handler_frames(frame: FrameType | None) -> list[FrameType]:
     frames: list[FrameType] = []
     for one, _ in traceback.walk_stack(frame) if frame else ():
         module = str(one.f_globals.get("__name__", ""))
-        if one.f_code is Kernel.with_engine.__code__:
+        if one.f_code in (Kernel.with_engine.__code__, Kernel.answer.__code__):
             return frames[::-1]
         if module.startswith(_DEBUGGERS):
             break

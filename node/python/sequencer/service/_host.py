@@ -160,7 +160,6 @@ class Host(ReplicaView):
         self._recovery = Recovery(
             native, settings, self._follower, snapshots=keeper, reader=self.reader, requests=self.requests
         )
-        self.watch = HandlerWatch(self, self._follower, environment)
         self.gauged = self.kernel, self.kernel.gauge()
         self.sending = OutputSender(native, self.kernel, resend_s=settings.resend_s)
         self.runs = SteadyRuns(
@@ -172,6 +171,7 @@ class Host(ReplicaView):
             clock=environment.clock.monotonic,
         )
         self.queries = QueryQueue(native, self.kernel, clock=environment.clock.monotonic)
+        self.watch = HandlerWatch(self, self._follower, self.queries, environment)
         self._exporter = Exporter(native, settings, keeper, environment)
         self.switches = Switches(
             settings,

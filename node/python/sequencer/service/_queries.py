@@ -64,6 +64,8 @@ class QueryQueue:
         self._clock = clock
         self._waiting: list[_WaitingQuery] = []
         self._arrived = 0
+        self.running: tuple[int, float] | None = None
+        """Id of the query whose method runs, and the time that its sender still waited when it began."""
         self._recent: dict[int, dict[Query, None]] = {}
         """Different queries that were answered last, oldest first, by schema id."""
         self.outcomes: dict[str, int] = {}
@@ -117,7 +119,9 @@ class QueryQueue:
             elif why is not None:
                 self._refuse(one.id, *why)
             else:
+                self.running = one.id, one.deadline_s - now_s
                 self._answer(one)
+                self.running = None
             if self._clock() >= end_s:
                 return
         if len(waiting) == WAITING_MAX:

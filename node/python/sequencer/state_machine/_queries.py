@@ -16,6 +16,7 @@ import msgspec
 from sequencer.errors import RejectedError
 from sequencer.state_machine import _guard
 from sequencer.state_machine._context import Reject, Source
+from sequencer.state_machine._errors import HandlerTimeout
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._query_rollback import Undoing
 from sequencer.state_machine._routes import Route
@@ -112,7 +113,7 @@ def answer_query(
             f"{name} used {error.name}, which differs between replicas: a query may only read the state",
             kind="query_failed",
         ) from None
-    except Exception as error:
+    except (Exception, HandlerTimeout) as error:
         raise RejectedError(
             f"{name} failed with {type(error).__name__}: {error}", kind="query_failed"
         ) from error
