@@ -68,7 +68,7 @@ def test_all_commands_go_on_under_one_lease_whoever_leads(tmp_path: Path) -> Non
             assert nodes[first].checkpoint is not None
             assert [node.checkpoint for node in nodes.values()] == [nodes[first].checkpoint] * 3
             await orders.finalize(leader=first, version=nodes[first].supported_version)
-            assert (await NodeAdmin(session).read_all(admin, token=""))[first].cluster_version == 4
+            assert (await NodeAdmin(session).read_all(admin, token=""))[first].cluster_version == 5
 
     with Cluster(tmp_path) as cluster:
         asyncio.run(story(cluster))

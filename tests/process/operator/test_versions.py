@@ -3,8 +3,8 @@
 Checked: after each step, the balance shows which code has answered, and that no payment is lost or booked twice.
 """
 
-import asyncio
-
+import pytest
+from sequencer.errors import NoAnswerError
 from support.operator.bank_code import OPENING, POISON
 from support.operator.replica_stage import play
 
@@ -52,22 +52,25 @@ def test_rollbacks_and_a_deleted_resource_follow_the_log(tmp_path):
 def test_a_halted_version_says_so_and_is_left_by_a_rollback_or_by_corrected_code(tmp_path):
     async def story(bank):
         async def halt():
-            unlucky = asyncio.create_task(bank.pay(POISON))
+            with pytest.raises(NoAnswerError) as waiting:
+                await bank.pay(POISON)
+            assert waiting.value.kind == "service_halted"
             await bank.until(lambda: bank.condition("Ready").get("reason") == "Stopped", "the halt")
             assert "an unlucky amount" in bank.condition("Ready")["message"]
-            return unlucky
 
         bank.build("bank:1", is_faulty=True)
         bank.build("bank:2", surcharge=1)
         bank.build("bank:3", is_faulty=True)
         bank.apply(1)
         await bank.answers(1)
-        unlucky = await halt()
+        await halt()
         assert "`kubectl sequencer approve bank --namespace trading`" in bank.condition("Ready")["message"]
         bank.apply(2, minMessages=1000)
         await bank.reaches("AwaitingApproval")
         await bank.says("approve")
-        assert await unlucky == OPENING - POISON - 1
+        await bank.answers(2)
+        # The payment that has waited is booked. Version 2 charges a cent for it, and for this one.
+        assert await bank.pay(0) == OPENING - POISON - 2
 
         # An abort outlives the resource, and an approval ends it.
         bank.apply(3)
@@ -81,9 +84,9 @@ def test_a_halted_version_says_so_and_is_left_by_a_rollback_or_by_corrected_code
         await bank.says("approve")
         await bank.answers(3)
 
-        unlucky = await halt()
+        await halt()
         assert "`kubectl sequencer rollback bank --namespace trading`" in bank.condition("Ready")["message"]
         assert "bank: version 2 answers" in await bank.says("rollback")
-        assert await unlucky == OPENING - 2 * (POISON + 1)
+        assert await bank.pay(0) == OPENING - 2 * (POISON + 2)
 
     play(tmp_path, story)

@@ -4,7 +4,7 @@ from decimal import Decimal
 
 from msgspec import Struct
 from sequencer.state_machine import Context, StateMachine, handles, message
-from support.machines.typed_shop import Held
+from support.machines.typed_shop import Filled, Held
 
 
 @message(schema=701)
@@ -22,3 +22,7 @@ class LooseCash(StateMachine, name="Cash"):
     def order(self, order: LooseOrder, ctx: Context) -> None:
         """Hold the price."""
         ctx.emit(Held(order.price))
+
+    @handles(Filled)
+    def filled(self, filled: Filled, ctx: Context) -> None:
+        """Do nothing, as `Cash` does."""
