@@ -169,7 +169,7 @@ MUTATIONS = {
         (f"{_SERVICE}._follower:Follower.source", " or front[:2] != (kernel.epoch, kernel.position)", ""),
     ),
     "no-take-over-behind-a-cancel": _mutation(
-        87,
+        212,
         "poison.*cancel.*take over",
         (f"{_SERVICE}._stops:StopResolver._changes_early", ".get(following)", ".get(kernel.epoch + 1)"),
     ),
