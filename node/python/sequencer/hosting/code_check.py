@@ -13,7 +13,6 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from sequencer.errors import StorageError
 from sequencer.hosting.failed_saves import FailedSaves
 
 _FILE: Final = "code"
@@ -80,15 +79,7 @@ class CodeCheck:
         """
         if self.is_new:
             self.is_new = False
-            self._failures.write("record of the code", self._write)
-
-    def _write(self) -> None:
-        temporary = self._path.with_suffix(".new")
-        try:
-            temporary.write_text(self._identity)
-            temporary.replace(self._path)
-        except OSError as error:
-            raise StorageError(f"{self._path} cannot be written: {error.strerror}.") from error
+            self._failures.replace_file("record of the code", self._path, self._identity.encode())
 
     def _read(self) -> str:
         try:

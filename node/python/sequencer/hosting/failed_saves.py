@@ -7,6 +7,7 @@ has succeeded.
 
 import logging
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from sequencer.environment import Clock
@@ -68,6 +69,19 @@ class FailedSaves:
             self.note(what, str(error), write)
         else:
             self.clear(what)
+
+    def replace_file(self, what: str, path: Path, data: bytes) -> None:
+        """Replace the content of a small file in one step, by `write`."""
+
+        def replace() -> None:
+            temporary = path.with_suffix(".new")
+            try:
+                temporary.write_bytes(data)
+                temporary.replace(path)
+            except OSError as error:
+                raise StorageError(f"{path} cannot be written: {error.strerror}.") from error
+
+        self.write(what, replace)
 
     def turn(self) -> None:
         """Repeat the writes that are due."""

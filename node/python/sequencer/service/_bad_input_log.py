@@ -10,7 +10,6 @@ from typing import Final
 import msgspec
 
 from sequencer.environment import Clock
-from sequencer.errors import StorageError
 from sequencer.hosting.failed_saves import FailedSaves
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.state_machine import BadInput, BadInputReason, Kernel
@@ -85,7 +84,9 @@ class BadInputLog:
             newest=[_bare(one) for one in kept if one.position == found[-1].position],
         )
         self._not_before_s = now_s + EVERY_S
-        self._failures.write("count of unhandled inputs", self._write)
+        self._failures.replace_file(
+            "count of unhandled inputs", self._path, msgspec.json.encode(self._counts)
+        )
 
     def _recent(self, inputs: UnhandledInputs | None) -> UnhandledInputs | None:
         return inputs if inputs is not None and self._clock.time() <= inputs.time_s + _REPORTED_S else None
@@ -102,14 +103,6 @@ class BadInputLog:
             reason=found[-1].reason.value,
             time_s=self._clock.time(),
         )
-
-    def _write(self) -> None:
-        temporary = self._path.with_suffix(".new")
-        try:
-            temporary.write_bytes(msgspec.json.encode(self._counts))
-            temporary.replace(self._path)
-        except OSError as error:
-            raise StorageError(f"{self._path} cannot be written: {error.strerror}.") from error
 
 
 def _bare(found: BadInput) -> BadInput:
