@@ -1,7 +1,7 @@
-"""Says whether each service answers. If one does not, it says since when, why, and which commands repair it.
+"""Judges the health of each service. For an outage, it gives the duration, the cause and the repair commands.
 
-The leader's status is enough for that. With the leader's view of a service, which also has the history and the
-replicas' reports, this module notices replicas that hang, and can advise a rollback or a corrected version.
+The leader's status is enough for that. A `ServiceView` adds the history and the replicas' reports, with which this
+module also detects replicas that hang, and can advise a rollback or a corrected version.
 """
 
 import shlex
@@ -84,7 +84,7 @@ class ServiceHealth(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class _Trouble(NamedTuple):
-    """The problem of a service. The service is in `state` only if too few replicas work; otherwise it is up."""
+    """The problem of a service. `state` applies only if too few replicas work; otherwise the service is up."""
 
     state: State
     why: str
@@ -184,7 +184,7 @@ def _find_trouble(
         why = f"replicas of version {version} must end epoch {service.epoch}, and have not done so yet."
         if _is_followed(service):
             return _Trouble("down", why, {"If none runs, start one": _run(service, version, free)})
-        # An older leader may have let replicas take over from themselves. They then need the flag in their number.
+        # An older leader may have let a version take over its own epoch. Its replicas then need successor numbers.
         return _Trouble(
             "down", why, {"Start one with this number": _run(service, version, successor_number(free))}
         )

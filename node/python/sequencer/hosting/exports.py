@@ -1,4 +1,4 @@
-"""Where an exported state is kept, and how a reader of the log gets it back.
+"""Saves the exported state of a service in the log or in object stores, and loads it from there.
 
 An export of up to 1 MiB crosses in the log, as `export_part` records. A larger one goes to the object stores if there
 are any, and otherwise into the log, up to 64 MiB. In both cases, an `exported` record follows with its size and hash.
@@ -49,9 +49,9 @@ _HEAD_START_S: Final = 0.5
 _LASTING: Final = "exports"
 _REHEARSALS: Final = "rehearsals"
 _REHEARSALS_KEPT: Final = 3
-"""Standbys may still fetch an export while the next ones are made."""
+"""Exports of rehearsals that a store keeps. A standby may still fetch one while newer ones are uploaded."""
 _OPEN_MAX: Final = 8
-"""Unanswered requests that a reader remembers. Nobody answers older ones any more."""
+"""Most unanswered requests that an `ExportReader` remembers. No replica answers older ones any more."""
 
 
 def place_for(size: int, *, has_stores: bool) -> ExportPlace:
@@ -72,7 +72,7 @@ def place_for(size: int, *, has_stores: bool) -> ExportPlace:
 
 
 class _Copy(NamedTuple):
-    """Upload to one store, whose executor runs later tasks behind it."""
+    """Upload to one store. Its executor has one thread, so a later deletion waits for the upload."""
 
     store: ObjectStore
     executor: Executor
@@ -80,7 +80,7 @@ class _Copy(NamedTuple):
 
 
 class ExportUpload:
-    """One export on its way to the stores."""
+    """The concurrent uploads of one export to several stores."""
 
     def __init__(self, name: str, copies: Sequence[_Copy]) -> None:
         self._name = name
@@ -106,16 +106,16 @@ class ExportUpload:
         return [one.future for one in self._copies if not one.future.done()]
 
     def wait(self, timeout_s: float) -> None:
-        """Return when the next store has finished, or after about this time."""
+        """Block until one more upload has finished, or for about `timeout_s`."""
         wait_for_any(self._running, timeout_s)
 
     def when_over(self, call: Callable[[], object]) -> None:
-        """Call a function once all stores have finished; maybe twice, and in any thread."""
+        """Run `call` after all uploads have finished. It may run more than once, and in any thread."""
         for one in self._copies:
             one.future.add_done_callback(lambda _: call() if self.is_over else None)
 
     def discard(self) -> None:
-        """Delete the export behind its uploads. A store that forbids deletion, or is down, keeps it."""
+        """Delete the export from each store after its upload. A store that forbids deletion, or is down, keeps it."""
         for one in self._copies:
             one.executor.submit(_delete, one.store, self._name)
 
@@ -141,11 +141,11 @@ class ExportStores:
         return len(self._stores)
 
     def save(self, path: Path, exported: Exported, *, is_lasting: bool) -> ExportUpload:
-        """Begin to copy the file of an export to the stores, and to read it back.
+        """Start to upload the file of an export to the stores. Each upload reads its copy back to verify it.
 
         Args:
-            is_lasting: Whether a switch or the base needs it. Otherwise it replaces the exports of older rehearsals,
-                and leaves out stores that are still busy, so that uploads do not pile up in front of one that hangs.
+            is_lasting: Whether a switch or the base needs the export. If not, it replaces those of older rehearsals,
+                and busy stores get no copy unless all are busy, so that uploads do not pile up at a store that hangs.
         """
         name = export_name(self._cluster, self._service, exported, _LASTING if is_lasting else _REHEARSALS)
         idle = [one for one in self._stores if one not in self._uploads or self._uploads[one].done()]

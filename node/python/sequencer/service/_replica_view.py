@@ -1,4 +1,4 @@
-"""Where a replica stands, for its metrics, its reports and its canary."""
+"""Read-only view of a replica's position and mode, for its metrics, its reports and its canary."""
 
 from typing import TYPE_CHECKING
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class ReplicaView:
-    """The part of `Host` that changes nothing. Other threads may read all of it except `active_version`."""
+    """The read-only part of `Host`. Other threads may read every property except `active_version`."""
 
     reader: LogReader
     snapshots: ReplicaSnapshots

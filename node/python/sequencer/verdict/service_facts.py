@@ -1,4 +1,4 @@
-"""Reads from the leader's view of a service who runs, what has halted, and where a rollback leads."""
+"""Derives facts from the leader's view of a service: its replicas, its halt, and the target of a rollback."""
 
 import shlex
 from typing import Final, NamedTuple
@@ -14,15 +14,15 @@ from sequencer.types import service_id
 from sequencer.verdict._values import ReplicaReport
 
 REPORT_AGE_S_MAX: Final = 5.0
-"""Age from which on a report is stale; a running replica sends one each second."""
+"""Age above which a report is stale; a running replica sends one each second."""
 RECORD_METHODS: Final = (SwitchMethod.TRANSFER, SwitchMethod.IN_PROCESS)
 """Methods whose switch the log decides with `converted` or `void`. The others use a `promote` frame."""
 DISPUTED: Final = "a skip does not help, because replicas differ from the log"
-"""Beginning of the reason of a replica that computes the state again, after its service has halted at a divergence."""
+"""Prefix of the halt reason that a replica reports while it recomputes the state after a divergence."""
 STILL_RUN: Final = "a skip does not help, because a service that is not strict still runs the handler"
-"""Beginning of the reason of a replica whose handler does not return, in such a service."""
+"""Prefix of the halt reason for a handler that does not return, in a service that is not strict."""
 DISPUTED_ANSWERS: Final = "consistency with the log"
-"""Name of the loss if that state contradicts an output in the log."""
+"""Loss that a switch reports if the state recomputed after a divergence contradicts an output in the log."""
 
 
 class Replica(NamedTuple):
@@ -72,7 +72,7 @@ def runner_of(service: ServiceStatus) -> int:
 
 
 def trusted_replicas(service: ServiceStatus) -> list[ConnectedReplica]:
-    """Return the active replicas, without those that have diverged and still have the state of that time."""
+    """Return the active replicas. A replica that has diverged counts only once it recomputes the state."""
     active = (one for one in service.connected or () if one.is_active)
     return [one for one in active if one.replica not in service.diverged or one.reason.startswith(DISPUTED)]
 
@@ -120,7 +120,7 @@ def continued_version(view: ServiceView) -> int:
 
 
 def had_other_code(view: ServiceView, version: int, code: str) -> str:
-    """Return the digest with which a version has last become active, if that is of other code or packages than `code`.
+    """Return the code digest of a version's last activation, if its code or packages differ from `code`.
 
     The result is empty if they are equal, or if the log names none, as for the first version. Declared differences,
     which only the first half of a digest covers, do not count.
@@ -144,25 +144,25 @@ def next_version(view: ServiceView) -> int:
 
 
 def id_option(service: ServiceStatus) -> str:
-    """Return the option that a command needs, behind a space, if the service's name does not determine its id."""
+    """Return ` --service-id ID` if the service's name does not determine its id; otherwise an empty string."""
     return "" if service.id == service_id(service.name) else f" --service-id {service.id}"
 
 
 def start_words(service: ServiceStatus, version: int, *, verb: str = "canary start") -> str:
-    """Return the words behind `sequencer service` that start a replica of a version."""
+    """Return the arguments of `sequencer service` that start a replica of a version."""
     name = shlex.quote(service.name)
     return f"{verb} MODULE:CLASS --name {name} --version {version} --replica {free_number(service)}"
 
 
 def step(service: ServiceStatus, purpose: str, words: str) -> Step:
-    """Return a step, given the words behind `sequencer service`. NAME stands for the service."""
+    """Build a `Step` from the arguments of `sequencer service`. NAME stands for the service."""
     given = [service.name if one == "NAME" else one for one in shlex.split(words + id_option(service))]
     count = 2 if given[0] == "canary" else 1
     return Step(purpose, " ".join(["service", *given[:count]]), tuple(given[count:]))
 
 
 def command(service: ServiceStatus, words: str) -> str:
-    """Return a whole command in backticks, given the words behind `sequencer service`. NAME stands for the service."""
+    """Return `sequencer service` with these arguments, in backticks. NAME stands for the service."""
     verb, is_named, rest = words.partition(" NAME")
     words = f"{verb} {shlex.quote(service.name)}{rest}" if is_named and "MODULE:CLASS" not in verb else words
     # `service status` selects by the name alone.
