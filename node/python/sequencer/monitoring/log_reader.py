@@ -19,7 +19,8 @@ class LogReader:
         self._figures = LogFigures(window_s=window_s, start_s=time.monotonic())
         self._guard = threading.Lock()
         self._error: Exception | None = None
-        self._batches = client.subscribe_batches(None)
+        # Invariant: the metrics come from the whole log. A hidden frame would count as no traffic.
+        self._batches = client._follow_end()
         self._thread = threading.Thread(target=self._run, name="sequencer-top")
 
     def __enter__(self) -> "LogReader":

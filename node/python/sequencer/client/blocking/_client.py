@@ -294,6 +294,11 @@ class Client:
             lambda: inner.subscribe_batches(from_position, live=live, schemas=schemas, at=at, verify=verify),
         )
 
+    def _follow_end(self) -> Batches:
+        """Read from the end of the log on, for the programs of this package: a hidden frame ends it with an error."""
+        inner = self._inner
+        return Batches(self, self._portal, lambda: inner._follow(None))
+
     def close(self) -> None:
         """Disconnect all sessions and subscriptions, and end the thread. Sessions stay open in the cluster."""
         self._stop()
