@@ -8,6 +8,8 @@ Checked: each deposit has one answer, and the balance is that of the rules of ea
 import itertools
 
 import pytest
+from sequencer._problems import ProblemError
+from sequencer.cli.exits import ExitCode
 from sequencer.service import Mode
 from sequencer.service._divergence import DivergenceError
 from sequencer.state_machine import Context, handles
@@ -15,7 +17,7 @@ from sequencer.types import FrameKind
 from sequencer.verdict.service_facts import DISPUTED_ANSWERS
 from support.machines.bank import Balance, Deposit
 from support.machines.switching_bank import FeeTill, FreeTill
-from support.stepped.desk import open_desk
+from support.stepped.desk import advised, open_desk
 
 ODD = 13
 TWO = {"replicas": 2}
@@ -204,3 +206,51 @@ def test_inputs_that_a_digest_has_overtaken_get_their_answers_before_the_switch(
     promote_corrected(desk)
     assert desk.deposit(1) == 218
     assert answers(desk) == (4, 4)
+
+
+def leave_only_a_wrong_replica(desk):
+    """Lose the replica that has written the log, and start the other one again. Return the code of the former."""
+    right, wrong = odd_till(lambda: [-1]), odd_till(lambda: [-2])
+    promote(desk, right, wrong)
+    diverge(desk, ODD, 20)
+    desk.stop(2)
+    desk.stop(3)
+    assert desk.start(wrong, 2, 3, settings=TWO, may_fail=True).mode is Mode.CONTRADICTING
+    return right
+
+
+def test_the_same_version_is_not_promoted_if_no_replica_reproduces_the_log(desk):
+    leave_only_a_wrong_replica(desk)
+    assert "service force-promote" not in steps(desk)
+    with pytest.raises(ProblemError) as refusal:
+        desk.service.force_promote(2)
+    assert (refusal.value.problem.code, desk.service.status().until) == ("log_not_reproduced", None)
+    assert list(refusal.value.problem.steps) == list(steps(desk).values())
+    assert DISPUTED_ANSWERS in promote_corrected(desk)
+    assert desk.deposit(1) == 1229
+
+
+def test_a_replica_that_has_written_the_log_goes_on_although_its_code_does_not_reproduce_it(desk):
+    counter = itertools.count(1)
+    never_equal = odd_till(lambda: [-next(counter)])
+    promote(desk, never_equal, never_equal)
+    diverge(desk, ODD, 20)
+    assert desk.hosts[2].mode is Mode.CONTRADICTING
+    desk.follow(steps(desk)["service force-promote"])
+    assert desk.deposit(1) == 1229
+
+
+@pytest.mark.parametrize("has_directory", [False, True])
+def test_a_pending_promotion_of_the_same_version_names_the_replica_that_it_needs(desk, has_directory):
+    right = leave_only_a_wrong_replica(desk)
+    said = desk.run("force-promote till --version 2 --discard-state --wait 5", ExitCode.UNAVAILABLE)
+    assert [one.split()[2] for one in advised(said)] == ["status"]
+    # The leader would refuse `cancel`, `take-over` and each promotion.
+    (start,) = steps(desk).values()
+    assert (start.command, desk.service.health().problem.facts["diverged"]) == ("service run", [3])
+    if has_directory:
+        desk.start(odd_till(lambda: [-2]), 2, 2, settings=TWO, standby=False)
+    else:
+        desk.start(right, 2, int(start.arguments[start.arguments.index("--replica") + 1]), standby=False)
+    assert desk.deposit(1) == 1229
+    assert (desk.service.health().state, answers(desk)) == ("up", (6, 6))

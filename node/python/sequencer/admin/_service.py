@@ -24,6 +24,7 @@ from sequencer.admin._canary_reports import Found, ReportReader, Reports
 from sequencer.admin._canary_switch import send_frame
 from sequencer.admin._log import Appended
 from sequencer.admin._own_state import OwnState
+from sequencer.admin._repeated_promotion import advice_for_repeated_promotion, check_repeated_promotion
 from sequencer.admin._rewind_check import (
     History,
     find_promotion_harm,
@@ -238,7 +239,8 @@ class Service:
 
         Raises:
             FailedError: A higher version has continued the state of this one, or has taken over from it; standbys
-                cannot convert the state; or it is unknown whether the replicas continue it.
+                cannot convert the state; it is unknown whether the replicas continue it; or the version is active, and
+                none of its replicas computes the answers in the log.
         """
         check_numbers(version=version, run_by=run_by, at=at)
         to = LogVersion(version, run_by or version)
@@ -250,18 +252,8 @@ class Service:
             )
         view = self._view_with_reports(to.runner, is_needed=not discard_state)
         is_active = view is not None and to == (view.version, runner_of(view))
-        if (
-            view is not None
-            and is_active
-            and not view.diverged
-            and view.until is None
-            and view.switch is None
-        ):
-            # Another epoch of the same version would hide the previous one from `rewind`.
-            raise FailedError(
-                f"Version {version} is active already, and has not diverged. If it does not answer, `sequencer "
-                f"service status {self.name}` names the next step."
-            )
+        if view is not None and is_active:
+            check_repeated_promotion(view, discard_state=discard_state)
         if not discard_state:
             if view is not None and to.runner > runner_of(view) and _has_standbys(view, to.runner):
                 if at or to.runner != version:
@@ -283,7 +275,9 @@ class Service:
             if (lack := OwnState(self._admin, view).find_lack(to.runner, instead)) is not None:
                 raise _refusal(f"Version {version} is not promoted.", lack)
         request = self._send_promotion(view, to, at, discard_state=discard_state, allow_unseen=allow_unseen)
-        return self._follow(read_switch(self._log, request, version=version, at=at), wait_s, on_progress)
+        switch = read_switch(self._log, request, version=version, at=at)
+        advice = advice_for_repeated_promotion(self.name) if is_active else ""
+        return self._follow(switch, wait_s, on_progress, advice)
 
     def _send_promotion(
         self, view: ServiceView | None, to: LogVersion, at: int, *, discard_state: bool, allow_unseen: bool
@@ -396,11 +390,13 @@ class Service:
         body = deletion_body(name=self.name)
         return self._log.send(FrameKind.SERVICE_REGISTRATION, body, hints=_DELETE_HINTS)
 
-    def _follow(self, switch: Switch, wait_s: float, on_progress: Callable[[Switch], None]) -> Switch:
+    def _follow(
+        self, switch: Switch, wait_s: float, on_progress: Callable[[Switch], None], advice: str = ""
+    ) -> Switch:
         on_progress(switch)
         if not wait_s:
             return switch
-        advice = advice_for_previous_replicas(self.name)
+        advice = advice or advice_for_previous_replicas(self.name)
         return wait_for_change(self._log, switch, wait_s=wait_s, advice=advice, on_progress=on_progress)
 
     def _view(self, *, is_needed: bool = True) -> ServiceView | None:

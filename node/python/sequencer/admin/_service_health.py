@@ -36,6 +36,7 @@ from sequencer.verdict.unhandled import find_warnings, halted_timer
 State = Literal["up", "switching", "halted", "diverged", "down", "unknown"]
 _HANGS_S: Final = 10.0
 """A replica reports once per second from the loop that also answers. After this long, that loop counts as hanging."""
+_AGREEING: Final = "Start one whose code computes the answers in the log"
 
 
 class ServiceHealth(msgspec.Struct, frozen=True, kw_only=True):
@@ -150,6 +151,19 @@ def judge_service(service: ServiceStatus, options: str = "") -> ServiceHealth:
     )
 
 
+def lacks_agreeing_replica(service: ServiceStatus) -> bool:
+    """Return whether each active replica has computed other answers than the log, and never had the right ones.
+
+    A replica that has not reported a divergence has saved a state that agrees with the log, whatever it computes later.
+    """
+    replicas = read_replicas(service) if isinstance(service, ServiceView) else ()
+    active = [one for one in replicas if one.is_active]
+    return bool(active) and all(
+        one.report is not None and one.report.mode == "contradicting" and one.number in service.diverged
+        for one in active
+    )
+
+
 def describe_void(entry: SwitchEntry) -> str:
     """Return why a switch did not happen, as a clause without a full stop."""
     why = {
@@ -213,6 +227,8 @@ def _find_trouble(
 def _describe_divergence(service: ServiceStatus, active: list[ConnectedReplica], *, is_up: bool) -> _Trouble:
     why = f"these replicas differ from the log: {', '.join(map(str, service.diverged))}. Their logs show how."
     runner, remedies = runner_of(service), {}
+    if service.until is not None and not (is_up or _is_followed(service)):
+        return _describe_wait_for_agreement(service, why)
     waiting = [one for one in active if one.reason.startswith(DISPUTED)]
     if waiting and not is_up:
         replicas = read_replicas(service) if isinstance(service, ServiceView) else ()
@@ -226,10 +242,25 @@ def _describe_divergence(service: ServiceStatus, active: list[ConnectedReplica],
     elif not is_up and isinstance(service, ServiceView) and service.cluster_version >= SWITCH_CLUSTER_VERSION:
         start = f"{_run(service, runner, free_number(service))} --replicas {len(service.diverged)}"
         remedies = {"To hand the state to other code, first start one with unchanged code": start}
+    if lacks_agreeing_replica(service):
+        return _Trouble("diverged", why, remedies or {_AGREEING: _run(service, runner, free_number(service))})
     command = f"force-promote {shlex.quote(service.name)} --version {service.version}"
     # After a rollback, a promotion of the replicas' own version would bring back the withdrawn code.
     command += f" --run-by {runner}" if service.run_by else ""
     return _Trouble("diverged", why, remedies | {"If a replay confirms the log, restart them after": command})
+
+
+def _describe_wait_for_agreement(service: ServiceStatus, why: str) -> _Trouble:
+    """Describe a switch to the same replicas after a divergence. The leader refuses take-overs and other switches."""
+    runner = runner_of(service)
+    why += (
+        f" The pending switch waits for a replica of version {runner} that computes the answers in the log. One with "
+        "the state directory of a replica that has not differed does that too. No other version can take over."
+    )
+    remedies = {_AGREEING: _run(service, runner, free_number(service))}
+    if isinstance(service, ServiceView) and (service.until or 0) > service.commit:
+        remedies["Or cancel the switch"] = f"cancel {shlex.quote(service.name)}"
+    return _Trouble("diverged", why, remedies)
 
 
 def _successors(service: ServiceStatus) -> list[ConnectedReplica]:
