@@ -107,7 +107,11 @@ def test_a_person_finds_a_stopped_reader_and_repairs_rebuilds_and_deletes_it(sta
             "reader", "skip", "journal", third, code=1
         )
         assert f"stopped at position {second}: " in stage.say("reader", "retry", "journal", code=1)
-        assert f"stopped at position {third}: " in stage.say("reader", "skip", "journal", second, code=1)
+        said = stage.say("reader", "skip", "journal", second, code=1)
+        assert f"skips the message at position {second}" in said
+        assert f"stopped at position {third}: " in said
+        again = json.loads(stage.say("reader", "skip", "journal", second, "--force", "-o", "json", code=1))
+        assert (again["ok"], again["is_skipped"], again["outcome"]) == (False, True, "stopped")
         (stage.state / "broken-3").unlink()
         assert "Reader journal is running." in stage.say("reader", "retry", "journal")
         stage.wait_for_lines(1, 3, 4)

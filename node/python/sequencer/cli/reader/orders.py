@@ -39,11 +39,14 @@ def skip(
 ) -> None:
     """Leave out the message at which a reader has stopped. That message has no effects, also in a later rebuild.
 
+    The exit code is 1 if the reader then has another problem. The output says whether the skip has taken effect.
+
     Example: sequencer reader skip report 1136
     """
     with printing_refusal(output):
         reaction = _reader(name, options).skip(position, force=force, wait_s=wait)
-    _print(reaction, f"skips the message at position {position}, and is running.", options, wait, output)
+    success = f"skips the message at position {position}, and is running."
+    _print(reaction, success, options, wait, output, skipped=position)
 
 
 def retry(
@@ -147,14 +150,27 @@ def _confirm(warning: str, question: str) -> None:
 
 
 def _print(
-    reaction: Reaction, success: str, options: ConnectionOptions, wait_s: float, output: Output
+    reaction: Reaction,
+    success: str,
+    options: ConnectionOptions,
+    wait_s: float,
+    output: Output,
+    *,
+    skipped: int = 0,
 ) -> None:
-    """Print a reaction. Exit with a failure if the reader has a problem again, or has not reacted in time."""
+    """Print a reaction. Exit with a failure if the reader has a problem again, or has not reacted in time.
+
+    Args:
+        skipped: Position that the order skips; 0 for any other order.
+    """
     outcome, name = reaction.outcome, reaction.reader.name
     is_ok = outcome in ("running", "inactive") or not wait_s
     placed = f"The order is in the log at position {reaction.order}"
+    has_obeyed = outcome not in ("pending", "inactive")
+    is_skipped = bool(skipped) and has_obeyed and reaction.reader.status.problem_at != skipped
     if output is Output.JSON:
-        print_json({"ok": is_ok, "order": reaction.order, "outcome": outcome, "reader": reaction.reader})
+        fields = {"ok": is_ok, "order": reaction.order, "outcome": outcome, "reader": reaction.reader}
+        print_json(fields | ({"is_skipped": is_skipped} if skipped else {}))
     elif outcome == "running":
         print_text(f"Reader {name} {success}")
     elif outcome == "inactive" and reaction.reader.status.is_off:
@@ -165,6 +181,11 @@ def _print(
     elif outcome == "pending":
         command = f"sequencer reader status {shlex.quote(name)}{options.flags()}"
         print_text(f"{placed}, but reader {name} has not carried it out yet. Follow it with `{command}`.")
+    elif is_skipped:
+        print_text(
+            f"{placed}. Reader {name} skips the message at position {skipped}, but has another problem."
+        )
+        print_problems([reaction.reader])
     else:
         print_text(f"{placed}. The reader has followed it, but has a problem again.")
         print_problems([reaction.reader])
