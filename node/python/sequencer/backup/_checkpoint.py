@@ -4,6 +4,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from sequencer._file_replacement import replace_file
 from sequencer._native import CoreState
 from sequencer.backup._manifests import short_hash
 from sequencer.environment import Clock
@@ -38,11 +39,10 @@ class Checkpoint:
         """Save a state, if that is due."""
         if self._path is None or self._clock.monotonic() - self._saved_s < _EVERY_S:
             return
-        snapshot, temporary = state.encode(), self._path.with_suffix(".tmp")
+        snapshot = state.encode()
         with suppress(OSError):
             self._path.parent.mkdir(parents=True, exist_ok=True)
-            temporary.write_bytes(self._head(snapshot) + b"\n" + snapshot)
-            temporary.replace(self._path)
+            replace_file(self._path, self._head(snapshot) + b"\n" + snapshot)
         self._saved_s = self._clock.monotonic()
 
     def remove(self) -> None:

@@ -1,13 +1,12 @@
 """The report that a replica of a new version keeps in its state directory."""
 
-import contextlib
 import logging
-import os
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
+from sequencer._file_replacement import replace_file
 from sequencer.canary._report import CanaryReport
 
 _LOG = logging.getLogger(__name__)
@@ -37,13 +36,9 @@ def write_report(directory: Path, encoded: bytes, *, made_at: float, has_state: 
         has_state: Whether the replica has the state of the active version.
     """
     name, other = (REPORT, STANDBY_REPORT) if has_state else (STANDBY_REPORT, REPORT)
-    temporary = (directory / name).with_suffix(".new")
     try:
-        temporary.write_bytes(encoded)
-        # Readers take the age of the report from the file. Some file systems keep their own time.
-        with contextlib.suppress(OSError):
-            os.utime(temporary, (made_at, made_at))
-        temporary.replace(directory / name)
+        # Readers take the age of the report from the file.
+        replace_file(directory / name, encoded, modified_at=made_at)
         (directory / other).unlink(missing_ok=True)
     except OSError as error:
         _LOG.error("the canary's report cannot be written", extra={"facts": {"why": error.strerror}})

@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from sequencer._file_replacement import replace_file
 from sequencer.environment import Clock
 from sequencer.errors import SequencerError, StorageError
 
@@ -74,10 +75,8 @@ class FailedSaves:
         """Replace the content of a small file in one step, by `write`."""
 
         def replace() -> None:
-            temporary = path.with_suffix(".new")
             try:
-                temporary.write_bytes(data)
-                temporary.replace(path)
+                replace_file(path, data)
             except OSError as error:
                 raise StorageError(f"{path} cannot be written: {error.strerror}.") from error
 

@@ -8,12 +8,12 @@ D/node-1/        its data
 ```
 """
 
-import os
 from pathlib import Path
 
 import msgspec
 
 from sequencer._cluster_file import CLUSTER_FILE, LocalCluster
+from sequencer._file_replacement import replace_file
 
 
 def has_cluster(directory: Path) -> bool:
@@ -38,6 +38,6 @@ def data_path(directory: Path, node: int) -> Path:
 
 def write_cluster(directory: Path, cluster: LocalCluster) -> None:
     """Write `cluster.json` atomically."""
-    temporary = directory / f"{CLUSTER_FILE}-new"
-    temporary.write_bytes(msgspec.json.format(msgspec.json.encode(cluster), indent=2) + b"\n")
-    os.replace(temporary, directory / CLUSTER_FILE)  # noqa: PTH105  # the name expresses the replacement
+    replace_file(
+        directory / CLUSTER_FILE, msgspec.json.format(msgspec.json.encode(cluster), indent=2) + b"\n"
+    )
