@@ -7,7 +7,7 @@ import msgspec
 
 from sequencer.canary._expectations import Expectation, first_unexpected
 from sequencer.canary._report import CanaryReport, MessageCount, NewerSchema
-from sequencer.canary.decoding import Decoding
+from sequencer.canary.decoding import Classes, Decoding
 from sequencer.canary.differences import Answer, Difference, What
 from sequencer.canary.matching import Judged, difference_of, read_input
 from sequencer.state_machine import Input, StateMachine
@@ -18,12 +18,12 @@ DIFFERENCES_KEPT: Final = 100
 _MESSAGES: Final = (FrameKind.MESSAGE, FrameKind.SEQUENCED_QUERY, FrameKind.OUTPUT)
 
 
-def decoding_of(machines: Sequence[type[StateMachine]]) -> Decoding:
+def decoding_of(machines: Sequence[type[StateMachine]], declared: Classes) -> Decoding:
     """Find the classes of messages; those of the first state machines take precedence.
 
     This takes time in proportion to the number of versions, so a comparison does it once.
     """
-    return Decoding(machines[::-1], {})
+    return Decoding(machines[::-1], {}, declared)
 
 
 class Comparison:

@@ -15,7 +15,8 @@ class Expectation(msgspec.Struct, frozen=True, kw_only=True):
     """An intended difference.
 
     Attributes:
-        message: Name of a class of outputs, queries or answers; or the name of a state machine.
+        message: Name of a class of outputs, queries or answers; the schema id of outputs; or the name of a state
+            machine.
         field: Path of the only field that may differ, or an attribute of the state machine. If it is empty, whole
             messages may differ, be added or be missing, and a query may get any answer.
         reason: Why the difference is intended; shown in reports.
@@ -81,8 +82,8 @@ def _reduced(
 ) -> Iterator[_Output]:
     """Return the outputs without everything that may differ."""
     for ordinal, output in enumerate(outputs):
-        name = output.name or str(output.schema_id)
-        ignored = tuple(f"{one.field}." for one in expectations if one.message == name)
+        names = output.name, str(output.schema_id)
+        ignored = tuple(f"{one.field}." for one in expectations if one.message in names)
         if "." in ignored:
             continue
         leaves = decoding.leaves(output.schema_id, output.schema_version, output.payload) if ignored else None

@@ -10,6 +10,7 @@ from sequencer._native import decode_inputs
 from sequencer.canary._comparison import Comparison, decoding_of
 from sequencer.canary._expectations import Expectation
 from sequencer.canary._report import Rehearsal
+from sequencer.canary.decoding import NO_CLASSES, Classes
 from sequencer.canary.matching import Matching
 from sequencer.state_machine import Kernel, StateMachine
 from sequencer.types import Position
@@ -23,6 +24,7 @@ class Recount(Comparison):
         kernel: The kernel, before it applies more of the log.
         machines: State machines of the new version.
         expectations: Intended differences.
+        declared: Classes of outputs that the state machines may lack, by schema id and version; it may grow.
 
     Attributes:
         rehearsal: A promotion converts nothing.
@@ -36,8 +38,9 @@ class Recount(Comparison):
         kernel: Kernel,
         machines: Sequence[type[StateMachine]],
         expectations: Sequence[Expectation],
+        declared: Classes = NO_CLASSES,
     ) -> None:
-        super().__init__(service, decoding_of(machines), expectations)
+        super().__init__(service, decoding_of(machines, declared), expectations)
         self._matching = Matching(service, own_epochs=lambda _: False)
         self._is_over = False
         self._begin = self.since = kernel.position

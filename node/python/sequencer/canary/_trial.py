@@ -32,6 +32,7 @@ from sequencer.canary._report import CanaryReport, MessageCount, Rehearsal, Roun
 from sequencer.canary._round import Begin, Result, RoundRunner, RoundSettings
 from sequencer.canary._running_round import RunningRound
 from sequencer.canary._workers import LocalWorker, StartWorker
+from sequencer.canary.decoding import NO_CLASSES, Classes
 from sequencer.canary.differences import Difference, What
 from sequencer.state_machine import Kernel, StateMachine
 from sequencer.state_machine.exports import Query
@@ -60,6 +61,7 @@ class Trial(Findings):
         reads: Newest schema version that the new version reads, by schema id.
         take_timings: Returns the times that `apply` has measured since the last call, in the worker.
         start_worker: Starts the worker of a round.
+        declared: Classes of outputs that the state machines may lack, by schema id and version; it may grow.
 
     Attributes:
         rehearsal: Newest rehearsal of the switch.
@@ -79,8 +81,9 @@ class Trial(Findings):
         reads: Mapping[int, int] = MappingProxyType({}),
         take_timings: Callable[[], list[float]] = list,
         start_worker: StartWorker = LocalWorker,
+        declared: Classes = NO_CLASSES,
     ) -> None:
-        super().__init__(service, decoding_of(machines), expectations)
+        super().__init__(service, decoding_of(machines, declared), expectations)
         self._settings = RoundSettings(
             service=service,
             decoding=self._decoding,

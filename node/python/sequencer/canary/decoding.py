@@ -4,7 +4,8 @@ import contextlib
 import sys
 import zlib
 from collections.abc import Iterator, Mapping, Sequence
-from typing import NamedTuple
+from types import MappingProxyType
+from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 
@@ -12,6 +13,9 @@ from sequencer.canary.differences import Answer
 from sequencer.state_machine import StateMachine, schema_of
 from sequencer.state_machine.message_types import MessageTypes
 
+Classes: TypeAlias = Mapping[tuple[int, int], type[msgspec.Struct]]
+"""Message classes by schema id and version."""
+NO_CLASSES: Final[Classes] = MappingProxyType({})
 _TEXT_MAX = 200
 _UNREADABLE = (msgspec.MsgspecError, ValueError, RecursionError)
 
@@ -35,13 +39,18 @@ class Decoding:
 
     A payload of an unknown class is decoded as plain msgpack, which contains field names only if it was encoded with
     them.
+
+    Args:
+        declared: Classes for the payloads that this code has no class for. The caller may add more later.
     """
 
     def __init__(
         self,
         machines: Sequence[type[StateMachine]],
-        emitted: Mapping[tuple[int, int], type[msgspec.Struct]],
+        emitted: Classes,
+        declared: Classes = NO_CLASSES,
     ) -> None:
+        self._declared = declared
         types = MessageTypes()
         types.add_modules(filter(None, (sys.modules.get(machine.__module__) for machine in machines)))
         self._classes = {schema_of(one, "types")[:2]: one for one in types.classes.values()}
@@ -54,17 +63,19 @@ class Decoding:
                     self._classes[schema.schema_id, version] = old
         self.learn(emitted)
 
-    def learn(self, emitted: Mapping[tuple[int, int], type[msgspec.Struct]]) -> None:
+    def learn(self, emitted: Classes) -> None:
         """Use these classes from now on, by schema id and version."""
         self._classes |= emitted
+
+    def _class_of(self, schema_id: int, schema_version: int) -> type[msgspec.Struct] | None:
+        key = schema_id, schema_version
+        return self._classes.get(key) or self._declared.get(key)
 
     def leaves(self, schema_id: int, schema_version: int, payload: bytes) -> list[Leaf] | None:
         """Return everything that a payload contains, also what its class ignores; None if it is not msgpack."""
         typed = None
         with contextlib.suppress(*_UNREADABLE):
-            typed = msgspec.msgpack.decode(
-                payload, type=self._classes.get((schema_id, schema_version), object)
-            )
+            typed = msgspec.msgpack.decode(payload, type=self._class_of(schema_id, schema_version) or object)
         try:
             return list(_leaves(msgspec.msgpack.decode(payload), typed, "", ()))
         except _UNREADABLE:
@@ -72,7 +83,7 @@ class Decoding:
 
     def read(self, schema_id: int, schema_version: int, payload: bytes) -> Answer:
         """Decode a payload. The result has the fields of the payload, even if its class has more or fewer."""
-        known = self._classes.get((schema_id, schema_version))
+        known = self._class_of(schema_id, schema_version)
         fields = None if known is None else _fields(payload, known)
         if fields is not None:
             fields = _as_sent(fields, self.leaves(schema_id, schema_version, payload) or ())

@@ -22,12 +22,14 @@ from sequencer._switch_records import ExportPurpose, ExportWanted, Objection, Re
 from sequencer.canary import CanaryReport, CanaryState, Expectation, OutsideGate, Recount, Trial, WayBack
 from sequencer.canary._report import NO_ROUND
 from sequencer.canary._workers import LocalWorker
+from sequencer.canary.decoding import NO_CLASSES
 from sequencer.canary.report_file import REPORT, STANDBY_REPORT, read_report, write_report
 from sequencer.hosting.exports import LoggedExport
 from sequencer.service._canary_invariants import InvariantChecks
 from sequencer.service._canary_objections import Objections
 from sequencer.service._canary_rounds import RoundDriver
 from sequencer.service._canary_workers import WorkerProcesses
+from sequencer.service._declared_outputs import DeclaredOutputs
 from sequencer.service._digest_check import DigestCheck
 from sequencer.service._outside_gates import OutsideGates
 from sequencer.service._processing_times import ProcessingTimes
@@ -88,6 +90,11 @@ class Canary:
         self._recomputes = recomputes and not previous
         self._is_candidate, self._has_answered = standby or bool(previous), False
         self._workers = WorkerProcesses()
+        # An expectation may name an output that only the active version has a class for.
+        self._outputs = (
+            DeclaredOutputs(settings, host.requests, self.clock.monotonic()) if expectations else None
+        )
+        self._declared = NO_CLASSES if self._outputs is None else self._outputs.classes
         # Workers measure with their copy of `timing`, and return the samples.
         timing, self._timing = ProcessingTimes(self.clock.monotonic), ProcessingTimes(self.clock.monotonic)
         self.trial = Trial(
@@ -99,6 +106,7 @@ class Canary:
             reads=host.reads,
             take_timings=lambda: [timing.recent.popleft() for _ in range(len(timing.recent))],
             start_worker=self._workers.start if host.environment.forks else LocalWorker,
+            declared=self._declared,
         )
         self._timing.recent = self.trial.timings
         self._rounds = RoundDriver(host, self.trial)
@@ -144,7 +152,9 @@ class Canary:
             # After its promotion, the replica needs the kept outputs for a take-over.
             self._recount.restart()
         elif self._recomputes and isinstance(host.kernel, Kernel):
-            self._recount = Recount(self._settings.service, host.kernel, self._machines, self._expectations)
+            self._recount = Recount(
+                self._settings.service, host.kernel, self._machines, self._expectations, self._declared
+            )
             host.snapshots.is_recounting = self._recount.is_whole
 
     def close(self) -> None:
@@ -181,6 +191,8 @@ class Canary:
     def read(self, frames: bytes, at: Position) -> None:
         """Take a part of the log. The kernel, if there is one, has applied it."""
         kernel, records = self._host.kernel, read_records(frames, at, service=self._settings.service)
+        if self._outputs is not None:
+            self._outputs.read(frames, at, self.clock.monotonic())
         for *_, record in records:
             if isinstance(record, Objection):
                 self._objections.read(record)
@@ -223,6 +235,8 @@ class Canary:
         host, kernel = self._host, self._host.kernel
         self._has_caught_up |= host.reader.has_read_all and host.epoch > 0
         self._workers.turn()
+        if self._outputs is not None:
+            self._outputs.turn(now_s)
         if self._follow():
             self._try(now_s)
         elif self._has_caught_up and kernel.is_in_charge:

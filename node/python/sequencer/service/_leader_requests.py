@@ -29,6 +29,7 @@ from sequencer._bodies import (
     wanted_body,
 )
 from sequencer._native import Client as NativeClient
+from sequencer.client._facts import lookup_request
 from sequencer.errors import RejectedError, SequencerError
 from sequencer.service._divergence import NOWHERE
 from sequencer.service._history_request import HistoryRequest
@@ -49,6 +50,7 @@ class _Request(Enum):
     MARKER = auto()
     PLACE = auto()
     READER = auto()
+    CATALOGUE = auto()
 
 
 class LeaderRequests:
@@ -84,6 +86,7 @@ class LeaderRequests:
         self._not_before_s: dict[tuple[_Request, int], float] = {}
         self.schemas = schemas
         self._registered_at: int | None = None
+        self._page: dict[str, Any] | None = None
         self.is_reported = self.is_report_new = False
         self.reported_at = Position(0)
         self._may_mark = True
@@ -106,6 +109,20 @@ class LeaderRequests:
                 FrameKind.SNAPSHOT_MARKER, registered_body(), source_id=self._settings.service
             )
             self._asked[tag] = key
+        return found
+
+    def find_catalogue(self, start: int, now_s: float) -> dict[str, Any] | None:
+        """Ask the leader for a page of the catalogue. The result is empty if the leader refuses for good.
+
+        Returns:
+            None until the answer has arrived, which is returned once.
+        """
+        key = (_Request.CATALOGUE, start)
+        found, self._page = self._page, None
+        if found is None and now_s >= self._not_before_s.get(key, 0.0):
+            self._not_before_s[key] = float("inf")
+            request = lookup_request("catalogue", str(start))
+            self._asked[self._native.command(FrameKind.CLUSTER_VERSION, request)] = key
         return found
 
     def read_schema(self, body: bytes) -> None:
@@ -250,6 +267,8 @@ class LeaderRequests:
             self._note_reader(reply)
         elif asked is _Request.PLACE and refusal in {None, "unknown_service"}:
             self._registered_at = reply["last"] if refusal is None else NOWHERE
+        elif asked is _Request.CATALOGUE and not reply.get("is_retryable"):
+            self._page = reply if reply.get("outcome") == "found" else {}
         elif refusal is None:
             if asked is _Request.REPORT:
                 self.is_reported, self.is_report_new = True, reply.get("outcome") == "admitted"
