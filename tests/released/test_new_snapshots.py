@@ -4,7 +4,7 @@ import subprocess
 from datetime import UTC, datetime
 from uuid import uuid4
 
-from released.build import CURRENT, RELEASES
+from released.build import CURRENT, RELEASES, SECOND
 from released.mixed_cluster import with_each_release
 from sequencer._anchors import Anchor
 from sequencer.backup import Origin, SnapshotFacts, SnapshotStore
@@ -18,8 +18,12 @@ import sys
 from pathlib import Path
 from sequencer.backup import SnapshotStore, replacement_of
 from sequencer.object_store import ObjectStore
-from sequencer.service.bodies import OwnerKind
-from sequencer.service.snapshots import change_cluster, read_snapshot
+try:
+    from sequencer._bodies import OwnerKind
+    from sequencer.hosting.snapshots import change_cluster, read_snapshot
+except ModuleNotFoundError:  # 0.2.0
+    from sequencer.service.bodies import OwnerKind
+    from sequencer.service.snapshots import change_cluster, read_snapshot
 
 url, old, new, path = *sys.argv[1:4], Path(sys.argv[4])
 assert replacement_of(ObjectStore(url), old) == new
@@ -65,7 +69,8 @@ def test_a_state_with_messages_passes_between_a_release_and_this_build(tmp_path,
     assert [add_order(build) for build in (CURRENT, released, CURRENT)] == [5, 10, 15]
 
 
-def test_the_release_takes_a_snapshot_with_an_anchor_into_a_restored_cluster(tmp_path, second):
+@with_each_release(*RELEASES, since=SECOND)
+def test_the_release_takes_a_snapshot_with_an_anchor_into_a_restored_cluster(tmp_path, released):
     old, new, url = str(uuid4()), str(uuid4()), f"file://{tmp_path}/store"
     anchor, store = Anchor(4032, 4096, 1_750_000_000 * 10**9), ObjectStore(url)
     head = SnapshotHead(cluster=old, service=7, name="bank", version=1, position=4096).anchored(anchor)
@@ -76,6 +81,6 @@ def test_the_release_takes_a_snapshot_with_an_anchor_into_a_restored_cluster(tmp
     replace_cluster(store, old, by=new)
     fields = {"position": 4096, "term": 1, "time_ns": 1, "start": 1 << 42, "state": ""}
     create_origin(store, new, Origin(cluster=old, restored_at=datetime.now(UTC), **fields))
-    subprocess.run([second.python, "-I", "-c", _FETCH, url, old, new, tmp_path / "fetched"], check=True)
+    subprocess.run([released.python, "-I", "-c", _FETCH, url, old, new, tmp_path / "fetched"], check=True)
     fetched = read_snapshot(tmp_path / "fetched")
     assert (fetched.head.cluster, fetched.head.anchor, fetched.kernel) == (new, anchor, b"state")

@@ -1,4 +1,4 @@
-"""Records mean in the current build what they mean in 0.2.0, and the releases before 0.3.0 skip typed records.
+"""Records mean in the current build what they mean in the releases, and those before 0.3.0 skip typed records.
 
 Processes, loopback sockets and files are real. No released leader admits a typed record, so one test writes some into
 the log file of a stopped member, from where they reach all other processes in the usual way.
@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 from released.build import CURRENT, Build
-from released.mixed_cluster import MixedCluster, run, run_command
+from released.mixed_cluster import CLUSTER_VERSIONS, MixedCluster, run, run_command
 from released.scene import Scene, audit
 from released.stores import Store
 from released.tellers import Tellers
@@ -72,6 +72,33 @@ commands = {name: (0, body.hex()) for name, body in made.items()}
 commands |= {"take_over_now": (bodies.ABANDON, ""), "take_over_if_reported": (bodies.ABANDON_IF_REPORTED, "")}
 print(json.dumps(commands))
 """
+# Decodes each vector on its input with the native code of a release, and prints its name and its bytes, encoded again.
+VECTORS_OF_THE_RELEASE = """
+import json, sys
+from sequencer import _native
+
+vectors, found = json.load(sys.stdin), {}
+for case in vectors["records"]:
+    name, fields = _native.decode_record(case["kind"], bytes.fromhex(case["hex"]), epoch=0, sequence=case["sequence"])
+    found[name] = _native.encode_record(name, **fields)
+for case in vectors["requests"]:
+    found[case["name"]] = _native.encode_request(case["name"], **case["decoded"])
+print(json.dumps({name: (kind, sequence, body.hex()) for name, (kind, sequence, body) in found.items()}))
+"""
+
+
+def test_the_vectors_are_the_bytes_that_the_latest_release_reads_and_writes(latest: Build) -> None:
+    known = {
+        part: [case for case in VECTORS[part] if case["since"] <= CLUSTER_VERSIONS[latest.name]]
+        for part in ("records", "requests")
+    }
+    program = [str(latest.python), "-I", "-c", VECTORS_OF_THE_RELEASE]
+    done = subprocess.run(program, input=json.dumps(known), stdout=subprocess.PIPE, text=True, check=True)
+    assert json.loads(done.stdout) == {
+        case["name"]: [case["kind"], case["sequence"], case["hex"]]
+        for part in known.values()
+        for case in part
+    }
 
 
 def test_the_vectors_are_the_bytes_that_the_second_release_writes(tmp_path: Path, second: Build) -> None:
