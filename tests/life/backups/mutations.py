@@ -59,7 +59,7 @@ MUTATIONS = {
         ),
     ),
     "unfinished-replacement-blocks-the-next": _mutation(
-        -11, (f"{_BACKUP}._replacement:_take_over", "next_of(holder)", "None")
+        15, (f"{_BACKUP}._replacement:_take_over", "next_of(holder)", "None")
     ),
     "reopened-cluster-closes-again": _mutation(
         -12, (f"{_BACKUP}._replacement:forget_replacement", "", "return")
