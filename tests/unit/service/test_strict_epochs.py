@@ -16,7 +16,10 @@ from sequencer import _native
 from sequencer._problems import ProblemError
 from sequencer._switch_records import Converted
 from sequencer.admin import Admin
+from sequencer.cli.trace import parse_within
 from sequencer.errors import RefusedError
+from sequencer.monitoring import make_trace
+from sequencer.replay import ClusterLog
 from sequencer.service import Mode, echo, native
 from sequencer.state_machine import Kernel, MisuseError, StateMachine, handles, message, on_timer
 from sequencer.state_machine._snapshot import pack, unpack
@@ -293,6 +296,24 @@ def test_the_status_counts_each_notice_once_although_each_skip_restarts_the_kern
         assert till._view().last_skipped == at
         (found,) = till.health().warnings
         assert (found.facts["count"], found.steps[0].arguments[:2]) == (count, (str(at), "--within"))
+
+
+def test_the_advised_trace_shows_the_notice_of_a_skip_that_came_an_hour_later(make_bank):
+    bank = make_bank()
+    _, till = admin_of(bank)
+    bank.start_version(FragileTill, 1)
+    at = bank.deposit(13)
+    bank.cluster.run_until(lambda: set(bank.modes().values()) == {Mode.STOPPED})
+    bank.cluster.jump(3600)
+    bank.cluster.run(5)
+    till.skip(at)
+    wait_for_answers(bank, 1)
+    (found,) = till.health().warnings
+    position, _, within = found.steps[0].arguments
+    log = ClusterLog(bank.cluster.connection, bank.cluster.environment)
+    assert make_trace(log, int(position)).effects == 0
+    trace = make_trace(log, int(position), within_ns=round(parse_within(within) * 1e9))
+    assert [one.notice["reason"] for one in trace.root.effects if one.notice] == ["skipped"]
 
 
 def test_the_count_of_dropped_messages_outlasts_a_restart(make_bank):
