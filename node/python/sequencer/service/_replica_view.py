@@ -32,7 +32,7 @@ class ReplicaView:
 
     @property
     def mode(self) -> Mode:
-        """What the replica does at the moment, and so what it may do."""
+        """Current mode of the replica, which decides whether it may send outputs, save snapshots or export."""
         return self._follower.mode
 
     @property
@@ -47,7 +47,7 @@ class ReplicaView:
 
     @property
     def is_disputed(self) -> bool:
-        """Whether the service has halted at a divergence, and the replica stays to hand over a state."""
+        """Whether a divergence has halted the service, and this replica stays up to recompute and export the state."""
         return self._follower.dispute is not None
 
     @property
@@ -57,7 +57,7 @@ class ReplicaView:
 
     @property
     def problem(self) -> str:
-        """Why the replica lacks the state of its own epoch; empty unless it does."""
+        """Why the replica lacks the state of its own epoch; empty if there is no such problem."""
         return self._follower.problem
 
     @property
@@ -77,7 +77,7 @@ class ReplicaView:
 
     @property
     def answering_machines(self) -> Machines:
-        """State machines with which this replica answers, or would: older ones after a return to them."""
+        """State machines that answer in this replica, or would: those of `--previous` after a rollback to them."""
         kernel = self.kernel
         if isinstance(kernel, Kernel) and kernel.is_in_charge:
             return self.snapshots.previous.get(kernel.acting.version, self._machines)
@@ -95,7 +95,7 @@ class ReplicaView:
 
     @property
     def lag_bytes(self) -> int:
-        """Committed log that is not processed yet. Behind a kernel that stands still, it only has to be read."""
+        """Bytes of committed log that are not applied yet; while the kernel applies nothing, those not read yet."""
         follower = self._follower
         is_applying = follower.stage is Stage.APPLYING and follower.kernel.stopped is None
         read_to = follower.kernel.position if is_applying else max(self.reader.position, follower.read_to)
