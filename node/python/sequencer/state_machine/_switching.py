@@ -123,7 +123,7 @@ class Switching(Applying):
             started=running.started,
             schemas={schema_id: route.version for schema_id, route in running.routes.messages.items()},
             # Unlike a snapshot, an export does not depend on whether an observer has made it.
-            state=memoryview(self._pack(kept, {}, (), is_continued=False)),
+            state=memoryview(self._pack(kept, {}, running.routes.messages, is_continued=False)),
             queries=sample_queries(self.answer, queries),
         )
         return write_export(export)
