@@ -48,7 +48,16 @@ def test_each_order_that_does_not_run_gets_one_reject_also_from_the_next_gateway
             assert session(venue, "acme").next_out == 9
 
 
-def test_a_gateway_halts_at_a_report_that_it_cannot_decode_and_its_successor_sends_it(tmp_path):
+def test_a_gateway_halts_at_a_report_that_it_cannot_decode_and_its_successor_sends_it(tmp_path, capsys):
+    def command(*words):
+        capsys.readouterr()
+        run([*words, *(word for one in venue.cluster.configs.values() for word in ("--node", one.admin))])
+        return capsys.readouterr().out
+
+    def findings():
+        found = json.loads(command("doctor", "--check", "services", "-o", "json"))["findings"]
+        return {one["code"]: one["verdict"] for one in found}
+
     with run_venue(tmp_path, ACME, gateway=NARROW, machine=DESK, names=("a",), options=PATIENT) as venue:
         narrow = venue.active()
         narrow.wait_for_text("FIX session acme: has new terms")
@@ -61,9 +70,12 @@ def test_a_gateway_halts_at_a_report_that_it_cannot_decode_and_its_successor_sen
         assert (role["state"], role["is_active"], venue.probe("a", "/healthz")) == ("halted", False, "halted")
         assert position in venue.probe("a", "/readyz") and position in venue.probe("a", "/startedz")
         assert 'name="a",state="halted"} 1.0' in venue.probe("a", "/metrics")
+        assert wait_for(lambda: findings().get("gateway_halted"), "the report of the gateway") == "failed"
+        assert f"position {position}" in command("status")
         assert narrow.stop() == 0
 
         venue.start("a", gateway=WIDE).wait_for_text(IN_LINE, 2)
         with log_on(venue, "acme", next_out=peer.next_out) as peer:
             peer.send("35=2|7=3|16=3")
             assert receive(peer, "8")[11] == "too-long"
+        wait_for(lambda: "gateway_halted" not in findings() or None, "the end of the report")

@@ -17,6 +17,7 @@ mod egress;
 mod error;
 mod event_loop;
 mod filtered_egress;
+mod gateway_reports;
 mod handshakes;
 mod hot_loop;
 mod housekeeping;

@@ -52,9 +52,9 @@ pub use peer::{
 pub use position::{LogEnd, Position, Term};
 pub use record::{
     ActiveImage, Carrier, Continuation, Converted, Encoded, ExportPart, ExportPlace, ExportPurpose,
-    ExportWanted, Exported, Lease, Named, NamedRequest, Objection, Record, RecordEnvelope, RestoreMode,
-    RestoreRecord, Return, SchemaLimit, ServiceName, StartState, StoreName, Stored, SwitchKind, SwitchMethod,
-    SwitchRecord, Variant, Void, VoidReason, Withdrawal,
+    ExportWanted, Exported, GatewayTrouble, Lease, Named, NamedRequest, Objection, Record, RecordEnvelope,
+    RestoreMode, RestoreRecord, Return, SchemaLimit, ServiceName, StartState, StoreName, Stored, SwitchKind,
+    SwitchMethod, SwitchRecord, Variant, Void, VoidReason, Withdrawal,
 };
 pub use record::{Declared, DeclaredEntry, PartKind, SchemaReleased, Undeclared};
 pub use record::{Expectation, ServiceStart};

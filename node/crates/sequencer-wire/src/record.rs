@@ -26,7 +26,7 @@ pub use self::named::{Carrier, Encoded, Named, Variant};
 pub use self::readers::{
     OrderKind, READER_DATA_BYTES_MAX, READER_NAME_BYTES_MAX, ReaderCursor, ReaderOrder, ReaderState, group_id,
 };
-pub use self::request::{Continuation, Lookup, NamedRequest, ServiceName};
+pub use self::request::{Continuation, GatewayTrouble, Lookup, NamedRequest, ServiceName};
 pub use self::starts::{Expectation, ServiceStart};
 pub use self::stores::{RestoreMode, RestoreRecord, StoreName, Stored};
 pub use self::switches::{

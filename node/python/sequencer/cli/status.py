@@ -8,7 +8,7 @@ from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
 from sequencer.cli.reader.status import reader_table, unknown_reader_lines
 from sequencer.cli.service.status import advice_flags, print_health
-from sequencer.cli.verdict_text import unknown_lines, verdict_lines
+from sequencer.cli.verdict_text import gateway_lines, unknown_lines, verdict_lines
 from sequencer.node.status import Holder, NodeStatus, Retention
 from sequencer.performance.values import OK, UNKNOWN
 
@@ -139,6 +139,7 @@ def performance_lines(
     cluster: ClusterStatus, services: list[ServiceHealth], options: str
 ) -> Iterator[tuple[str, str]]:
     """Return the verdicts, and say of the other services that answer whether they keep up."""
+    yield from gateway_lines(cluster.leader, options)
     yield from verdict_lines(cluster.verdicts(options))
     up = {one.name for one in services if one.state == "up"}
     if up and cluster.judge is None:

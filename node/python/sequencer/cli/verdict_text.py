@@ -2,6 +2,9 @@
 
 from collections.abc import Iterable, Iterator
 
+from sequencer._problems import in_shell
+from sequencer.node.gateway_status import HALTED, gateway_problems
+from sequencer.node.status import NodeStatus
 from sequencer.performance.values import PerformanceVerdict
 
 
@@ -10,6 +13,13 @@ def verdict_lines(verdicts: Iterable[PerformanceVerdict]) -> Iterator[tuple[str,
     for one in verdicts:
         yield one.text, "red" if one.is_critical else "yellow"
         yield f"  -> {one.advice}", ""
+
+
+def gateway_lines(leader: NodeStatus | None, options: str) -> Iterator[tuple[str, str]]:
+    """Return the same for each problem of a gateway. `options` select the cluster in commands."""
+    for one in gateway_problems(leader.troubled_gateways if leader else ()):
+        yield one.text, "red" if one.code == HALTED else "yellow"
+        yield f"  -> {one.advice(in_shell(options))}", ""
 
 
 def unknown_lines(reasons: Iterable[tuple[str, str]]) -> Iterator[tuple[str, str]]:

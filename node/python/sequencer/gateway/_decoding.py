@@ -9,11 +9,12 @@ import msgspec
 
 from sequencer import _native
 from sequencer._bodies import NO_SERVICE
-from sequencer._problems import Problem, ProblemError, Step
+from sequencer._problems import ProblemError
 from sequencer.client import Batch
 from sequencer.client.messages import decode_message, encode_message
 from sequencer.errors import RejectedError
 from sequencer.gateway._gateway import LogMessage, Note
+from sequencer.node.gateway_status import halt_problem
 from sequencer.state_machine import Input, schema_of
 from sequencer.state_machine.inputs import (
     AT,
@@ -37,15 +38,7 @@ class HaltError(ProblemError):
     """A gateway must not go past a message that its code cannot decode. Its host halts there."""
 
     def __init__(self, position: int, schema_id: int, why: str) -> None:
-        steps = (
-            Step("Deploy a gateway whose classes decode each version in the log; it continues here."),
-            Step("If no gateway of the group is active to prove that version, accept it with --accept-code."),
-            Step("To see the class of the sender", "schema show", (str(schema_id),)),
-        )
-        text = f"The gateway cannot decode the message of schema {schema_id} at position {position}: {why}."
-        super().__init__(
-            Problem("gateway_halted", text, {"position": position, "schema_id": schema_id}, steps)
-        )
+        super().__init__(halt_problem("The gateway", position, schema_id, why))
 
 
 def _note_prefix(group: int) -> bytes:

@@ -44,6 +44,7 @@ from sequencer.gateway._services import LeaderServices
 from sequencer.gateway._settings import GatewaySettings, group_id
 from sequencer.gateway._snapshots import GatewaySnapshots, Reference
 from sequencer.gateway._states import GatewayState
+from sequencer.gateway._trouble import keep_reporting
 from sequencer.hosting.intervals import AFTER_CHANGE_NS
 from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.hosting.uploads import Uploads
@@ -298,6 +299,11 @@ class GatewayHost:
                 self.spawn(self._keep_time()),
                 self.spawn(self._lifeline.keep()),
                 self.spawn(self._snapshots.keep_uploading()),
+                self.spawn(
+                    keep_reporting(
+                        self._client, self.settings, lambda: (self.member.problem, self.save_failure)
+                    )
+                ),
             ]
             stop = self.spawn(self._await_stop(stopping))
             await self._ended

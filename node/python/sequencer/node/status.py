@@ -13,6 +13,7 @@ from msgspec import Meta, Struct
 from sequencer._certificate_dates import Validity
 from sequencer._switch_records import SwitchKind, SwitchMethod
 from sequencer.node.config import Durability, Idle
+from sequencer.node.gateway_status import GatewayTrouble
 from sequencer.node.reader_status import ReaderStatus
 from sequencer.performance.values import Performance
 
@@ -513,6 +514,10 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     subscribers: Annotated[int, Meta(description="Connections that subscribe to the log.")] = 0
     services: Annotated[tuple[ServiceStatus, ...], Meta(description="All services, by id.")] = ()
     readers: Annotated[tuple[ReaderStatus, ...], Meta(description="All readers, by role group.")] = ()
+    troubled_gateways: Annotated[
+        tuple[GatewayTrouble, ...],
+        Meta(description="Gateways that have halted or cannot save; only the leader has all."),
+    ] = ()
     expected: Annotated[
         tuple[ExpectedService, ...], Meta(description="Services that are announced and have not registered.")
     ] = ()

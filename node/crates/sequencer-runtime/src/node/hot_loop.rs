@@ -39,6 +39,7 @@ use crate::node::control::{self, Control};
 use crate::node::counters::Counters;
 use crate::node::early_answers::EarlyAnswers;
 use crate::node::egress::Egress;
+use crate::node::gateway_reports::GatewayReports;
 use crate::node::ingress::{self, Intake, LeaderRequests, OUTPUT_BYTES_MAX};
 use crate::node::peer_connections::Peers;
 use crate::node::peer_liveness::may_answer_heartbeat;
@@ -80,6 +81,7 @@ pub(crate) struct Hot<N: Listener, D: Disk> {
     pub(crate) shares: Shares,
     pub(crate) queries: Queries,
     pub(crate) samples: Samples,
+    pub(crate) gateways: GatewayReports,
     pub(crate) egress: Egress,
     pub(crate) ahead: RunningAhead,
     pub(crate) early: EarlyAnswers,
@@ -162,6 +164,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
             shares: Shares::new(),
             queries: Queries::default(),
             samples: Samples::default(),
+            gateways: GatewayReports::default(),
             egress,
             waits: Waits::default(),
             controls,
@@ -295,6 +298,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
                     shares: &mut self.shares,
                     queries: &mut self.queries,
                     samples: &mut self.samples,
+                    gateways: &mut self.gateways,
                     egress: &mut self.egress,
                     audit: &self.audit,
                     now,

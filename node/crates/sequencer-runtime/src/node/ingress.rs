@@ -16,10 +16,12 @@ use sequencer_protocol::{
 use sequencer_sockets::Stream;
 use sequencer_storage::Disk;
 use sequencer_wire::{Body, ExportPurpose, FrameKind, NamedRequest, Position, Record, Retention, Term};
+use serde_json::json;
 
 use crate::node::audit::Audit;
 use crate::node::connections::{ClientLink, Link, Stage};
 use crate::node::egress::{self, Egress};
+use crate::node::gateway_reports::{self, GatewayReports};
 use crate::node::pending_replies::{Answers, Asker};
 use crate::node::permissions::{declaring_part, is_of_readers, is_of_replicas};
 use crate::node::queries::{Place, Queries};
@@ -48,6 +50,7 @@ pub(crate) struct LeaderRequests<'a, D: Disk> {
     pub(crate) shares: &'a mut Shares,
     pub(crate) queries: &'a mut Queries,
     pub(crate) samples: &'a mut Samples,
+    pub(crate) gateways: &'a mut GatewayReports,
     pub(crate) egress: &'a mut Egress,
     pub(crate) audit: &'a Audit,
     pub(crate) now: Now,
@@ -168,6 +171,16 @@ pub(crate) fn take_in<D: Disk>(
                 };
                 match service_view::confirm(desk.replica) {
                     Ok(answer) => desk.answers.answer_read(asker, answer, found),
+                    Err(refusal) => desk.answers.answer(asker, refused_at_once(refusal), None),
+                }
+            }
+            Ask::Command(command)
+                if permitted.is_ok()
+                    && let Some(trouble) = gateway_reports::of(&command) =>
+            {
+                desk.gateways.note(&trouble, desk.now);
+                match service_view::confirm(desk.replica) {
+                    Ok(answer) => desk.answers.answer_read(asker, answer, Ok(json!({"outcome": "found"}))),
                     Err(refusal) => desk.answers.answer(asker, refused_at_once(refusal), None),
                 }
             }

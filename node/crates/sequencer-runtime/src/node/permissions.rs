@@ -5,6 +5,7 @@ use sequencer_protocol::{Ask, BatchKind, Command};
 use sequencer_wire::{Body, FrameFields, FrameKind, Lookup, PartKind, Record, SchemaOwner, group_id};
 use serde::Deserialize;
 
+use crate::node::gateway_reports;
 use crate::node::ingress::is_find_base;
 use crate::node::lookup;
 use crate::node::starts::is_own_expectation;
@@ -173,6 +174,9 @@ impl Permissions {
         };
         if let Some(asked) = lookup::of(command) {
             return self.check_lookup(&asked);
+        }
+        if let Some(trouble) = gateway_reports::of(command) {
+            return self.check_group(group_id(trouble.group.0));
         }
         match declaring_part(command) {
             Some(PartKind::Service) => return self.check_run(command.source_id),

@@ -33,6 +33,8 @@ named! {
         FindBase "find_base" since 3, Carrier::Typed(9);
         /// Changes nothing. The leader answers with the committed state of one entry of its ledger. This needs no finalization.
         Lookup(body: Lookup<'a>) "lookup" since 4, Carrier::Typed(22);
+        /// Changes no log. The leader shows the trouble of a gateway in its status for some seconds. This needs no finalization.
+        ReportGateway(body: GatewayTrouble<'a>) "report_gateway" since 5, Carrier::Typed(23);
     }
 }
 
@@ -51,6 +53,24 @@ body! {
         topic: Text<'a>,
         /// Name of the entry.
         key: Text<'a>,
+    }
+}
+
+body! {
+    /// What keeps a gateway from working.
+    GatewayTrouble<'a> {
+        /// Position of the message at which it has halted; 0 for none.
+        halted_at: Position,
+        /// Schema of that message.
+        schema_id: u32,
+        /// Name of its group.
+        group: Text<'a>,
+        /// Its name in the group.
+        name: Text<'a>,
+        /// Why it cannot decode the message.
+        halt: Text<'a>,
+        /// Why it cannot save its state; empty if it can.
+        save_failure: Text<'a>,
     }
 }
 
@@ -110,7 +130,7 @@ impl<'a> NamedRequest<'a> {
             Encoded::of(&Body::Service(Service { version: 1, hold_bytes_max, tick_ns, agree, name }), 0)
         };
         match *self {
-            Self::FindBase | Self::Lookup(_) => match self.variant().carrier {
+            Self::FindBase | Self::Lookup(_) | Self::ReportGateway(_) => match self.variant().carrier {
                 Carrier::Typed(number) => enclose(self, number),
                 Carrier::Reserved(..) => unreachable!("the request is typed"),
             },

@@ -22,7 +22,7 @@ class Check(StrEnum):
     STORES = "stores"
     """Whether the object stores have the log of this cluster, and how far they lag."""
     SERVICES = "services"
-    """Whether each service answers, and keeps up with its inputs."""
+    """Whether each service answers, and keeps up with its inputs; and whether a gateway reports trouble."""
     READERS = "readers"
     """Whether each reader runs, and keeps up with the log."""
 

@@ -6,6 +6,7 @@ from sequencer._problems import in_shell
 from sequencer.admin._service_views import judge_with_view
 from sequencer.monitoring.doctor._findings import Finding, Verdict, listed
 from sequencer.monitoring.doctor._observations import NO_LEADER_STATUS, NO_STATUS, Observations
+from sequencer.node.gateway_status import HALTED, gateway_problems
 from sequencer.performance.values import OK, UNKNOWN, PerformanceVerdict
 
 
@@ -46,6 +47,9 @@ def judge_service_health(seen: Observations) -> Iterator[Finding]:
     for problem in (problem for one in services for problem in one.warnings):
         # A sender that has a notice knows what to do, and a service that is not strict may never drop a message.
         verdict = Verdict.NOTE if problem.code in ("inputs_unhandled", "not_strict") else Verdict.WARNING
+        yield Finding(verdict, problem.code, problem.text, problem.advice(in_shell(seen.options)))
+    for problem in gateway_problems(seen.leader.troubled_gateways):
+        verdict = Verdict.FAILED if problem.code == HALTED else Verdict.WARNING
         yield Finding(verdict, problem.code, problem.text, problem.advice(in_shell(seen.options)))
     if up := {one.name for one in services if one.state == "up"}:
         yield from _pace(seen, up, verdicts)

@@ -2,9 +2,9 @@
 
 use sequencer_wire::{
     ActiveImage, Carrier, Continuation, Converted, Encoded, ExportPart, ExportPlace, ExportPurpose,
-    ExportWanted, Exported, Lease, LogVersion, Named, NamedRequest, Objection, Position, Promote, Record,
-    RecordEnvelope, RestoreMode, RestoreRecord, Return, Service, ServiceName, StartState, StoreName, Stored,
-    SwitchKind, SwitchMethod, SwitchRecord, Text, Void, VoidReason, Withdrawal,
+    ExportWanted, Exported, GatewayTrouble, Lease, LogVersion, Named, NamedRequest, Objection, Position,
+    Promote, Record, RecordEnvelope, RestoreMode, RestoreRecord, Return, Service, ServiceName, StartState,
+    StoreName, Stored, SwitchKind, SwitchMethod, SwitchRecord, Text, Void, VoidReason, Withdrawal,
 };
 use sequencer_wire::{Declared, PartKind, SchemaReleased, Undeclared};
 use sequencer_wire::{Lookup, OrderKind, ReaderCursor, ReaderOrder, ReaderState};
@@ -128,6 +128,14 @@ pub(crate) fn requests() -> Vec<NamedRequest<'static>> {
         NamedRequest::TakeOverIfReported,
         NamedRequest::FindBase,
         NamedRequest::Lookup(Lookup { topic: Text("reader"), key: Text("report") }),
+        NamedRequest::ReportGateway(GatewayTrouble {
+            halted_at: Position(4096),
+            schema_id: 7,
+            group: Text("web"),
+            name: Text("a"),
+            halt: Text("too long"),
+            save_failure: Text(""),
+        }),
     ]
 }
 

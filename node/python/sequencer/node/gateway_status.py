@@ -1,0 +1,48 @@
+"""The part of a node's status that describes one gateway in trouble."""
+
+from typing import Annotated, Final
+
+from msgspec import Meta, Struct
+
+from sequencer._problems import Problem, Step
+
+
+class GatewayTrouble(Struct, frozen=True, kw_only=True):
+    """What a gateway has reported to this node in the last five seconds. A gateway that works reports nothing."""
+
+    group: str
+    name: str
+    halted_at: Annotated[int, Meta(description="Position of the message at which it has halted.")] = 0
+    schema_id: Annotated[int, Meta(description="Schema of that message.")] = 0
+    halt: Annotated[str, Meta(description="Why it cannot decode it; empty unless it has halted.")] = ""
+    save_failure: Annotated[str, Meta(description="Why it cannot save its state; empty if it can.")] = ""
+
+
+HALTED: Final = "gateway_halted"
+
+
+def halt_problem(subject: str, position: int, schema_id: int, why: str) -> Problem:
+    """Return the problem of a gateway that cannot decode a message; `subject` begins the sentence."""
+    steps = (
+        Step("Deploy a gateway whose classes decode each version in the log; it continues here."),
+        Step("If no gateway of the group is active to prove that version, accept it with --accept-code."),
+        Step("To see the class of the sender", "schema show", (str(schema_id),)),
+    )
+    text = f"{subject} cannot decode the message of schema {schema_id} at position {position}: {why}."
+    return Problem(HALTED, text, {"position": position, "schema_id": schema_id, "why": why}, steps)
+
+
+def gateway_problems(troubles: tuple[GatewayTrouble, ...]) -> list[Problem]:
+    """Return the problems that gateways have reported."""
+    found = []
+    for one in troubles:
+        subject = f"Gateway {one.group}/{one.name}"
+        if one.halt:
+            found.append(halt_problem(f"{subject} has halted. It", one.halted_at, one.schema_id, one.halt))
+        if one.save_failure:
+            text = f"{subject} cannot save its state, so its next start needs more log. {one.save_failure}"
+            step = Step("Remove the cause, such as a full disk; the gateway tries again by itself.")
+            found.append(
+                Problem("gateway_cannot_save", text, {"group": one.group, "name": one.name}, (step,))
+            )
+    return found
