@@ -70,7 +70,7 @@ class StateType(StrEnum):
 
 
 class BadInput(StrEnum):
-    """What replicas do with a message that they cannot decode."""
+    """What replicas do with a client's message that they cannot decode."""
 
     SKIP = "Skip"
     """Every replica skips the message."""
@@ -301,7 +301,7 @@ class StateMachineServiceSpec(Model):
     ] = 1
     """Number of replicas that must send an equal output before it enters the log."""
     bad_input: BadInput = BadInput.SKIP
-    """What replicas do with a message that they cannot decode."""
+    """What replicas do with a client's message that they cannot decode."""
     client_schemas: Annotated[list[Annotated[int, Field(ge=1, le=65535)]], Field(max_length=256)] = []
     """Schema ids of client messages. The service registers them in the log."""
     publish: SchemaIds | None = None

@@ -72,7 +72,7 @@ def not_handled(
     if cause != position:
         text += f" The chain of {what} at {position} has taken effect up to there."
     if notice.reason == "skipped":
-        step = Step("To see the input and its effects", "trace", (str(cause),))
+        step = Step("To see the input and its effects", "trace", (str(cause), "--within", "86400"))
     else:
         step = Step("To see the class that the service has", "schema show", (str(notice.schema_id),))
     # The kinds of queries are those that they have without a notice.

@@ -28,7 +28,8 @@ DiscardOption = Annotated[
     bool,
     typer.Option(
         "--discard-state",
-        help="Do not check the log first. Accept that changes which only the active version has made are lost.",
+        help="Do not check the log first. Accept that changes which only the active version has made are lost, and "
+        "that the other version handles each message that it can decode, also one whose sender has got a notice.",
     ),
 ]
 
