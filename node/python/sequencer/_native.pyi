@@ -452,8 +452,8 @@ class ServiceClock:
         """Return the earliest due time from this time on; None without such a timer."""
     def load(self, timers: list[tuple[int, int, int, bytes]], next_number: int) -> None:
         """Replace all timers."""
-    def limit_outputs(self, bytes_max: int) -> None:
-        """Let a strict epoch stop at an output with a larger payload."""
+    def limit_outputs(self, bytes_max: int, foreign: frozenset[int]) -> None:
+        """Let a strict epoch stop at an output with a larger payload, or of one of these schemas."""
 
 @disjoint_base
 class MachineContext:

@@ -19,6 +19,7 @@ from sequencer.admin import Admin
 from sequencer.cli.trace import parse_within
 from sequencer.errors import RefusedError
 from sequencer.monitoring import make_trace
+from sequencer.node.gateway_status import gateway_problems
 from sequencer.replay import ClusterLog
 from sequencer.service import Mode, echo, native
 from sequencer.state_machine import Kernel, MisuseError, StateMachine, handles, message, on_timer
@@ -368,11 +369,50 @@ class WordyTill(Till, name="Till"):
                 ctx.emit(Receipt("x" * 70_000))
 
 
+class TrespassingTill(Till, name="Till"):
+    @handles(Deposit)
+    def deposit(self, deposit, ctx):
+        super().deposit(deposit, ctx)
+        with suppress(Exception):
+            if deposit.cents == 7:
+                ctx.emit(Receipt("of a client"))
+
+
+@pytest.mark.parametrize("is_registered_late", [False, True])
+def test_a_service_that_halts_at_the_schema_of_another_owner_continues_after_its_release(
+    make_bank, is_registered_late
+):
+    bank = make_bank()
+    admin, till = admin_of(bank)
+    if not is_registered_late:
+        bank.publish(b"\x80", 499)
+    bank.start_version(TrespassingTill, 1)
+    bank.publish(b"\x80", 499)
+    at = bank.deposit(7)
+    bank.cluster.run(5)
+    assert {(one.halted_at, "schema release 499" in one.reason) for one in till.status().connected} == {
+        (at, True)
+    }
+    assert not bank.log.frames(kind=FrameKind.OUTPUT)
+    admin.schemas.release(499)
+    bank.cluster.run_until(lambda: len(bank.log.frames(kind=FrameKind.OUTPUT)) == 2)
+    # Without its disk, a replica reads the registration for clients again.
+    bank.restart(10, loses_disk=True)
+    bank.cluster.run(3)
+    assert set(bank.modes().values()) == {Mode.RUNNING}
+    assert [one.schema_id for one in bank.log.frames(kind=FrameKind.OUTPUT)] == [402, 499]
+
+
 @pytest.mark.parametrize("way", ["skip", "switch"])
-def test_an_output_that_is_too_large_halts_the_service_in_front_of_its_input(make_bank, way):
+@pytest.mark.parametrize("machine", [WordyTill, TrespassingTill])
+def test_an_output_that_the_leader_would_refuse_halts_the_service_in_front_of_its_input(
+    make_bank, machine, way
+):
     bank = make_bank()
     _, till = admin_of(bank)
-    bank.start_version(WordyTill, 1)
+    if machine is TrespassingTill:
+        bank.publish(b"\x80", 499)
+    bank.start_version(machine, 1)
     at = bank.deposit(7)
     bank.deposit(1)
     bank.cluster.run_until(lambda: set(bank.modes().values()) == {Mode.STOPPED})
@@ -385,3 +425,24 @@ def test_an_output_that_is_too_large_halts_the_service_in_front_of_its_input(mak
         bank.start_version(Till, 2, standby=True)
         bank.switch(2)
     assert wait_for_answers(bank, 2) == ([SKIPPED, 1] if way == "skip" else [7, 8])
+
+
+def test_the_leader_shows_the_trouble_of_a_gateway_until_it_ends_or_the_gateway_is_silent(make_bank):
+    bank = make_bank()
+    admin, _ = admin_of(bank)
+
+    def report(name, halt="", save_failure=""):
+        fields = {"group": "web", "name": name, "halt": halt, "save_failure": save_failure}
+        _, _, body = _native.encode_request("report_gateway", halted_at=64, schema_id=7, **fields)
+        assert bank.requester.ask(FrameKind.CLUSTER_VERSION, body) == {"outcome": "found"}
+
+    def shown():
+        return [one.code for one in gateway_problems(admin.leader().troubled_gateways)]
+
+    report("a", halt="too long")
+    report("b", save_failure="The disk is full.")
+    assert shown() == ["gateway_halted", "gateway_cannot_save"]
+    report("b")
+    assert shown() == ["gateway_halted"]
+    bank.cluster.run(6)
+    assert shown() == []

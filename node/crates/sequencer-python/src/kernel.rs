@@ -2,6 +2,7 @@
 //! rare operations.
 
 mod context;
+mod flat;
 mod machines;
 mod nesting;
 

@@ -28,6 +28,7 @@ from sequencer.service._markers import cut_frames
 from sequencer.service._missing_log import ended_error, lost_base_error
 from sequencer.service._mode import Mode, Stage, mode_of
 from sequencer.service._native_kernel import NativeKernel
+from sequencer.service._output_limits import OutputLimits
 from sequencer.service._processing_times import ProcessingTimes
 from sequencer.service._read_ahead import ReadAhead
 from sequencer.service._settings import ServiceSettings
@@ -103,6 +104,7 @@ class Follower:
         self._timing = timing
         self._listener = listener
         self._question = WhereaboutsQuestion(native, settings.service)
+        self.limits = OutputLimits(native, settings.service)
         self._has_started = self._has_warned = self._knows_start = False
         self._trimmed_to: Position | None = None
         self._retraced: StoppedError | None = None
@@ -185,6 +187,9 @@ class Follower:
             raise taken_over_error(divergence)
         if (trouble := kernel.stopped or kernel.observed_difference) is not None and self._may_fall_back:
             self.fall_back(str(trouble) if kernel.stopped else "it differs from the log")
+        if self.limits.turn(self.halt, now_s):
+            self.try_again()
+        self.limits.impose(self.kernel)
         if self._waits_for_base and not self._question.is_open:
             self._question.ask(pause_s=_ASK_AGAIN_S)
         self._question.turn(now_s)
@@ -227,8 +232,11 @@ class Follower:
         """Process an answer of the leader; None if it was lost."""
         if answer is not None:
             self.takeover.on_answer(tag, answer)
+        self.limits.on_answer(tag, answer)
         if (located := self._question.on_answer(tag, answer)) is None:
             return
+        self.limits.learn(located.whereabouts)
+        self.limits.impose(self.kernel)
         trimmed_to, self._trimmed_to = self._trimmed_to, None
         is_idle = not self.stage.has_state and self.stage is not Stage.RESTORING
         if located.is_unregistered and self.start.is_canary:
@@ -462,6 +470,7 @@ class Follower:
             self.dispute.is_hopeless, self._snapshots.is_paused = stage is Stage.LACKING, True
         self.stops.restarted(kernel, is_resolved=self._retraced is None)
         self.takeover.restarted(kernel)
+        self.limits.impose(kernel)
         self._extent.follow(kernel, self._origin)
         self._listener.on_kernel()
 
@@ -546,6 +555,8 @@ class Follower:
             try:
                 for body in apply(kernel, piece.frames, piece.at):
                     self._requests.read_schema(body)
+                    self.limits.read(body, Position(piece.at + len(piece.frames)))
+                    self.limits.impose(kernel)
                 snapshots.is_paused = self.stops.has_early_change(kernel) or self.dispute is not None
                 if piece.is_wanted and self.dispute is None:
                     snapshots.mark()

@@ -415,7 +415,7 @@ class Host(ReplicaView):
                 self._on_answer(tag, None)
             case ("connected", purpose, _, _):
                 self.reader.has_node |= purpose == "reader"
-                self._limit_outputs()
+                self._follower.limits.impose(self.kernel)
             case ("disconnected", purpose, _, _, _):
                 if purpose == "leader":
                     self.term = Term(0)
@@ -502,12 +502,7 @@ class Host(ReplicaView):
 
     # News from the follower and from switches.
 
-    def _limit_outputs(self) -> None:
-        if isinstance(self.kernel, Kernel):
-            self.kernel._limit_outputs(self._native.payload_bytes_max)
-
     def _on_kernel(self) -> None:
-        self._limit_outputs()
         self._native.name_skips(0)
         if self.kernel is not self.gauged[0]:
             self.gauged = self.kernel, self.kernel.gauge()

@@ -23,7 +23,7 @@ from sequencer.state_machine._errors import (
     HandlerTimeout,
     HandoverError,
     MisuseError,
-    OutputTooLarge,
+    OutputRefused,
     PoisonError,
     StoppedError,
 )
@@ -89,7 +89,7 @@ class Applying(EngineView):
             self._machines = self._versions.machines(self._acting)
         self._runner = Runner(self._machines, has_guard=guard)
         self._has_guard = guard
-        self._output_bytes_max = _native.PAYLOAD_BYTES_MAX
+        self._output_limits: tuple[int, frozenset[int]] = _native.PAYLOAD_BYTES_MAX, frozenset()
         if guard:
             _guard.install(self._machines.modules())
         native = _native.Engine(
@@ -240,16 +240,23 @@ class Applying(EngineView):
         self._look()
         return True
 
-    def _limit_outputs(self, bytes_max: int) -> None:
-        """Stop in front of an input with a larger output, in a strict epoch. The leader would refuse it for ever."""
-        self._output_bytes_max = bytes_max
-        self._machines.clock.limit_outputs(bytes_max)
+    def _limit_outputs(self, bytes_max: int, foreign: frozenset[int]) -> None:
+        """In a strict epoch, stop in front of an input with an output that is larger, or has one of these schemas."""
+        if (bytes_max, foreign) != self._output_limits:
+            self._output_limits = bytes_max, foreign
+            self._pass_limits()
+
+    def _pass_limits(self) -> None:
+        # The service may have owned other schemas when an earlier version was active.
+        bytes_max, foreign = self._output_limits
+        is_earlier = self._versions is not None and not self._versions.is_own(self._acting)
+        self._machines.clock.limit_outputs(bytes_max, frozenset() if is_earlier else foreign)
 
     def _act_as(self, number: int, versions: Versions) -> None:
         """Run the code of a version from now on."""
         machines = versions.machines(number)
         self._acting, self._machines = number, machines
-        self._limit_outputs(self._output_bytes_max)
+        self._pass_limits()
         self._runner = Runner(machines, has_guard=self._has_guard)
         if self._has_guard:
             _guard.install(machines.modules())
@@ -357,7 +364,7 @@ class Applying(EngineView):
             schema_version=schema_version,
             handler=handler,
         )
-        if not (isinstance(error, Exception | HandlerTimeout | OutputTooLarge) or _is_exit_of_handler(error)):
+        if not (isinstance(error, Exception | HandlerTimeout | OutputRefused) or _is_exit_of_handler(error)):
             # Ctrl-C, for instance: not caused by the input, but the state is equally uncertain.
             raise error
         raise self.stopped from error

@@ -89,11 +89,18 @@ class HandlerTimeout(BaseException):
     """
 
 
-class OutputTooLarge(BaseException):
-    """A handler emits an output that the leader would never admit; the cause of a `PoisonError`.
+class OutputRefused(BaseException):
+    """A handler emits an output that the leader would refuse; the cause of a `PoisonError`.
 
-    It is no `Exception`, because the limit is a setting of the nodes: no state may depend on it.
+    It is no `Exception`, because administrators can change the reason: no state may depend on it.
+
+    Attributes:
+        foreign: Id of the output's schema if that has another owner; 0 if the output is too large.
     """
+
+    def __init__(self, message: str, *, foreign: int = 0) -> None:
+        super().__init__(message)
+        self.foreign = foreign
 
 
 def is_timeout(error: StoppedError | None) -> bool:

@@ -12,7 +12,8 @@ from msgspec.msgpack import Decoder, Encoder
 
 from sequencer._native import MachineContext, ServiceClock
 from sequencer.state_machine._context import Source
-from sequencer.state_machine._errors import MisuseError, OutputTooLarge
+from sequencer.state_machine._errors import MisuseError, OutputRefused
+from sequencer.state_machine._flat import FlatField, flat_fields
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._random import Random
 from sequencer.state_machine.log_time import to_datetime, to_ns
@@ -91,16 +92,19 @@ class RunningContext(MachineContext):
             )
         return made
 
-    def _learn(self, struct: type[msgspec.Struct]) -> tuple[int, int, Callable[[bytes], object]]:
-        """Return schema id, version and decoder of a message class that is emitted for the first time."""
+    def _learn(
+        self, struct: type[msgspec.Struct]
+    ) -> tuple[int, int, Callable[[bytes], object], list[FlatField]]:
+        """Return schema id, version, decoder and flat fields of a message class that is emitted for the first time."""
         schema = schema_of(struct, f"{self._path}: ctx.emit")
         check_fields(struct, self._path)
         found = self._shared.schemas[struct] = (schema.schema_id, schema.version)
         try:
-            return *found, Decoder(struct).decode
+            decode = Decoder(struct).decode
         except (TypeError, NameError):
             # Only a strict epoch decodes outputs, and then gets this error.
-            return *found, lambda _: Decoder(struct)
+            return *found, lambda _: Decoder(struct), []
+        return *found, decode, flat_fields(struct)
 
     def _refuse(self, message: msgspec.Struct, error: BaseException) -> NoReturn:
         """Raise the error for an output that its own class does not decode."""
@@ -112,10 +116,19 @@ class RunningContext(MachineContext):
             path=self._path,
         ) from error
 
-    def _refuse_size(self, message: msgspec.Struct, size: int, size_max: int) -> NoReturn:
-        raise OutputTooLarge(
-            f"ctx.emit got a {type(message).__qualname__} of {size} bytes, and the log admits {size_max}. To keep the "
-            "code, raise `limits.payload_bytes` on all nodes, and restart the replicas"
+    def _refuse_for_leader(self, message: msgspec.Struct, size: int, size_max: int) -> NoReturn:
+        """Raise the error for an output that is too large, or else has another owner."""
+        name, (schema_id, _) = type(message).__qualname__, self._shared.schemas[type(message)]
+        if size > size_max:
+            raise OutputRefused(
+                f"ctx.emit got a {name} of {size} bytes, and the log admits {size_max}. To keep the code, raise "
+                "`limits.payload_bytes` on all nodes, and restart the replicas"
+            )
+        raise OutputRefused(
+            f"ctx.emit got a {name}, whose schema belongs to clients or to another service (not_owner). If "
+            f"`sequencer schema show {schema_id}` names a wrong owner, run `sequencer schema release {schema_id}`, "
+            "and the service continues by itself",
+            foreign=schema_id,
         )
 
     def schedule(self, name: str, *, at: int | datetime, payload: object = None) -> int:

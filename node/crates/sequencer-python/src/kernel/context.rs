@@ -1,5 +1,6 @@
 //! Native part of a handler's context, for the operations of every message: position and time, outputs, ids and timers.
 
+use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -8,6 +9,8 @@ use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBytes, PyType};
 use sequencer_service::{Head, Ids, NEVER_NS, Outbox, Schema, Source, Timer, Timers};
+
+use super::flat;
 
 /// Number, due time, kind and payload.
 type PyTimer<'py> = (u64, u64, u32, Bound<'py, PyBytes>);
@@ -26,6 +29,8 @@ pub(crate) struct ServiceClock {
     is_strict: AtomicBool,
     /// Largest payload that the leader admits.
     output_bytes_max: AtomicUsize,
+    /// One bit for each schema, which is set if somebody else owns it.
+    foreign: Box<[AtomicU64; 1024]>,
 }
 
 pub(crate) fn locked<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -56,6 +61,11 @@ impl ServiceClock {
         self.is_strict.store(is_strict, Ordering::Relaxed);
     }
 
+    #[inline]
+    fn is_foreign(&self, schema: u16) -> bool {
+        self.foreign[usize::from(schema / 64)].load(Ordering::Relaxed) >> (schema % 64) & 1 == 1
+    }
+
     /// Gives exclusive access to the timers. `change` must not run Python code.
     pub(crate) fn with<T>(&self, change: impl FnOnce(&mut Timers) -> T) -> T {
         let mut timers = locked(&self.timers);
@@ -75,12 +85,17 @@ impl ServiceClock {
             ids: Mutex::default(),
             is_strict: AtomicBool::new(false),
             output_bytes_max: AtomicUsize::new(sequencer_wire::PAYLOAD_BYTES_MAX),
+            foreign: Box::new([const { AtomicU64::new(0) }; 1024]),
         }
     }
 
-    /// Let a strict epoch stop at an output with a larger payload.
-    fn limit_outputs(&self, bytes_max: usize) {
+    /// Let a strict epoch stop at an output with a larger payload, or of one of these schemas.
+    fn limit_outputs(&self, bytes_max: usize, foreign: HashSet<u16>) {
         self.output_bytes_max.store(bytes_max, Ordering::Relaxed);
+        self.foreign.iter().for_each(|bits| bits.store(0, Ordering::Relaxed));
+        for schema in foreign {
+            self.foreign[usize::from(schema / 64)].fetch_or(1 << (schema % 64), Ordering::Relaxed);
+        }
     }
 
     /// Return number, due time, kind and payload of each timer, ordered by number, and the number of the next timer.
@@ -115,8 +130,17 @@ pub(crate) struct MachineContext {
     /// Outputs of the current epoch, while a handler runs.
     outbox: Outbox,
     is_running: bool,
-    /// Schemas and decoders of emitted messages, by address of the class. Python keeps these classes alive.
-    schemas: Vec<(usize, Schema, Py<PyAny>)>,
+    schemas: Vec<Emitted>,
+}
+
+/// A class of emitted messages.
+struct Emitted {
+    /// Address of the class, which Python keeps alive.
+    key: usize,
+    schema: Schema,
+    decode: Py<PyAny>,
+    /// Empty unless the class is flat.
+    fields: Vec<flat::Field>,
 }
 
 /// Source of timers.
@@ -160,12 +184,12 @@ impl MachineContext {
     #[inline]
     fn index_of(slf: &Bound<'_, Self>, class: &Bound<'_, PyType>) -> PyResult<usize> {
         let key = class.as_ptr() as usize;
-        if let Some(index) = slf.borrow().schemas.iter().position(|known| known.0 == key) {
+        if let Some(index) = slf.borrow().schemas.iter().position(|known| known.key == key) {
             return Ok(index);
         }
-        let (id, version, decode) = slf.call_method1("_learn", (class,))?.extract()?;
+        let (id, version, decode, fields) = slf.call_method1("_learn", (class,))?.extract()?;
         let schemas = &mut slf.borrow_mut().schemas;
-        schemas.push((key, Schema { id, version }, decode));
+        schemas.push(Emitted { key, schema: Schema { id, version }, decode, fields });
         Ok(schemas.len() - 1)
     }
 }
@@ -210,23 +234,22 @@ impl MachineContext {
     fn emit(slf: &Bound<'_, Self>, message: &Bound<'_, PyAny>) -> PyResult<()> {
         let py = slf.py();
         let index = Self::index_of(slf, &message.get_type())?;
-        let (schema, decode, bytes_max) = {
-            let this = slf.borrow();
-            let (_, schema, decode) = &this.schemas[index];
-            let bytes_max = this.clock.get().output_bytes_max.load(Ordering::Relaxed);
-            (*schema, this._is_strict().then(|| decode.clone_ref(py)), bytes_max)
-        };
-        let payload = encoder(py)?.call1((message,))?.cast_into::<PyBytes>()?;
-        // Invariant: in a strict epoch, an output's own class decodes it, and it fits into the log.
-        if let Some(decode) = decode {
-            if let Err(error) = decode.bind(py).call1((&payload,)) {
-                slf.call_method1("_refuse", (message, error.into_value(py)))?;
-            }
-            if payload.as_bytes().len() > bytes_max {
-                slf.call_method1("_refuse_size", (message, payload.as_bytes().len(), bytes_max))?;
-            }
+        let encoded = encoder(py)?.call1((message,))?.cast_into::<PyBytes>()?;
+        let (payload, this) = (encoded.as_bytes(), slf.borrow());
+        let (clock, Emitted { schema, decode, fields, .. }) = (this.clock.get(), &this.schemas[index]);
+        let (schema, bytes_max) = (*schema, clock.output_bytes_max.load(Ordering::Relaxed));
+        // Invariant: in a strict epoch, an output's own class decodes it, and the leader admits it.
+        let is_strict = clock.is_strict();
+        let decode = (is_strict && !flat::matches(fields, payload)).then(|| decode.clone_ref(py));
+        let is_refused = is_strict && (payload.len() > bytes_max || clock.is_foreign(schema.id));
+        drop(this);
+        if let Some(Err(error)) = decode.map(|decode| decode.bind(py).call1((&encoded,))) {
+            slf.call_method1("_refuse", (message, error.into_value(py)))?;
         }
-        slf.borrow_mut()._append(schema.id, schema.version, payload.as_bytes())
+        if is_refused {
+            slf.call_method1("_refuse_for_leader", (message, payload.len(), bytes_max))?;
+        }
+        slf.borrow_mut()._append(schema.id, schema.version, payload)
     }
 
     /// Append an encoded output.

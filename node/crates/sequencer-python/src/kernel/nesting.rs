@@ -45,6 +45,7 @@ fn scan(mut rest: &[u8]) -> Option<bool> {
 }
 
 /// Takes a big-endian number of this many bytes.
-fn number(rest: &mut &[u8], bytes: usize) -> Option<u64> {
+#[inline]
+pub(super) fn number(rest: &mut &[u8], bytes: usize) -> Option<u64> {
     Some(rest.split_off(..bytes)?.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
 }

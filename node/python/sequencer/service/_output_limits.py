@@ -1,0 +1,65 @@
+"""Stops a kernel in front of an input with an output that the leader would refuse.
+
+The refusal itself comes too late: the log may have other outputs of that input by then, so that neither a skip nor
+other code can take it back. Only the present owner of a schema counts, and old log may name an earlier one.
+"""
+
+from typing import Final
+
+from sequencer import _native
+from sequencer._bodies import OwnerKind, SchemaOwner, read_schema
+from sequencer._switch_records import Whereabouts
+from sequencer.service._native_kernel import NativeKernel
+from sequencer.service._whereabouts import WhereaboutsQuestion
+from sequencer.state_machine import Kernel, StoppedError
+from sequencer.state_machine._errors import OutputRefused
+from sequencer.types import Position
+
+_ASK_AGAIN_S: Final = 1.0
+
+
+class OutputLimits:
+    """Largest payload of the cluster, and the schemas that belong to others than one service."""
+
+    def __init__(self, native: _native.Client, service: int) -> None:
+        self._native = native
+        self._service = service
+        self._question = WhereaboutsQuestion(native, service)
+        self._foreign: frozenset[int] = frozenset()
+        self._known_to = Position(0)
+
+    def learn(self, found: Whereabouts | None) -> None:
+        """Take the owners of all schemas from an answer of the leader."""
+        if found is not None:
+            self._known_to, self._foreign = found.end, frozenset()
+            for row in found.schemas:
+                self._note(row.id, SchemaOwner(row.version, OwnerKind(row.owner_kind), row.owner))
+
+    def read(self, registration: bytes, end: Position) -> None:
+        """Process the registration of a schema, from a part of the log that ends at a position."""
+        if end >= self._known_to and (found := read_schema(registration)) is not None:
+            self._note(*found)
+
+    def _note(self, schema_id: int, owner: SchemaOwner) -> None:
+        is_free = owner.is_released or (owner.kind, owner.owner) == (OwnerKind.SERVICE, self._service)
+        self._foreign = self._foreign - {schema_id} if is_free else self._foreign | {schema_id}
+
+    def impose(self, kernel: Kernel | NativeKernel) -> None:
+        """Pass the limits to a kernel."""
+        if isinstance(kernel, Kernel):
+            kernel._limit_outputs(self._native.payload_bytes_max, self._foreign)
+
+    def turn(self, halt: StoppedError | None, now_s: float) -> bool:
+        """Ask the leader while a halt waits for the release of a schema; return whether it is released."""
+        cause = None if halt is None else halt.__cause__
+        if not isinstance(cause, OutputRefused) or not cause.foreign:
+            return False
+        if not self._question.is_open:
+            self._question.ask(pause_s=_ASK_AGAIN_S)
+        self._question.turn(now_s)
+        return cause.foreign not in self._foreign
+
+    def on_answer(self, tag: int, answer: bytes | None) -> None:
+        """Process an answer of the leader; None if it was lost."""
+        if (located := self._question.on_answer(tag, answer)) is not None:
+            self.learn(located.whereabouts)
