@@ -3,7 +3,7 @@
 `throughput` keeps a window of orders in flight, and reports the number of answers per second. `steady` sends at a fixed
 rate. `gap` does the same, kills a replica of matching, and reports the longest time without an answer while orders were
 pending. Everything runs on this host, where nodes, replicas and clients share the cores. `--cpu` adds the CPU time of
-each process.
+each process, without that of its start.
 """
 
 import argparse
@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import msgspec
-from sequencer.local import Process
+from sequencer.local import Process, RunningCluster
 
 ROOT: Final = Path(__file__).parents[1]
 sys.path.insert(0, str(ROOT / "examples/exchange"))
@@ -34,6 +34,9 @@ def measure(wishes: argparse.Namespace) -> dict[str, Any]:
         running(Path(name), NODES) as (cluster, replicas),
     ):
         ends: dict[str, dict[str, Any]] = {}
+        wait_for(lambda: connected(cluster) == 2 * len(replicas) or None, "all replicas")
+        processes = [*cluster.nodes.values(), *(one for two in replicas.values() for one in two)]
+        began_s = {one.name: cpu_s(one.pid) for one in processes}
         clients = [client(Path(name), session, wishes, ends) for session in list(CLIENTS)[: wishes.clients]]
         try:
             killed_s = 0.0
@@ -51,9 +54,8 @@ def measure(wishes: argparse.Namespace) -> dict[str, Any]:
                 lambda: all(one.poll() is not None for one in clients) or None,
                 "the end of the clients",
             )
-            used_s = {one.name: cpu_s(one.pid) for one in cluster.nodes.values()}
-            alive = [one for two in replicas.values() for one in two if one.poll() is None]
-            used_s |= {one.name: cpu_s(one.pid) for one in alive}
+            alive = [one for one in processes if one.poll() is None]
+            used_s = {one.name: round(cpu_s(one.pid) - began_s[one.name], 2) for one in alive}
         finally:
             for one in clients:
                 one.stop()
@@ -72,6 +74,12 @@ def measure(wishes: argparse.Namespace) -> dict[str, Any]:
             "cpu_s": used_s if wishes.cpu else None,
             "ok": all(end["ok"] for end in found),
         }
+
+
+def connected(cluster: RunningCluster) -> int:
+    """Return the number of replicas that answer."""
+    leader = cluster.leader()
+    return 0 if leader is None else sum(len(one.connected or ()) for one in leader.services)
 
 
 def client(
