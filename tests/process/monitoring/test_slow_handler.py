@@ -115,8 +115,8 @@ def test_a_handler_that_slows_down_is_named_and_nothing_else(tmp_path):
             done.wait(0.5)
 
         (summary,) = wait_for(lambda: summaries(prometheus, "SequencerServiceSlow") or None, "the alert")
-        # This also finds the alerts that have ended.
-        ever = prometheus.query(
+        # This also finds the alerts that have ended. Prometheus lists an alert before it has stored its series.
+        ever = prometheus.wait_for_values(
             f'last_over_time(ALERTS{{service!="", alertname!~"{ALERTS_OF_PAUSES}"}}[10m])'
         )
         while (printed := dev.event("verdict")["verdict"])["kind"] in VERDICTS_OF_PAUSES:
