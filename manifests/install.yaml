@@ -1599,7 +1599,7 @@ spec:
                 - message: 'agree is immutable: it is fixed when the service is registered'
                   rule: self == oldSelf
               badInput:
-                description: What replicas do with a message that they cannot decode.
+                description: What replicas do with a client's message that they cannot decode.
                 enum:
                 - Skip
                 - Stop

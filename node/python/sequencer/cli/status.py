@@ -139,7 +139,7 @@ def performance_lines(
     cluster: ClusterStatus, services: list[ServiceHealth], options: str
 ) -> Iterator[tuple[str, str]]:
     """Return the verdicts, and say of the other services that answer whether they keep up."""
-    yield from gateway_lines(cluster.leader, options)
+    yield from gateway_lines(cluster.leader.troubled_gateways if cluster.leader else (), options)
     yield from verdict_lines(cluster.verdicts(options))
     up = {one.name for one in services if one.state == "up"}
     if up and cluster.judge is None:

@@ -8,7 +8,7 @@ from rich.table import Table
 from sequencer._units import size_text
 from sequencer.cli.output import make_line, make_table
 from sequencer.cli.reader.status import reader_table, unknown_reader_lines
-from sequencer.cli.verdict_text import unknown_lines, verdict_lines
+from sequencer.cli.verdict_text import gateway_lines, unknown_lines, verdict_lines
 from sequencer.monitoring.replica_metrics import HostLook
 from sequencer.monitoring.report import ReplicaPart, Report, ServicePart
 
@@ -67,6 +67,7 @@ def headlines(report: Report) -> Iterator[tuple[str, str]]:
         yield f"This command lags {size_text(log.behind_bytes)} behind the committed log.", ""
     if log.looked_at_one_batch_of > 1:
         yield f"Latencies are sampled from one of {log.looked_at_one_batch_of} batches. Counts are exact.", ""
+    yield from gateway_lines(report.troubled_gateways)
     yield from verdict_lines(report.verdicts)
     yield from unknown_lines((one.name, one.why_unknown) for one in report.services if one.why_unknown)
     yield from unknown_reader_lines(report.readers)

@@ -3,8 +3,7 @@
 from collections.abc import Iterable, Iterator
 
 from sequencer._problems import in_shell
-from sequencer.node.gateway_status import HALTED, gateway_problems
-from sequencer.node.status import NodeStatus
+from sequencer.node.gateway_status import HALTED, GatewayTrouble, gateway_problems
 from sequencer.performance.values import PerformanceVerdict
 
 
@@ -15,9 +14,9 @@ def verdict_lines(verdicts: Iterable[PerformanceVerdict]) -> Iterator[tuple[str,
         yield f"  -> {one.advice}", ""
 
 
-def gateway_lines(leader: NodeStatus | None, options: str) -> Iterator[tuple[str, str]]:
+def gateway_lines(troubles: tuple[GatewayTrouble, ...], options: str = "") -> Iterator[tuple[str, str]]:
     """Return the same for each problem of a gateway. `options` select the cluster in commands."""
-    for one in gateway_problems(leader.troubled_gateways if leader else ()):
+    for one in gateway_problems(troubles):
         yield one.text, "red" if one.code == HALTED else "yellow"
         yield f"  -> {one.advice(in_shell(options))}", ""
 

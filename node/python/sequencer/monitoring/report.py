@@ -10,6 +10,7 @@ from sequencer.monitoring.log_metrics import LogLook
 from sequencer.monitoring.replica_metrics import HostLook
 from sequencer.monitoring.service_metrics import DivergenceSeen, ServiceLook
 from sequencer.monitoring.waits import Waited, WaitWindow
+from sequencer.node.gateway_status import GatewayTrouble
 from sequencer.node.reader_health import ReaderHealth
 from sequencer.node.status import ServiceStatus
 from sequencer.performance.values import UNKNOWN, PerformanceVerdict, ReplicaFigures, ServiceFigures
@@ -135,6 +136,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     verdicts: tuple[PerformanceVerdict, ...] = ()
     readers: tuple[ReaderHealth, ...] = ()
     names: dict[int, str] = {}
+    troubled_gateways: tuple[GatewayTrouble, ...] = ()
 
 
 _Totals = dict[tuple[int, int], int]
@@ -208,6 +210,7 @@ class Reporter:
             health=tuple(judge_services(status, self._command_options)),
             verdicts=tuple(cluster.verdicts(self._command_options)),
             readers=tuple(cluster.readers(self._command_options)),
+            troubled_gateways=() if status is None else status.troubled_gateways,
         )
 
     def _shares(self, totals: _Totals, now_s: float) -> dict[tuple[int, int], float]:
