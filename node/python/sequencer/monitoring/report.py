@@ -123,6 +123,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
         verdicts: What is slow, and what to do next.
         readers: Whether each reader works.
         names: Names of messages by schema id, if some replica reports its times by schema only.
+        troubled_gateways: Gateways that have halted, or cannot save their state.
     """
 
     window_s: float
