@@ -74,6 +74,7 @@ def status_tree(**changes: Any) -> dict[str, Any]:  # any field of the status
         "subscribers": 2,
         "services": [],
         "readers": [],
+        "troubled_gateways": [],
         "expected": [],
         "unattributed_outputs": 0,
         "uptime_s": 1.5,

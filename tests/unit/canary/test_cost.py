@@ -7,7 +7,9 @@ from sequencer.canary import Trial, read_expectation
 from sequencer.state_machine import Kernel
 from support.machines.bank import SERVICE, Bank, Till, WrongTill
 
-SCAN = Edit("sequencer.canary._comparison:Comparison._unexpected", "", "decoding_of(self._decoding.machines)")
+SCAN = Edit(
+    "sequencer.canary._comparison:Comparison._unexpected", "", "decoding_of(self._decoding.machines, {})"
+)
 MESSAGES = 20
 
 

@@ -6,6 +6,7 @@ import itertools
 import os
 import resource
 from types import SimpleNamespace
+from unittest.mock import ANY
 
 import msgspec
 import pytest
@@ -175,7 +176,7 @@ def test_too_many_of_them_are_dropped_and_rebuilt_once_the_disk_has_space(day, t
 def test_an_undecodable_output_halts_the_gateway_but_not_a_repair(day):
     with pytest.raises(HaltError) as raised:
         day.first.state.apply(output := frame(COUNT + 1, None, REPORT))
-    assert raised.value.problem.facts == {"position": output.position, "schema_id": REPORT}
+    assert raised.value.problem.facts == {"position": output.position, "schema_id": REPORT, "why": ANY}
     # The code of that time has decoded it, and has found no recipient.
     log = day.first.log
     log.insert(2, log[1]._replace(position=log[1].position + 8, schema_id=REPORT, value=None))

@@ -5,6 +5,7 @@ The node, the subscription and the host are real. The test polls in place of the
 
 import asyncio
 import sys
+from unittest.mock import ANY
 
 import msgspec
 import pytest
@@ -217,7 +218,7 @@ def test_from_cluster_version_5_on_no_output_is_passed_without_being_decoded():
     for _ in range(2):
         with pytest.raises(HaltError) as raised:
             host._on_batch(Batch(0, 0, log.end, log.data))
-    assert raised.value.problem.facts == {"position": position, "schema_id": WORD}
+    assert raised.value.problem.facts == {"position": position, "schema_id": WORD, "why": ANY}
     assert ([one.value for one in gateway.read], host.position, host._may_save()) == (
         [None] * 2,
         position,
