@@ -2,12 +2,13 @@
 
 import random
 from collections import Counter
+from dataclasses import replace
 
 import msgspec
 from life import shell
 from life.application.customer import Customer
 from life.application.images import Image, edit
-from life.application.oracle import NEVER, PAY, READER, SERVICES, Books, Entry
+from life.application.oracle import NEVER, PAY, READER, SERVICES, SHOP, Books, Entry
 from life.application.site import Site, Unit
 from life.player import CONSENTS
 from life.story import Violation, require
@@ -209,6 +210,9 @@ class Player:
 
     def _image_of(self, service, version, attempt):
         images = self.site.images[service, version]
+        if service == SHOP and {"cents", "amount"} <= {one.form for one in images}:
+            # One version has read both forms. Without a snapshot, only corrected code reads that log again.
+            images = list(dict.fromkeys([*images, replace(images[-1], form="both")]))
         return images[attempt % len(images)]
 
     def _follow(self, service, active, words, attempt):
