@@ -1,10 +1,10 @@
-"""A projection whose handlers change, in its host on a real node, with SQLite and the real commands."""
+"""Projections and readers whose handlers change, in their host on a real node, with SQLite and the real commands."""
 
 import contextlib
 import sqlite3
 
 from sequencer.connectors.sql import Projection, Table
-from sequencer.reader import handles
+from sequencer.reader import Reader, handles
 from support.kafka.connectors import Received, Sent
 from support.kafka.scene import running_scene
 from support.processes.dev_cluster import wait_for
@@ -54,3 +54,36 @@ def test_a_projection_that_gains_or_loses_a_handler_stops_until_a_person_decides
             wait_for_rows(1, 2)
             scene.follow(problem, "skip")
             wait_for_rows(1, 2, 3, 4)
+
+
+def test_a_plain_reader_may_gain_a_handler_but_stops_if_it_loses_one(tmp_path):
+    numbers = []
+
+    class Narrow(Reader):
+        @handles(Sent)
+        def sent(self, message, delivery):
+            numbers.append(message.number)
+
+    class Wide(Narrow):
+        @handles(Received)
+        def received(self, message, delivery):
+            numbers.append(message.number)
+
+    def deliver(cls, *messages):
+        with scene.reader(cls, "mail"):
+            scene.publish(messages)
+            wait_for(lambda: messages[-1].number in numbers or None, "the last message")
+
+    with running_scene(tmp_path / "cluster") as scene:
+        scene.allow(3701, 3702)
+        deliver(Narrow, Sent(1))
+        deliver(Wide, Received(2))
+        scene.publish([Received(3), Sent(4)])
+        with scene.reader(Narrow, "mail"):
+            scene.problem("mail", "no longer handles schema 3702")
+        deliver(Wide, Sent(5))
+        scene.publish([Received(6), Sent(7)])
+        with scene.reader(Narrow, "mail"):
+            scene.follow(scene.problem("mail", "no longer handles schema 3702"), "skip")
+            wait_for(lambda: 7 in numbers or None, "the last message")
+    assert numbers == [1, 2, 3, 4, 5, 7]

@@ -25,7 +25,7 @@ class Checkpoint(msgspec.Struct, frozen=True, kw_only=True):
     last: tuple[int, int, int] | None = None
     """The same for the newest message that was delivered."""
     schemas: tuple[int, ...] = ()
-    """Ids of the messages that the reader has handled; empty if it cannot remove its effects."""
+    """Ids of the messages that the reader has handled; empty if an earlier release has not noted them."""
     restores: tuple[tuple[int, int], ...] = ()
     """For each restore from which that cluster descends, the end of the restored log and the start of the new one."""
 

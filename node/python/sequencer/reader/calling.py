@@ -4,12 +4,13 @@ import asyncio
 import inspect
 import threading
 import weakref
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from functools import partial
 from queue import SimpleQueue
 from typing import Any, Final, TypeAlias
 
+from sequencer._interruptions import is_interruption
 from sequencer._stop_requests import EXECUTOR_THREAD
 
 _NAME: Final = "handlers"
@@ -30,7 +31,7 @@ class Caller:
         """Call a method, and return its result."""
         call = partial(method, *args, **kwargs)
         if inspect.iscoroutinefunction(method):
-            return await call()
+            return await _awaited(call())
         if self._calls is None:
             calls: _Calls = SimpleQueue()
             threading.Thread(target=_work, args=[calls], name=_NAME, daemon=True).start()
@@ -40,7 +41,24 @@ class Caller:
         self._calls.put((future, call))
         result = await asyncio.wrap_future(future)
         # A decorator may hide a coroutine in a plain function.
-        return await result if inspect.isawaitable(result) else result
+        return await _awaited(result) if inspect.isawaitable(result) else result
+
+
+async def _awaited(work: Awaitable[Any]) -> Any:  # noqa: ANN401  # the user's
+    """Wait for a method. It fails like any other if it exits, or if something that it awaits is cancelled."""
+    task = asyncio.current_task()
+    try:
+        return await work
+    except BaseException as error:
+        is_ending = task is None or task.cancelling() or isinstance(error, GeneratorExit)
+        if isinstance(error, Exception) or is_ending or is_interruption(error):
+            raise
+        raise _ordinary(error) from error
+
+
+def _ordinary(error: BaseException) -> Exception:
+    """Return an error that neither ends the event loop nor passes for its own cancellation."""
+    return RuntimeError(f"the method has raised {type(error).__name__}").with_traceback(error.__traceback__)
 
 
 def _work(calls: _Calls) -> None:
@@ -64,10 +82,10 @@ def _as_executor(call: Callable[[], object]) -> object:
     thread.name = EXECUTOR_THREAD + _NAME
     try:
         return call()
-    except StopIteration as error:
-        # A future of asyncio refuses this exception, and would never end.
-        raise RuntimeError("the method has raised StopIteration").with_traceback(
-            error.__traceback__
-        ) from error
+    except BaseException as error:
+        # A future of asyncio refuses StopIteration, and would never end.
+        if isinstance(error, Exception) and not isinstance(error, StopIteration):
+            raise
+        raise _ordinary(error) from error
     finally:
         thread.name = _NAME

@@ -90,8 +90,7 @@ class Deliverer:
         checkpoint, clears = resume(
             reader, stored, turn.facts, cluster=cluster, token=turn.token, cursor=turn.cursor
         )
-        if sink is not None and sink.can_clear:
-            checkpoint = with_schemas(checkpoint, stored, self.dispatcher.decoders.classes, turn.facts)
+        checkpoint = with_schemas(reader, checkpoint, stored, self.dispatcher.decoders.classes, turn.facts)
         if stored is None or clears:
             # Begin, and above all remove effects, only if the log can be read.
             try:

@@ -109,23 +109,35 @@ def _check_effects(
 
 
 def with_schemas(
-    checkpoint: Checkpoint, stored: Checkpoint | None, handled: Mapping[int, type], facts: ReaderFacts
+    reader: Reader,
+    checkpoint: Checkpoint,
+    stored: Checkpoint | None,
+    handled: Mapping[int, type],
+    facts: ReaderFacts,
 ) -> Checkpoint:
-    """Note in the first checkpoint of an attempt which messages a sink handles.
+    """Note in the first checkpoint of an attempt which messages a reader handles.
 
     Raises:
-        StopReading: The effects so far are those of other messages, so a rebuild would give another result. The
-            position is the stored token, which names no message, and changes once the sink has gone on.
+        StopReading: The reader has lost a handler, so it would pass messages without a word. Or it has gained one, and
+            a rebuild would give another result. The position is the stored token, which names no message, and changes
+            once the reader has gone on.
     """
-    known = checkpoint.schemas
-    if stored is not None and known and set(known) != set(handled) and stored.token not in facts.skips:
-        changes = [f"now handles {cls.__qualname__}" for one, cls in handled.items() if one not in known]
-        changes += [f"no longer handles schema {one}" for one in known if one not in handled]
+    known, can_clear = checkpoint.schemas, _can_clear(reader)
+    changes = [
+        f"now handles {cls.__qualname__}" for one, cls in handled.items() if can_clear and one not in known
+    ]
+    changes += [f"no longer handles schema {one}" for one in known if one not in handled]
+    if stored is not None and known and changes and stored.token not in facts.skips:
+        skip, at = f"`sequencer reader skip {facts.name} {stored.token}`", checkpoint.position
+        consequence = (
+            f"its target may differ from what this code makes of the log. Run {_rebuild(facts)}, which replaces all "
+            f"its effects, or {skip} to keep them and apply the change only from position {at} on."
+            if can_clear
+            else f"such messages would have no effect. Deploy code with that handler, or run {skip} to leave them "
+            f"out from position {at} on."
+        )
         raise StopReading(
-            f"The reader {' and '.join(changes)[:500]}, so its target may differ from what this code makes of the log. "
-            f"Run {_rebuild(facts)}, which replaces all its effects, or `sequencer reader skip {facts.name} "
-            f"{stored.token}` to keep them and apply the change only from position {checkpoint.position} on.",
-            position=stored.token,
+            f"The reader {' and '.join(changes)[:500]}, so {consequence}", position=stored.token
         )
     return msgspec.structs.replace(checkpoint, schemas=tuple(sorted(handled)))
 
