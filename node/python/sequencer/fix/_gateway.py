@@ -75,6 +75,9 @@ class FixGateway(Gateway):
         """Return the wall clock and a steady clock, in nanoseconds. A test may replace this method."""
         return time.time_ns(), time.monotonic_ns()
 
+    def _save_failure(self) -> str:
+        return self._acceptor.store.failures.why
+
     async def on_start(self) -> None:
         """Read the files, and open the port."""
         setup = self._read_setup()

@@ -209,7 +209,7 @@ class Asker:
             + (
                 f"These groups have one: {others}."
                 if others
-                else "Start one, or read the log of those that run."
+                else "Start one, or read the log of those that run; `sequencer status` names any that has halted."
             )
         )
 

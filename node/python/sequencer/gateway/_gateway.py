@@ -228,6 +228,10 @@ class Gateway:
     def __init__(self, config: msgspec.Struct | None = None) -> None:
         self.config = config
 
+    def _save_failure(self) -> str:
+        """Return why the files of this class in `Link.directory` cannot be saved; empty if they can."""
+        return ""
+
     async def on_start(self) -> None:
         """Start the gateway, for example listen on a port. Called before the log is read, so clients may have to wait.
 

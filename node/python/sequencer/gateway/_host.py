@@ -22,6 +22,7 @@ import msgspec
 
 from sequencer._anchors import OTHER_HISTORY, Anchor
 from sequencer._native import GatewayReader
+from sequencer._problems import Problem
 from sequencer._starts import STRICT_CLUSTER_VERSION
 from sequencer.catalogue.declaring import edge_part
 from sequencer.client import Batch, Client
@@ -299,11 +300,7 @@ class GatewayHost:
                 self.spawn(self._keep_time()),
                 self.spawn(self._lifeline.keep()),
                 self.spawn(self._snapshots.keep_uploading()),
-                self.spawn(
-                    keep_reporting(
-                        self._client, self.settings, lambda: (self.member.problem, self.save_failure)
-                    )
-                ),
+                self.spawn(keep_reporting(self._client, self.settings, self._trouble)),
             ]
             stop = self.spawn(self._await_stop(stopping))
             await self._ended
@@ -329,6 +326,9 @@ class GatewayHost:
             self.relay.close()
             await self.gateway.on_stop()
             await self._client.close()
+
+    def _trouble(self) -> tuple[Problem | None, str]:
+        return self.member.problem, f"{self.save_failure} {self.gateway._save_failure()}".strip()
 
     async def _await_stop(self, stopping: asyncio.Event) -> None:
         await stopping.wait()

@@ -40,7 +40,7 @@ def gateway_problems(troubles: tuple[GatewayTrouble, ...]) -> list[Problem]:
         if one.halt:
             found.append(halt_problem(f"{subject} has halted. It", one.halted_at, one.schema_id, one.halt))
         if one.save_failure:
-            text = f"{subject} cannot save its state, so its next start needs more log. {one.save_failure}"
+            text = f"{subject} cannot save its state. {one.save_failure}"
             step = Step("Remove the cause, such as a full disk; the gateway tries again by itself.")
             found.append(
                 Problem("gateway_cannot_save", text, {"group": one.group, "name": one.name}, (step,))
