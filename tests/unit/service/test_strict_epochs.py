@@ -9,6 +9,7 @@ import random
 from contextlib import nullcontext, suppress
 from datetime import timedelta
 from functools import partial
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -28,6 +29,7 @@ from sequencer.state_machine.notices import Notice, TimerNotice, read_notice
 from sequencer.types import FrameKind
 from support.machines.bank import SERVICE, Balance, Deposit
 from support.machines.switching_bank import SwitchingBank
+from support.stepped.scheduler import ProgramFailedError
 
 
 class Till(StateMachine):
@@ -354,6 +356,56 @@ def test_the_same_version_without_a_handler_refuses_the_snapshot_of_a_strict_epo
         restore([DeafTill])
 
 
+@pytest.mark.parametrize("cluster_version", [4, 5])
+def test_the_same_version_without_a_handler_does_not_start_with_an_empty_directory(
+    make_bank, cluster_version
+):
+    class ForgetfulTill(StateMachine, name="Till"):
+        cents: int = 0
+
+    bank = make_bank(cluster_version=cluster_version)
+    bank.start_version(Till, 1)
+    bank.cluster.run(1)
+    bank.kill(loses_disk=True)
+    bank.deposit(1)
+    with pytest.raises(ProgramFailedError) if cluster_version == 5 else nullcontext() as raised:
+        bank.start(ForgetfulTill, 10)
+        bank.cluster.run(3)
+    assert raised is None or raised.value.__cause__.problem.code == "handler_lost"
+
+
+def test_a_replica_goes_on_while_its_version_gains_a_handler(make_bank):
+    class WiderTill(Till, name="Till"):
+        @handles(Receipt)
+        def receipt(self, receipt, ctx):
+            pass
+
+    bank = make_bank()
+    bank.start_version(Till, 1)
+    bank.cluster.run(1)
+    bank.kill(11)
+    bank.start(WiderTill, 11)
+    bank.deposit(1)
+    assert (wait_for_answers(bank, 1), set(bank.modes().values())) == ([1], {Mode.RUNNING})
+
+
+def test_a_trimmed_position_is_skipped_only_if_a_replica_has_halted_there(make_bank):
+    bank = make_bank(hold_bytes=0)
+    _, till = admin_of(bank)
+    bank.start_version(FragileTill, 1)
+    at = bank.deposit(13)
+    bank.cluster.run_until(lambda: set(bank.modes().values()) == {Mode.STOPPED})
+    for _ in range(8):
+        bank.publish(bytes(60_000), 498)
+    bank.cluster.run(1)
+    assert bank.cluster.trim() > at + 8
+    with pytest.raises(ProblemError) as refusal:
+        till.skip(at + 8)
+    assert refusal.value.problem.code == "skip_unchecked"
+    assert not bank.log.frames(kind=FrameKind.SKIP)
+    till.skip(at)
+
+
 @message(schema=499)
 class Receipt(msgspec.Struct, frozen=True):
     text: str
@@ -425,6 +477,28 @@ def test_an_output_that_the_leader_would_refuse_halts_the_service_in_front_of_it
         bank.start_version(Till, 2, standby=True)
         bank.switch(2)
     assert wait_for_answers(bank, 2) == ([SKIPPED, 1] if way == "skip" else [7, 8])
+
+
+def test_a_lower_limit_does_not_stop_a_replica_at_an_output_that_the_log_has(make_bank):
+    class ChattyTill(Till, name="Till"):
+        @handles(Deposit)
+        def deposit(self, deposit, ctx):
+            ctx.emit(Receipt("x" * 1000 * deposit.cents))
+
+    bank = make_bank()
+    bank.start(ChattyTill, 10)
+    bank.deposit(9)
+    bank.cluster.run_until(lambda: bank.log.frames(kind=FrameKind.OUTPUT))
+    bank.kill(loses_disk=True)
+    host = bank.start(ChattyTill, 10)
+    # The stepped node cannot change its configuration.
+    limits = host._follower.limits
+    limits._native = SimpleNamespace(payload_bytes_max=4096)
+    bank.deposit(1)
+    bank.cluster.run_until(lambda: len(bank.log.frames(kind=FrameKind.OUTPUT)) == 2)
+    at = bank.deposit(9)
+    bank.cluster.run(3)
+    assert host.kernel.stopped.position == at
 
 
 def test_the_leader_shows_the_trouble_of_a_gateway_until_it_ends_or_the_gateway_is_silent(make_bank):

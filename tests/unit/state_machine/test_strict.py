@@ -4,6 +4,7 @@ Input: services that read each other, with invalid outputs, changed classes and 
 Checked: where a service halts, the notices in the log, and that a replay with restarts agrees.
 """
 
+import asyncio
 import signal
 import sys
 from datetime import UTC, datetime, timedelta
@@ -11,12 +12,14 @@ from typing import Annotated
 
 import msgspec
 import pytest
-from sequencer.errors import NotHandledError
+from sequencer.client.messages import encode_message
+from sequencer.errors import NotHandledError, RejectedError
 from sequencer.state_machine import (
     BadInputPolicy,
     MisuseError,
     PoisonError,
     StateMachine,
+    answers,
     handles,
     message,
     on_timer,
@@ -302,3 +305,27 @@ def test_an_exit_in_a_handler_halts_the_service_unless_a_signal_has_caused_it(ce
             log.publish(Buy("opera", cents))
     finally:
         signal.signal(signal.SIGUSR2, before)
+
+
+@pytest.mark.parametrize("error", [SystemExit, KeyboardInterrupt, asyncio.CancelledError, GeneratorExit])
+def test_any_exception_of_the_code_fails_only_its_query_or_halts_the_service(error):
+    class Quitter(StateMachine):
+        @answers(Paid)
+        def ask(self, _, moment) -> Paid:
+            raise error
+
+        @handles(Buy)
+        def buy(self, buy, ctx):
+            raise error
+
+    log = MemoryLog()
+    kernel = log.start(Quitter)._replicas.kernels[0]
+    # As in a replica, Ctrl-C raises nothing.
+    before = signal.signal(signal.SIGINT, lambda *_: None)
+    try:
+        with pytest.raises(RejectedError, match=error.__name__):
+            kernel.answer(*encode_message(Paid("", 1)))
+        with pytest.raises(PoisonError, match=error.__name__):
+            log.publish(Buy("opera", 1))
+    finally:
+        signal.signal(signal.SIGINT, before)

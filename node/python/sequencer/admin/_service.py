@@ -60,7 +60,7 @@ from sequencer.node.status import ServiceStatus
 from sequencer.state_machine.versions import VERSION_MAX, LogVersion
 from sequencer.types import FrameKind, service_id
 from sequencer.verdict.service_facts import RECORD_METHODS, read_replicas, runner_of, step
-from sequencer.verdict.unhandled import check_skip
+from sequencer.verdict.unhandled import check_skip, check_trimmed_skip
 
 if TYPE_CHECKING:
     from sequencer.admin._admin import Admin
@@ -199,6 +199,12 @@ class Service:
             next(self._admin.log.read_to_end(position))
         except SubscriptionEndedError as error:
             # Replicas may still read a trimmed position from a store.
+            if (
+                error.reason == "trimmed"
+                and view is not None
+                and (problem := check_trimmed_skip(view, position))
+            ):
+                raise ProblemError(problem) from error
             if error.reason == "no_such_position":
                 # A wrong name or a missing permission is the more useful error. The leader checks both, and then
                 # refuses a skip beyond its log.

@@ -21,5 +21,5 @@ def has_passed(mode: Mode, follower: Follower, snapshots: ReplicaSnapshots, *, i
         return False
     if mode is Mode.CHECK_STOPPED:
         is_compared = ahead is not None and not snapshots.awaits_digest(follower.kernel.position)
-        return is_compared and not follower.stops.is_passed
+        return is_compared and follower.stops.passed_to is None
     return mode in _UNCHECKED and is_ready

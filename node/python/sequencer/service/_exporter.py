@@ -297,11 +297,16 @@ class Exporter:
             data = make()
             export = read_export(data)
             where = place_for(len(data), has_stores=bool(self.stores))
-            path.write_bytes(data)
         except SequencerError as error:
             return failed(place, str(error))
         except Exception as error:  # noqa: BLE001  # the code of a conversion must not end the active version
             return failed(place, f"{type(error).__name__}: {error}")
+        try:
+            path.write_bytes(data)
+        except OSError as error:
+            return failed(
+                place, f"{path} cannot be written: {error.strerror}. Make room there, and try again"
+            )
         return msgspec.structs.replace(
             place,
             k=export.k,

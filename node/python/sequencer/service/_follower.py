@@ -187,7 +187,7 @@ class Follower:
             raise taken_over_error(divergence)
         if (trouble := kernel.stopped or kernel.observed_difference) is not None and self._may_fall_back:
             self.fall_back(str(trouble) if kernel.stopped else "it differs from the log")
-        if self.limits.turn(self.halt, now_s):
+        if self.limits.turn(self.halt, self.stops.passed_to, now_s):
             self.try_again()
         self.limits.impose(self.kernel)
         if self._waits_for_base and not self._question.is_open:

@@ -458,6 +458,7 @@ class Host(ReplicaView):
         self.reader.advance(at, commit, len(frames))
         if not frames:
             return
+        self._declaration.check(frames, at, self._follower.start.found)
         if records := read_records(frames, at, service=self.settings.service):
             self._duties_due_s = -math.inf
         if records or self.switches.is_pending:

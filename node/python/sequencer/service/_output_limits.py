@@ -27,6 +27,8 @@ class OutputLimits:
         self._question = WhereaboutsQuestion(native, service)
         self._foreign: frozenset[int] = frozenset()
         self._known_to = Position(0)
+        self._admitted_to = 0
+        """End of the inputs whose outputs the log has admitted under other limits."""
 
     def learn(self, found: Whereabouts | None) -> None:
         """Take the owners of all schemas from an answer of the leader."""
@@ -46,13 +48,26 @@ class OutputLimits:
 
     def impose(self, kernel: Kernel | NativeKernel) -> None:
         """Pass the limits to a kernel."""
-        if isinstance(kernel, Kernel):
+        if not isinstance(kernel, Kernel):
+            return
+        if kernel.position < self._admitted_to:
+            kernel._limit_outputs(_native.PAYLOAD_BYTES_MAX, frozenset())
+        else:
             kernel._limit_outputs(self._native.payload_bytes_max, self._foreign)
 
-    def turn(self, halt: StoppedError | None, now_s: float) -> bool:
-        """Ask the leader while a halt waits for the release of a schema; return whether it is released."""
+    def turn(self, halt: StoppedError | None, passed_to: Position | None, now_s: float) -> bool:
+        """Return whether a halt at a limit is over: its schema was released, or the log has the output already.
+
+        Args:
+            passed_to: Newest input that other replicas have handled, if it lies at or behind the halt.
+        """
         cause = None if halt is None else halt.__cause__
-        if not isinstance(cause, OutputRefused) or not cause.foreign:
+        if not isinstance(cause, OutputRefused):
+            return False
+        if passed_to is not None and passed_to >= self._admitted_to:
+            self._admitted_to = passed_to + 1
+            return True
+        if not cause.foreign:
             return False
         if not self._question.is_open:
             self._question.ask(pause_s=_ASK_AGAIN_S)

@@ -41,8 +41,8 @@ class StopResolver:
         """Position and next version of each early change, by abandoned epoch."""
         self._planned: dict[int, int | None] = {}
         """Versions of the epochs after the stop, by epoch; None for a rollback."""
-        self.is_passed = False
-        """Whether the log shows that other replicas of the epoch got past the input."""
+        self.passed_to: Position | None = None
+        """Newest input that other replicas of the epoch have handled, if the log shows that they got past the stop."""
         self._is_abandoned = False
         """Whether the next version has taken over the epoch of this replica, so that no skip concerns it any more."""
         self._is_reported = False
@@ -52,7 +52,7 @@ class StopResolver:
     def begin(self, kernel: Kernel | NativeKernel) -> None:
         """Begin to read ahead for a kernel that has just stopped."""
         self._planned = dict(kernel.planned) if isinstance(kernel, Kernel) else {}
-        self.is_passed = self._is_abandoned = self._is_reported = False
+        self.passed_to, self._is_abandoned, self._is_reported = None, False, False
         self._obeyed = kernel.skips
         facts = {"position": kernel.position}
         _LOG.info("reading ahead for a frame that resolves a stop", extra={"facts": facts})
@@ -73,7 +73,8 @@ class StopResolver:
             elif kind in (FrameKind.OUTPUT, FrameKind.PROGRESS):
                 # The cause of progress is the end of the applied log.
                 last = item[CAUSE] - (kind == FrameKind.PROGRESS)
-                self.is_passed |= epoch == kernel.epoch and last >= position
+                if epoch == kernel.epoch and last >= position:
+                    self.passed_to = Position(last)
             elif kind == FrameKind.DIVERGENCE_REPORT and is_take_over(item[PAYLOAD]):
                 end = item[AT] - at
                 if self._is_skipped(kernel, frames[begin:end], at + begin):
@@ -136,7 +137,7 @@ class StopResolver:
         if isinstance(error, HandoverError):
             text = "stopped at a switch of versions"
             why = f"{NO_SKIP}: {why.removesuffix(_SKIP_ADVICE)}"
-        elif self.is_passed and (kernel.is_in_charge or _is_observer(kernel)):
+        elif self.passed_to is not None and (kernel.is_in_charge or _is_observer(kernel)):
             text = "stopped at an input that other replicas have handled: run the same code as they did"
             why = (
                 f"{NO_SKIP}, because other replicas have handled the input: {why.removesuffix(_SKIP_ADVICE)}"

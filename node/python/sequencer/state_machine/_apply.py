@@ -7,8 +7,6 @@ Invariant: the state depends only on the log and on the classes. Neither the div
 position of a restore changes it.
 """
 
-import signal
-import traceback
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import Any, NoReturn, TypeVar
@@ -16,6 +14,7 @@ from typing import Any, NoReturn, TypeVar
 import msgspec
 
 from sequencer import _native
+from sequencer._interruptions import is_interruption
 from sequencer.state_machine import _guard
 from sequencer.state_machine._context import Reject
 from sequencer.state_machine._errors import (
@@ -23,7 +22,6 @@ from sequencer.state_machine._errors import (
     HandlerTimeout,
     HandoverError,
     MisuseError,
-    OutputRefused,
     PoisonError,
     StoppedError,
 )
@@ -364,18 +362,10 @@ class Applying(EngineView):
             schema_version=schema_version,
             handler=handler,
         )
-        if not (isinstance(error, Exception | HandlerTimeout | OutputRefused) or _is_exit_of_handler(error)):
+        if is_interruption(error) and not isinstance(error, HandlerTimeout):
             # Ctrl-C, for instance: not caused by the input, but the state is equally uncertain.
             raise error
         raise self.stopped from error
-
-
-def _is_exit_of_handler(error: BaseException) -> bool:
-    """Return whether a state machine has called `sys.exit`, and not a program's own reaction to a signal."""
-    if not isinstance(error, SystemExit):
-        return False
-    reactions = {getattr(signal.getsignal(one), "__code__", None) for one in signal.valid_signals()}
-    return not any(frame.f_code in reactions for frame, _ in traceback.walk_tb(error.__traceback__))
 
 
 def _handler_of(error: BaseException) -> str:

@@ -13,6 +13,7 @@ from typing import Protocol, TypeVar
 
 import msgspec
 
+from sequencer._interruptions import is_interruption
 from sequencer.errors import RejectedError
 from sequencer.state_machine import _guard
 from sequencer.state_machine._context import Reject, Source
@@ -113,7 +114,9 @@ def answer_query(
             f"{name} used {error.name}, which differs between replicas: a query may only read the state",
             kind="query_failed",
         ) from None
-    except (Exception, HandlerTimeout) as error:
+    except BaseException as error:
+        if is_interruption(error) and not isinstance(error, HandlerTimeout):
+            raise
         raise RejectedError(
             f"{name} failed with {type(error).__name__}: {error}", kind="query_failed"
         ) from error

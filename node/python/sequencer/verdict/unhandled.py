@@ -55,6 +55,18 @@ def check_skip(service: ServiceStatus, position: int, timer: int) -> Problem | N
     return Problem("skip_needs_timer", text, facts, steps)
 
 
+def check_trimmed_skip(service: ServiceStatus, position: int) -> Problem | None:
+    """Return why a final skip of trimmed log might miss its message; None if a replica has halted there."""
+    if not service.is_strict or any(one.halted_at == position for one in service.connected or ()):
+        return None
+    text = (
+        f"Nothing was skipped: the nodes have trimmed position {position}, and no replica of {service.name} has halted "
+        "there, so it is unknown whether a message begins there."
+    )
+    steps = (Step("To see where the running replicas have halted", "service status", (service.name,)),)
+    return Problem("skip_unchecked", text, {"service": service.name, "position": position}, steps)
+
+
 def find_warnings(service: ServiceStatus) -> list[Problem]:
     """Return the inputs that the replicas have recently left out, and whether the service may drop one silently."""
     replicas = read_replicas(service) if isinstance(service, ServiceView) else []
