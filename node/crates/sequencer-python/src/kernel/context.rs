@@ -61,9 +61,11 @@ impl ServiceClock {
         self.is_strict.store(is_strict, Ordering::Relaxed);
     }
 
+    /// Returns whether the leader admits an output, as far as its size and the owner of its schema decide.
     #[inline]
-    fn is_foreign(&self, schema: u16) -> bool {
-        self.foreign[usize::from(schema / 64)].load(Ordering::Relaxed) >> (schema % 64) & 1 == 1
+    fn admits(&self, Schema { id, .. }: Schema, payload: &[u8]) -> bool {
+        let is_foreign = self.foreign[usize::from(id / 64)].load(Ordering::Relaxed) >> (id % 64) & 1 == 1;
+        !is_foreign && payload.len() <= self.output_bytes_max.load(Ordering::Relaxed)
     }
 
     /// Gives exclusive access to the timers. `change` must not run Python code.
@@ -180,6 +182,42 @@ impl MachineContext {
         self.is_running = false;
     }
 
+    /// Returns the schema of an output of the class at an address, if it needs no further check.
+    #[inline]
+    fn plainly_valid(&self, class: usize, payload: &[u8]) -> Option<Schema> {
+        let Emitted { schema, fields, .. } = self.schemas.iter().find(|known| known.key == class)?;
+        let clock = self.clock.get();
+        let is_valid = || clock.admits(*schema, payload) && flat::matches(fields, payload);
+        (!clock.is_strict() || is_valid()).then_some(*schema)
+    }
+
+    /// Invariant: in a strict epoch, an output's own class decodes it, and the leader admits it.
+    #[inline(never)]
+    fn emit_checked<'py>(
+        slf: &Bound<'py, Self>,
+        message: &Bound<'py, PyAny>,
+        encoded: PyResult<Bound<'py, PyAny>>,
+    ) -> PyResult<()> {
+        let py = slf.py();
+        // An object that is no message gets the error that says so, and not that of the encoder.
+        let index = Self::index_of(slf, &message.get_type())?;
+        let encoded = encoded?.cast_into::<PyBytes>()?;
+        let (payload, this) = (encoded.as_bytes(), slf.borrow());
+        let (clock, Emitted { schema, decode, .. }) = (this.clock.get(), &this.schemas[index]);
+        let (schema, bytes_max) = (*schema, clock.output_bytes_max.load(Ordering::Relaxed));
+        let checks = clock.is_strict().then(|| (decode.bind(py).clone(), clock.admits(schema, payload)));
+        drop(this);
+        if let Some((decode, is_admitted)) = checks {
+            if let Err(error) = decode.call1((&encoded,)) {
+                slf.call_method1("_refuse", (message, error.into_value(py)))?;
+            }
+            if !is_admitted {
+                slf.call_method1("_refuse_for_leader", (message, payload.len(), bytes_max))?;
+            }
+        }
+        slf.borrow_mut()._append(schema.id, schema.version, payload)
+    }
+
     /// Returns the index of a class in `schemas`.
     #[inline]
     fn index_of(slf: &Bound<'_, Self>, class: &Bound<'_, PyType>) -> PyResult<usize> {
@@ -233,23 +271,15 @@ impl MachineContext {
 
     fn emit(slf: &Bound<'_, Self>, message: &Bound<'_, PyAny>) -> PyResult<()> {
         let py = slf.py();
-        let index = Self::index_of(slf, &message.get_type())?;
-        let encoded = encoder(py)?.call1((message,))?.cast_into::<PyBytes>()?;
-        let (payload, this) = (encoded.as_bytes(), slf.borrow());
-        let (clock, Emitted { schema, decode, fields, .. }) = (this.clock.get(), &this.schemas[index]);
-        let (schema, bytes_max) = (*schema, clock.output_bytes_max.load(Ordering::Relaxed));
-        // Invariant: in a strict epoch, an output's own class decodes it, and the leader admits it.
-        let is_strict = clock.is_strict();
-        let decode = (is_strict && !flat::matches(fields, payload)).then(|| decode.clone_ref(py));
-        let is_refused = is_strict && (payload.len() > bytes_max || clock.is_foreign(schema.id));
-        drop(this);
-        if let Some(Err(error)) = decode.map(|decode| decode.bind(py).call1((&encoded,))) {
-            slf.call_method1("_refuse", (message, error.into_value(py)))?;
+        let encoded = encoder(py)?.call1((message,));
+        if let Ok(payload) = &encoded {
+            let mut this = slf.borrow_mut();
+            let payload = payload.cast::<PyBytes>()?.as_bytes();
+            if let Some(schema) = this.plainly_valid(message.get_type_ptr() as usize, payload) {
+                return this._append(schema.id, schema.version, payload);
+            }
         }
-        if is_refused {
-            slf.call_method1("_refuse_for_leader", (message, payload.len(), bytes_max))?;
-        }
-        slf.borrow_mut()._append(schema.id, schema.version, payload)
+        Self::emit_checked(slf, message, encoded)
     }
 
     /// Append an encoded output.
