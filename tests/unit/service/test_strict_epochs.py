@@ -374,7 +374,8 @@ def test_the_same_version_without_a_handler_does_not_start_with_an_empty_directo
     assert raised is None or raised.value.__cause__.problem.code == "handler_lost"
 
 
-def test_a_replica_goes_on_while_its_version_gains_a_handler(make_bank):
+@pytest.mark.parametrize("is_used", [False, True])
+def test_a_handler_that_a_version_has_gained_is_needed_once_its_message_has_come(make_bank, is_used):
     class WiderTill(Till, name="Till"):
         @handles(Receipt)
         def receipt(self, receipt, ctx):
@@ -387,6 +388,11 @@ def test_a_replica_goes_on_while_its_version_gains_a_handler(make_bank):
     bank.start(WiderTill, 11)
     bank.deposit(1)
     assert (wait_for_answers(bank, 1), set(bank.modes().values())) == ([1], {Mode.RUNNING})
+    if is_used:
+        bank.publish(msgspec.msgpack.encode(Receipt("")), 499)
+    bank.kill(loses_disk=True)
+    with pytest.raises(ProgramFailedError, match="lost that handler") if is_used else nullcontext():
+        bank.start_version(Till, 1)
 
 
 def test_a_trimmed_position_is_skipped_only_if_a_replica_has_halted_there(make_bank):

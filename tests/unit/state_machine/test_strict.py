@@ -319,12 +319,15 @@ def test_any_exception_of_the_code_fails_only_its_query_or_halts_the_service(err
             raise error
 
     log = MemoryLog()
-    kernel = log.start(Quitter)._replicas.kernels[0]
+    service = log.start(Quitter)
+    kernel = service._replicas.kernels[0]
     # As in a replica, Ctrl-C raises nothing.
     before = signal.signal(signal.SIGINT, lambda *_: None)
     try:
         with pytest.raises(RejectedError, match=error.__name__):
             kernel.answer(*encode_message(Paid("", 1)))
+        with pytest.raises(RejectedError, match=error.__name__):
+            log.ask(service, Paid("", 1), Paid)
         with pytest.raises(PoisonError, match=error.__name__):
             log.publish(Buy("opera", 1))
     finally:

@@ -133,8 +133,8 @@ def with_schemas(
             f"its target may differ from what this code makes of the log. Run {_rebuild(facts)}, which replaces all "
             f"its effects, or {skip} to keep them and apply the change only from position {at} on."
             if can_clear
-            else f"such messages would have no effect. Deploy code with that handler, or run {skip} to leave them "
-            f"out from position {at} on."
+            else f"such messages would have no effect. Deploy code with that handler and stop the instances without "
+            f"it, or run {skip} to leave them out from position {at} on."
         )
         raise StopReading(
             f"The reader {' and '.join(changes)[:500]}, so {consequence}", position=stored.token

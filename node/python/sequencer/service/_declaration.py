@@ -2,8 +2,6 @@
 
 Invariant: only a replica of the active version declares, and only when its epoch, its code or its known outputs have
 changed. It never reacts to the declaration of another replica, so two replicas with different code do not alternate.
-
-Invariant: in a strict epoch, no replica starts without a handler that another one has declared.
 """
 
 import logging
@@ -11,15 +9,14 @@ import math
 from typing import Final
 
 from sequencer import _native
-from sequencer._problems import Problem, ProblemError, Step
 from sequencer._switch_records import Whereabouts
 from sequencer.catalogue.declaring import entries_of, service_part
-from sequencer.catalogue.values import Entry, Use, declaration_body, read_declaration
+from sequencer.catalogue.values import Use, declaration_body
+from sequencer.service._handler_check import HandlerCheck
 from sequencer.service._record_sender import busy_pause_s, read_answer
 from sequencer.service._settings import ServiceSettings
 from sequencer.service.machine_loader import Machines, Previous, python_machines
 from sequencer.state_machine import Kernel
-from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind, Position
 
 _LOG = logging.getLogger(__name__)
@@ -47,6 +44,12 @@ class Declaration:
         self._again_s = math.inf
         self._repeats = 0
         self._is_refused = False
+        self._check = HandlerCheck(settings, self._parts)
+
+    def check(self, frames: bytes, at: Position, found: Whereabouts | None) -> None:
+        """Compare the code with the declarations in the log, until this replica has sent its own."""
+        if self._tag is None and found is not None:
+            self._check.read(frames, at, found)
 
     def turn(self, kernel: Kernel, now_s: float) -> None:
         """Declare, if there is news. The kernel must be that of the active version, at the end of the log."""
@@ -64,32 +67,6 @@ class Declaration:
         body = declaration_body(part, epoch=kernel.epoch, additions=additions)
         self._sent, self._again_s = state, math.inf
         self._tag = self._native.command(FrameKind.CLUSTER_VERSION, body, source_id=self._settings.service)
-
-    def check(self, frames: bytes, at: Position, found: Whereabouts | None) -> None:
-        """Look at a part of the log before the kernel does, until this replica has declared for the first time.
-
-        A replica without a snapshot reads its epoch from the beginning, and so meets the declarations of the others.
-
-        Raises:
-            ProblemError: This code lacks a handler that its version has declared in a strict epoch.
-        """
-        if self._tag is not None or found is None:
-            return
-        versions = {
-            one.number: LogVersion.read(one.version) for one in found.epochs if one.number in found.strict
-        }
-        for *_, name, fields in _native.find_records(frames, at=at, service=self._settings.service):
-            if (
-                name != "declared"
-                or fields["part"] != "service"
-                or (active := versions.get(fields["epoch"])) is None
-            ):
-                continue
-            if active.runner == self._settings.version and (own := self._parts.get(active.version)):
-                handled = {one.schema for one in own.current(Use.HANDLES)}
-                for entry in read_declaration(fields).current(Use.HANDLES):
-                    if entry.schema not in handled:
-                        raise _lost_handler(self._settings.name, active.version, entry)
 
     def on_leader(self) -> None:
         """Try again at a new leader, which may be of a newer release."""
@@ -111,14 +88,3 @@ class Declaration:
             level = logging.DEBUG if reply["refusal"] in _OF_OLD_LEADERS else logging.WARNING
             facts = {"why": reply.get("message")}
             _LOG.log(level, "the catalogue lacks the messages of this service", extra={"facts": facts})
-
-
-def _lost_handler(service: str, version: int, entry: Entry) -> ProblemError:
-    text = (
-        f"Version {version} of service {service} handles {entry.form.name} (schema {entry.schema}), but this code has "
-        "lost that handler, so these messages would get neither an answer nor a notice."
-    )
-    steps = (
-        Step(f"Start code with that handler. To remove it, deploy this code as a version above {version}."),
-    )
-    return ProblemError(Problem("handler_lost", text, {"service": service, "schema_id": entry.schema}, steps))

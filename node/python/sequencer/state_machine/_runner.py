@@ -13,9 +13,10 @@ from typing import TypeAlias
 import msgspec
 from msgspec.msgpack import Encoder
 
+from sequencer._interruptions import is_interruption
 from sequencer.state_machine import _guard
 from sequencer.state_machine._context import Reject
-from sequencer.state_machine._guard import LeakError
+from sequencer.state_machine._errors import HandlerTimeout, OutputRefused
 from sequencer.state_machine._query_rollback import Undoing
 from sequencer.state_machine._routes import Call, Decode, Method, Route
 from sequencer.state_machine._running_context import RunningContext
@@ -115,10 +116,10 @@ class Runner:
             except Reject as rejected:
                 self._note_doubtful(context)
                 context.emit(rejected.event)
-        except MemoryError:
-            # Memory does not run out at the same input on every replica.
-            raise
-        except (Exception, LeakError) as error:  # noqa: BLE001  # whatever it was, it is the answer
+        except BaseException as error:
+            # These do not happen at the same input on every replica. Whatever else it was, it is the answer.
+            if isinstance(error, MemoryError | HandlerTimeout | OutputRefused) or is_interruption(error):
+                raise
             self._note_doubtful(context)
             self._log_failure(method, error, context.position)
             context._truncate(count)
