@@ -101,7 +101,7 @@ class RunningContext(MachineContext):
         found = self._shared.schemas[struct] = (schema.schema_id, schema.version)
         try:
             decode = Decoder(struct).decode
-        except (TypeError, NameError):
+        except (TypeError, NameError, NotImplementedError):
             # Only a strict epoch decodes outputs, and then gets this error.
             return *found, lambda _: Decoder(struct), []
         return *found, decode, flat_fields(struct)
