@@ -120,6 +120,8 @@ class History(Player):
         """Restart one replica after the other with the newest image, for as long as they become ready."""
         for unit in self.site.of(service, self.active(service)):
             unit.process.stop()
+            # Without its conversion, a version cannot compute its state from the base again.
+            self.books.is_faulty |= unit.image.migration[0] == service
             unit.image = self.head
             self.site.start(unit)
             self.ground.run(2.0, lambda one=unit.process: one.is_ready or not one.is_running)
