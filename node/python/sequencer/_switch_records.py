@@ -291,7 +291,7 @@ def encode(record: Record) -> bytes:
     values = msgspec.structs.asdict(record)
     values.pop("is_strict", None)
     for name in values.keys() & {"text", "problem"}:
-        values[name] = values[name].encode(errors="replace")[:TEXT_BYTES_MAX].decode(errors="ignore")
+        values[name] = fitting_text(values[name])
     if isinstance(record, SwitchRecord):
         values["may_lose"] = ",".join(record.may_lose)
         values["schemas"] = b"".join(_SCHEMA_LIMIT.pack(*limit, 0) for limit in record.schemas)
@@ -305,6 +305,11 @@ def _decode(name: str, values: dict[str, Any]) -> Record:
     elif name == "withdrawal":
         values["is_withdrawn"] = bool(values["is_withdrawn"])
     return msgspec.convert(values, _TYPES[name])
+
+
+def fitting_text(text: str) -> str:
+    """Cut a text to the size that a field of a record holds."""
+    return text.encode(errors="replace")[:TEXT_BYTES_MAX].decode(errors="ignore")
 
 
 def read_records(frames: bytes, at: int, *, service: int) -> list[tuple[Position, Position, Record]]:

@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from sequencer import _native
 from sequencer._reader_records import READERS_CLUSTER_VERSION, reader_group
-from sequencer._switch_records import TEXT_BYTES_MAX
+from sequencer._switch_records import fitting_text
 from sequencer.client._driver import Driver
 from sequencer.client.refusals import ConnectionErrors, refusal_error
 from sequencer.errors import NotActiveError, RejectedError, SequencerError, SessionClosedError
@@ -193,7 +193,7 @@ class Facts:
             cursor=cursor,
             waiting_ns=waiting_ns,
             state=state,
-            problem=problem.encode(errors="replace")[:TEXT_BYTES_MAX].decode(errors="ignore"),
+            problem=fitting_text(problem),
             problem_at=problem_at,
             reads_archive=int(reads_archive),
             data=data,

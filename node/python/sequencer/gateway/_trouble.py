@@ -7,7 +7,7 @@ from typing import Final
 
 from sequencer import _native
 from sequencer._problems import Problem
-from sequencer._switch_records import TEXT_BYTES_MAX
+from sequencer._switch_records import fitting_text
 from sequencer.client import Client
 from sequencer.errors import SequencerError
 from sequencer.gateway._settings import GatewaySettings
@@ -35,14 +35,10 @@ async def keep_reporting(
                 schema_id=facts.get("schema_id", 0),
                 group=settings.group,
                 name=settings.name,
-                halt=_shortened(facts.get("why", "")),
-                save_failure=_shortened(save_failure),
+                halt=fitting_text(facts.get("why", "")),
+                save_failure=fitting_text(save_failure),
             )
             with contextlib.suppress(SequencerError):
                 if "refusal" in await client._facts().command(body):
                     await asyncio.sleep(_REFUSED_S)
         had_trouble = has_trouble
-
-
-def _shortened(text: str) -> str:
-    return text.encode(errors="replace")[:TEXT_BYTES_MAX].decode(errors="ignore")
