@@ -233,6 +233,7 @@ class Teller(Gateway):
         self._account = Path(config.said).stem
         self._in_log = 0
         self._sent = 0
+        self._role_epoch = 0
 
     def _say(self, what: str, **facts: Any) -> None:  # any JSON value
         self._said.write(json.dumps({"pid": os.getpid(), "what": what, **facts}) + "\n")
@@ -246,8 +247,9 @@ class Teller(Gateway):
             self._say("paid", number=value.number, epoch=self.link.role_epoch)
 
     def on_promote(self, role_epoch: int) -> None:
-        """Continue after the last payment of the previous gateway."""
-        self._sent = self._in_log
+        """Continue after the last payment of the previous gateway. In the same epoch, its own may be in flight."""
+        if role_epoch != self._role_epoch:
+            self._role_epoch, self._sent = role_epoch, self._in_log
         self._say("promoted", epoch=role_epoch)
 
     def on_demote(self, reason: DemoteReason) -> None:

@@ -261,7 +261,8 @@ class Gateway:
     def on_promote(self, role_epoch: int) -> None:
         """Called when the gateway becomes active.
 
-        It has read all messages that its predecessor published; no more of them will follow.
+        It has read all messages that its predecessor published; no more of them will follow. If `role_epoch` is the
+        same as at the last call, the gateway was only silent for a while, and its own messages may still be in flight.
         """
 
     def on_demote(self, reason: DemoteReason) -> None:
