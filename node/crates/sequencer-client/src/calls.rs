@@ -10,6 +10,7 @@
 //!    Outputs of other services are not followed: nothing would tell when they are complete, so the result would depend on timing.
 //! 7. An output without a schema is a notice or a failure. The caller gets it, but it is no part of a chain: that of a timer only shares the cause.
 //! 8. If an acknowledgement lacks the position, `position_search` finds it in the log.
+//! 9. A call outlasts the trim of its message if the client has read all that was trimmed behind it. The subscription then begins at the start of the log.
 //!
 //! Invariant: the caller gets each answer once and in the order of the log, and no end of a call before all of its answers, however often frames are read.
 //! Invariant: the subscription begins only while the session is open, so the leader has proved that its log contains the acknowledged messages.
@@ -81,6 +82,8 @@ struct Call {
     position: Option<Position>,
     /// Start of a frame that is not behind the message.
     floor: Position,
+    /// Start of the log, if a trim has removed the message; the client had read up to there.
+    resumes_at: Position,
     /// Position of the newest output that was read, with or without a schema.
     seen: Position,
     last_output: Option<Link>,
@@ -127,6 +130,10 @@ pub(crate) struct Calls {
     settled: u64,
     /// Position of the session's newest acknowledged message.
     acknowledged: Position,
+    /// Records with lower numbers are acknowledged.
+    admitted: u64,
+    /// The calls with numbers below the first value have got all of their outputs in front of the position.
+    read: (u64, Position),
     /// `None` if the client has no subscription, or one of the caller.
     reader: Option<Reader>,
     /// A call has asked for an early answer since the calls last had no subscription.
@@ -157,9 +164,16 @@ impl Calls {
             self.wants_early = true;
             self.reader.iter_mut().for_each(|reader| reader.is_stale = true);
         }
-        let (floor, seen) = (self.floor.max(self.acknowledged), Position::START);
-        let call =
-            Call { expected, deadline_ns, position: None, floor, seen, last_output: None, links: Vec::new() };
+        let call = Call {
+            expected,
+            deadline_ns,
+            position: None,
+            floor: self.floor.max(self.acknowledged),
+            resumes_at: Position::START,
+            seen: Position::START,
+            last_output: None,
+            links: Vec::new(),
+        };
         self.calls.insert(number, call);
         self.idle_since_ns = None;
     }
@@ -224,6 +238,10 @@ impl Calls {
             (&Event::Reached { position, .. }, Some(reader)) => {
                 reader.start = reader.start.or(Some(position));
                 self.floor = self.floor.max(position);
+                // A subscription that began again may not have come as far as the one before.
+                if !reader.is_stale && position >= self.read.1 {
+                    self.read = (self.admitted, position);
+                }
             }
             (&Event::SubscriptionEnded { reason, position }, Some(_)) => {
                 (self.reader, self.ask_ns) = (None, now_ns + ASK_AGAIN_NS);
@@ -236,6 +254,7 @@ impl Calls {
     fn on_admitted(&mut self, first: u64, sequence: u64, positions: Positions<'_>) {
         for (index, position) in (0..).zip(positions.iter()) {
             self.acknowledged = self.acknowledged.max(position);
+            self.admitted = self.admitted.max(first + index + 1);
             if position != Position::START {
                 self.place(first + index, position);
             } else if self.calls.contains_key(&(first + index)) {
@@ -336,12 +355,19 @@ impl Calls {
         if is_trimmed {
             self.search_behind(position);
         }
-        while let Some((&number, call)) = self.calls.first_key_value()
-            && match call.position {
-                Some(at) => !is_trimmed || at < position,
-                None => !is_trimmed && self.unplaced.contains_key(&number),
+        let mut lost = Vec::new();
+        for (&number, call) in &mut self.calls {
+            match call.position {
+                Some(at) if is_trimmed && at >= position => break,
+                Some(_) if is_trimmed && number < self.read.0 && position <= self.read.1 => {
+                    call.resumes_at = position;
+                }
+                Some(_) => lost.push(number),
+                None if !is_trimmed && self.unplaced.contains_key(&number) => lost.push(number),
+                None => {}
             }
-        {
+        }
+        for number in lost {
             self.end(number, CallEnd::Unreadable(reason), on_event);
         }
     }
@@ -378,6 +404,25 @@ impl Calls {
         self.calls.values().next()?.position
     }
 
+    /// Where the subscription has to begin for the oldest call, if that is acknowledged.
+    fn resume_position(&self) -> Option<Position> {
+        let call = self.calls.values().next()?;
+        Some(call.position?.max(call.resumes_at))
+    }
+
+    /// Returns the messages and outputs of calls in front of a subscription's start, each with the message at the start of its chain.
+    pub(crate) fn chains_before(&self, start: Position) -> Vec<(Position, Position)> {
+        // A search counts the messages that it reads, and delivers no answers.
+        let calls = self.calls.values().filter(|_| self.unplaced.is_empty());
+        let placed = calls.map_while(|call| Some((call.position.filter(|at| *at < start)?, &call.links)));
+        placed
+            .flat_map(|(origin, links)| {
+                let earlier = links.iter().copied().take_while(move |at| *at < start);
+                std::iter::once(origin).chain(earlier).map(move |at| (at, origin))
+            })
+            .collect()
+    }
+
     /// No call, present or future, has a message before this position.
     pub(crate) fn wanted_from(&self) -> Position {
         self.oldest().unwrap_or(self.acknowledged.advanced(1))
@@ -397,7 +442,7 @@ impl Calls {
             false => !self.is_searching(),
         };
         (is_missing && session.state == State::Open)
-            .then(|| (Reading::Begin(self.search_start().or(self.oldest())), self.ask_ns))
+            .then(|| (Reading::Begin(self.search_start().or(self.resume_position())), self.ask_ns))
     }
 
     /// Filter of the next subscription.

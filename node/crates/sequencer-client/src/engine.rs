@@ -345,6 +345,11 @@ impl Engine {
                 let &Session { id, opening, sent_end, .. } = self.session().expect("calls have a session");
                 self.subscribe_filtered(from, SubscribeAt::Leader, self.calls.filter(id))
                     .expect("an open session has an id");
+                if let Some(from) = from
+                    && let Some(selector) = self.subscription.as_mut().and_then(|held| held.selector.as_mut())
+                {
+                    selector.resume(self.calls.chains_before(from));
+                }
                 self.calls.on_subscribed(from, opening, sent_end);
             }
             Some((Reading::End, _)) => self.unsubscribe(),

@@ -44,6 +44,9 @@ pub(super) struct Stage {
     forgotten: u64,
     /// Number of positions that the node remembers from before an opening.
     pub(super) remembered: u64,
+    /// Start of the log, and the end of what the client has ever got.
+    trimmed: u64,
+    delivered: u64,
     /// Tag and position.
     pub(super) subscription: Option<(u32, u64)>,
     /// By service: the outputs that are not in the log yet, and the number of the others.
@@ -69,6 +72,8 @@ impl Stage {
             unacknowledged: VecDeque::new(),
             forgotten: 0,
             remembered: u64::MAX,
+            trimmed: 0,
+            delivered: 0,
             subscription: None,
             services: BTreeMap::new(),
         }
@@ -173,13 +178,17 @@ impl Stage {
 
     pub(super) fn deliver(&mut self, count: usize) {
         let Some((tag, from)) = self.subscription else { return };
+        if from < self.trimmed {
+            self.end_subscription(EndReason::Trimmed, self.trimmed);
+            return self.bench.pass(20);
+        }
         let first = self.bounds.binary_search(&from).expect("a frame begins there");
         let end = self.bounds[(first + count).min(self.bounds.len() - 1)];
         let (commit, frames) = (Position(self.log.len() as u64), &self.log[from as usize..end as usize]);
         let previous = if from == 0 { Term::NONE } else { TERM };
         let tell = Tell::Frames { from: Position(from), previous, commit, frames };
         self.bench.hear(Purpose::Leader, tag, &tell).expect("good frames");
-        self.subscription = Some((tag, end));
+        (self.subscription, self.delivered) = (Some((tag, end)), self.delivered.max(end));
     }
 
     pub(super) fn reconnect(&mut self) {
@@ -194,7 +203,7 @@ impl Stage {
 
     /// Delivers everything that is in the log.
     pub(super) fn settle(&mut self) {
-        for _ in 0..4 {
+        for _ in 0..6 {
             self.turn();
             self.deliver(0);
             while self.acknowledge() {}
@@ -233,6 +242,8 @@ enum Step {
     Emit(u32),
     Progress(u32),
     Reconnect,
+    /// Lets the client catch up, and trims all that it has read.
+    Trim,
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -247,6 +258,7 @@ fn step() -> impl Strategy<Value = Step> {
         8 => (7..9u32).prop_map(Step::Emit),
         2 => (7..9u32).prop_map(Step::Progress),
         2 => Just(Step::Reconnect),
+        1 => Just(Step::Trim),
     ]
 }
 
@@ -276,6 +288,10 @@ proptest! {
                 Step::Emit(service) => drop(stage.emit(service)),
                 Step::Progress(service) => stage.progress(service),
                 Step::Reconnect => stage.reconnect(),
+                Step::Trim => {
+                    stage.settle();
+                    stage.trimmed = stage.delivered;
+                }
             }
         }
         stage.settle();
@@ -386,11 +402,36 @@ fn a_call_ends_with_its_message_or_its_session() {
 }
 
 #[test]
-fn a_trim_ends_only_the_calls_in_front_of_it() {
+fn a_call_outlasts_the_trim_of_what_the_client_has_read() {
+    let mut stage = Stage::new();
+    stage.call((7, vec![ACCEPTED, ACCEPTED]), false, None);
+    stage.call((8, vec![ACCEPTED]), true, None);
+    stage.settle();
+    stage.emit(7);
+    stage.settle();
+    assert_eq!(stage.outcomes(), [answered(1, 0, false)]);
+    let start = stage.log.len() as u64;
+    stage.reconnect();
+    stage.turn();
+    stage.end_subscription(EndReason::Trimmed, start);
+    stage.emit(7);
+    stage.emit(8);
+    stage.progress(7);
+    stage.bench.pass(20);
+    stage.turn();
+    assert_eq!(stage.subscription.map(|(_, from)| from), Some(start));
+    stage.settle();
+    let passed = ended(1, Some(72), CallEnd::Passed { last_schema: Some(ACCEPTED) });
+    assert_eq!(stage.outcomes(), [answered(1, 1, false), answered(2, 0, true), passed]);
+}
+
+#[test]
+fn a_trim_of_unread_frames_ends_only_the_calls_in_front_of_it() {
     let mut stage = Stage::new();
     stage.call((7, vec![]), true, None);
     stage.call((8, vec![ACCEPTED]), true, None);
-    stage.settle();
+    stage.turn();
+    while stage.acknowledge() {}
     stage.reconnect();
     stage.turn();
     stage.end_subscription(EndReason::Trimmed, stage.positions[1]);

@@ -59,6 +59,14 @@ impl Selector {
         Self { filter, encoded, oldest, chains: VecDeque::new(), hidden_until, services: BTreeMap::new() }
     }
 
+    /// Lets a new subscription continue chains in front of its start, which may be trimmed. Each pair is the position of a message or an output, and
+    /// of the message at the start of its chain.
+    pub fn resume(&mut self, mut chains: Vec<(Position, Position)>) {
+        chains.sort_unstable();
+        self.oldest = chains.first().map_or(self.oldest, |(_, origin)| *origin);
+        self.chains = chains.into();
+    }
+
     /// Drops the session's messages before a position: their further outputs do not match. The position never decreases.
     pub fn forget_before(&mut self, position: Position) {
         self.oldest = self.oldest.max(position);
