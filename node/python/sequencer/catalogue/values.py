@@ -87,12 +87,17 @@ class Catalogue(Struct, frozen=True):
         owners: Registered schemas, by id.
         services: Names of all services, by id.
         cluster_version: Version of the cluster; 0 if its leader is of a release without a catalogue.
+        unknown: Services whose next messages no declaration describes, as `service NAME`: they are switching, or their
+            active version has declared nothing. A leader before release 0.4.0 names none.
+        position: Position of the newest declaration or switch; 0 from such a leader.
     """
 
     parts: tuple[Part, ...] = ()
     owners: dict[int, Owner] = {}
     services: dict[int, str] = {}
     cluster_version: int = 0
+    unknown: tuple[str, ...] = ()
+    position: int = 0
 
     def owner_name(self, schema: int) -> str | None:
         """Return `service NAME` or `clients`; None if the schema has no owner."""
@@ -173,11 +178,15 @@ def read_pages(pages: Iterable[Mapping[str, Any]]) -> Catalogue:
             Part(one["kind"], one["name"], tuple(_entries(one["entries"])), one["is_current"])
             for one in page["parts"]
         )
+        services = dict(page["services"])
         found = Catalogue(
             (*found.parts, *parts),
             {schema: Owner(version, service) for schema, version, service in page["schemas"]},
-            dict(page["services"]),
+            services,
             page["cluster_version"],
+            tuple(f"service {services[one]}" for one in page.get("unknown", ())),
+            # A change between two pages must make the whole answer look old.
+            found.position or page.get("position", 0),
         )
     return found
 

@@ -1,0 +1,164 @@
+"""Decides whether a program may become active beside the others.
+
+Invariant: each active program reads whatever any active program may send. A candidate is refused only for a break that
+it adds, so the code that the catalogue names may always start again.
+
+Clients declare nothing, and neither does a service in Rust; one that is switching has not declared its next version
+yet. They are all assumed to have today's forms: those of the code that the candidate replaces. Clients count only as
+senders, because their reading holds up nobody.
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+import msgspec
+from msgspec import Struct
+
+from sequencer.catalogue.compatibility import differences
+from sequencer.catalogue.values import READS, WRITES, Catalogue, Entry, Part, Use
+
+CLIENTS: Final = "clients"
+
+
+class Conflict(Struct, frozen=True, kw_only=True):
+    """A message that a reader may fail on, or misread. The candidate is the sender or the reader.
+
+    Attributes:
+        message: Name of the message.
+        version: Schema version in which it is sent.
+        sender: A program such as `service ledger`, or `clients`.
+        other: The one of both that is not the candidate, and so must change first.
+        field: Path of the field; empty if the reader lacks the whole version.
+        reason: Why the reader fails, as a clause.
+        is_newer: Whether the reader knows only lower versions.
+        is_assumed: Whether `other` has no declaration, so that it may well be ready.
+    """
+
+    schema: int
+    message: str
+    version: int
+    sender: str
+    reader: str
+    other: str
+    field: str = ""
+    reason: str
+    is_newer: bool = False
+    is_assumed: bool = False
+
+    @property
+    def text(self) -> str:
+        """The conflict as a sentence without a full stop."""
+        sends = f"{self.sender} may send" if self.sender == CLIENTS else f"{self.sender} sends"
+        doubt = "might" if self.is_assumed and self.other == self.reader else "would"
+        return f"{self.reader} {doubt} not read {self.message} as {sends} it: {self.reason}"
+
+    @property
+    def advice(self) -> str:
+        """Who must go first, as a sentence."""
+        if self.other == CLIENTS:
+            return f"Keep reading {self.message} as the active code does."
+        if self.is_assumed:
+            return f"The catalogue does not know the code of {self.other}. If that is switching, wait for it."
+        if self.other == self.reader:
+            return f"Deploy {self.reader} first, with code that reads the new {self.message}."
+        return f"Deploy {self.sender} first, with code that sends {self.message} in a form that both read."
+
+    @property
+    def consent(self) -> str:
+        """The name by which a person accepts the conflict."""
+        return f"{self.message} from {self.sender} to {self.reader}"
+
+
+def conflicts(candidate: Part, catalogue: Catalogue) -> list[Conflict]:
+    """Return the breaks that a program adds if it replaces the one of its name, or joins as a new one."""
+    deployed = deployed_as(candidate, catalogue)
+    known = set(map(_identity, _breaks(deployed, deployed, catalogue)))
+    found = {_identity(one): one for one in _breaks(candidate, deployed, catalogue)}
+    return [one for key, one in found.items() if key not in known]
+
+
+def deployed_as(candidate: Part, catalogue: Catalogue) -> Part:
+    """Return the last declaration of a candidate's program; one without entries for a new program."""
+    last = next((one for one in catalogue.parts if str(one) == str(candidate)), None)
+    is_running = last is not None and (last.is_current or str(last) in catalogue.unknown)
+    return Part(candidate.kind, candidate.name, last.entries if last and is_running else ())
+
+
+def activated(candidate: Part, catalogue: Catalogue) -> Catalogue:
+    """Return the catalogue in which a candidate is active, for the check of the next one. It has no past forms."""
+    others = tuple(one for one in catalogue.parts if str(one) != str(candidate))
+    owners = dict(catalogue.owners)
+    for entry in candidate.current(Use.FROM_CLIENTS):
+        if entry.schema in owners and owners[entry.schema].service is None:
+            owners[entry.schema] = owners[entry.schema]._replace(version=entry.version)
+    unknown = tuple(one for one in catalogue.unknown if one != str(candidate))
+    return msgspec.structs.replace(catalogue, parts=(*others, candidate), owners=owners, unknown=unknown)
+
+
+def unread(written: Entry, reader: Part) -> list[tuple[str, str]]:
+    """Return field and reason for each failure of a program on a message; none if it does not read the schema."""
+    own = {one.version: one.form for one in reader.current(READS) if one.schema == written.schema}
+    if not own:
+        return []
+    if written.version in own:
+        found = differences(written.form, own[written.version])
+        return [(one.field, f"`{one.field}` {one.text}") for one in found]
+    if written.version > max(own):
+        return [("", f"it knows only version {max(own)}, and not version {written.version}")]
+    return [("", f"it has no upcaster from version {written.version}")]
+
+
+def _identity(one: Conflict) -> tuple[object, ...]:
+    return one.schema, one.version, one.sender, one.reader, one.field, one.reason
+
+
+def _sent(part: Part, catalogue: Catalogue) -> list[Entry]:
+    return [one for one in part.current(WRITES) if catalogue.is_writer(part, one)]
+
+
+def _breaks(part: Part, deployed: Part, catalogue: Catalogue) -> Iterator[Conflict]:
+    """Yield all breaks between one program and the others."""
+    name, sent = str(part), _sent(part, catalogue)
+    unknown = [one for one in catalogue.unknown if one != name]
+    for other in catalogue.parts:
+        if str(other) != name and str(other) not in unknown:
+            yield from _between(sent, name, other, str(other), other=str(other))
+            yield from _between(_sent(other, catalogue), str(other), part, name, other=str(other))
+    # No service reads the answer to a query.
+    outputs = [one for one in _sent(deployed, catalogue) if one.uses & WRITES != Use.REPLIES]
+    todays_reader = Part(
+        part.kind, part.name, tuple(msgspec.structs.replace(one, uses=Use.HANDLES) for one in outputs)
+    )
+    for service in unknown:
+        yield from _between(sent, name, todays_reader, service, other=service, is_assumed=True)
+    for entry in deployed.current(Use.HANDLES):
+        sender, owner = catalogue.owner_name(entry.schema), catalogue.owners.get(entry.schema)
+        is_admitted = owner is not None and entry.version <= owner.version
+        # A gateway or reader sees the messages of clients, but it is the service that accepts them.
+        if (
+            sender is not None
+            and is_admitted
+            and (sender in unknown or (sender == CLIENTS and part.kind == "service"))
+        ):
+            yield from _between([entry], sender, part, name, other=sender, is_assumed=True)
+
+
+def _between(
+    sent: list[Entry], sender: str, reads: Part, reader: str, *, other: str, is_assumed: bool = False
+) -> Iterator[Conflict]:
+    for entry in sent:
+        for field, reason in unread(entry, reads):
+            yield Conflict(
+                schema=entry.schema,
+                message=entry.form.name,
+                version=entry.version,
+                sender=sender,
+                reader=reader,
+                other=other,
+                field=field,
+                reason=reason,
+                is_newer=all(
+                    one.version < entry.version for one in reads.current(READS) if one.schema == entry.schema
+                ),
+                is_assumed=is_assumed,
+            )
