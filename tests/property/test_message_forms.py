@@ -1,7 +1,8 @@
 """Forms of messages against `msgspec` itself.
 
 In: random message classes, random changes of them, and random values. Checked: a class that the rules call compatible
-decodes every value; a class that is built from a form accepts the same payloads as the original.
+decodes every value, and loses or changes none; a class that is built from a form accepts the same payloads as
+the original. Each field has an identity, which follows it through renamings and moves, and which no form contains.
 Real: classes, encoder and decoders. The generator here shares no code with the catalogue.
 """
 
@@ -11,7 +12,7 @@ import enum
 import uuid
 from collections import Counter
 from random import Random
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, NamedTuple
 
 import msgspec
 import pytest
@@ -33,8 +34,8 @@ def limited(kind, **limits):
 # Each family lists types that are easily changed into each other, with their values at the edges.
 FAMILIES = [
     [
-        (int, [-1, 0, 1, 2**63]),
-        (limited(int, ge=0), [0, 2**63]),
+        (int, [-1, 0, 1, 2**63 + 1]),
+        (limited(int, ge=0), [0, 2**53 + 1]),
         (limited(int, gt=0, lt=8), [1, 7]),
         (limited(int, ge=1, le=7), [1, 7]),
         (limited(int, multiple_of=7), [0, -7]),
@@ -69,6 +70,20 @@ FAMILIES = [
 FLAGS = ("array_like", "omit_defaults", "forbid_unknown_fields")
 
 
+class Slot(NamedTuple):
+    """A field. `default` is an index into the values of its type."""
+
+    identity: int
+    name: str
+    shape: tuple
+    default: int | None
+
+
+def slot(random, shape, name=None):
+    identity = random.getrandbits(48)
+    return Slot(identity, name or f"v{identity}", shape, random.choice([None, 0]))
+
+
 def scalar(random):
     family = random.randrange(len(FAMILIES))
     return "scalar", family, random.randrange(len(FAMILIES[family]))
@@ -76,7 +91,7 @@ def scalar(random):
 
 def record(random, depth, tags=(None, None, "a", 1)):
     names = random.sample("wxyz", random.randint(0, 3))
-    fields = tuple((name, any_shape(random, depth - 1), random.random() < 0.4) for name in names)
+    fields = tuple(slot(random, any_shape(random, depth - 1), name) for name in names)
     return "record", fields, frozenset(one for one in FLAGS if random.random() < 0.3), random.choice(tags)
 
 
@@ -96,20 +111,9 @@ def changed(random, shape):
     kind = shape[0]
     if kind == "record":
         _, fields, flags, tag = shape
-        how = random.choice(["inner"] * 6 + ["add", "remove", "default", "order", "flag", "tag"])
-        at = random.randrange(len(fields) or 1)
-        if how == "add" or not fields:
-            fields += (("v", scalar(random), random.random() < 0.5),)
-        elif how in ("inner", "default"):
-            name, inner, has_default = fields[at]
-            one = (
-                (name, changed(random, inner), has_default)
-                if how == "inner"
-                else (name, inner, not has_default)
-            )
-            fields = (*fields[:at], one, *fields[at + 1 :])
-        elif how in ("remove", "order"):
-            fields = fields[::-1] if how == "order" else fields[:at] + fields[at + 1 :]
+        how = random.choice(["fields"] * 14 + ["flag", "tag"])
+        if how == "fields":
+            fields = changed_fields(random, list(fields))
         elif how == "flag":
             flags ^= {random.choice(FLAGS)}
         else:
@@ -121,6 +125,31 @@ def changed(random, shape):
     if kind == "scalar":
         return kind, shape[1], random.randrange(len(FAMILIES[shape[1]]))
     return (*shape[:-1], changed(random, shape[-1]))
+
+
+def changed_fields(random, fields):
+    how = random.choice(["inner"] * 6 + ["add", "add", "remove", "default", "order", "rename", "move"])
+    if how == "add" or not fields:
+        fields.insert(random.choice([0, len(fields)]), slot(random, scalar(random)))
+        return tuple(fields)
+    one = fields[at := random.randrange(len(fields))]
+    nested = [index for index, it in enumerate(fields) if it.shape[0] == "record" and index != at]
+    renamed = one._replace(name=f"r{random.getrandbits(48)}", default=random.choice([one.default, 0]))
+    if how == "inner":
+        fields[at] = one._replace(shape=changed(random, one.shape))
+    elif how == "default":
+        fields[at] = one._replace(default=random.choice([it for it in (None, 0, -1) if it != one.default]))
+    elif how == "order":
+        fields.reverse()
+    elif how == "remove":
+        del fields[at]
+    elif how == "move" and nested:
+        kind, inner, *rest = fields[nested[0]].shape
+        fields[nested[0]] = fields[nested[0]]._replace(shape=(kind, (*inner, renamed), *rest))
+        del fields[at]
+    else:
+        fields[at] = renamed
+    return tuple(fields)
 
 
 def realize(shape):
@@ -148,23 +177,21 @@ def realize(shape):
 
 
 def realize_record(fields, flags, tag):
-    realized = [realize(inner) for _, inner, _ in fields]
-    specs = [
-        (
-            name,
-            kind,
-            msgspec.field(default_factory=lambda one=values[0]: one)
-            if isinstance(values[0], list | dict | msgspec.Struct)
-            else values[0],
-        )
-        if has_default
-        else (name, kind)
-        for (name, _, has_default), (kind, values) in zip(fields, realized, strict=True)
-    ]
+    realized = [realize(one.shape) for one in fields]
+    specs, defaults = [], {}
+    for one, (kind, values) in zip(fields, realized, strict=True):
+        if one.default is None:
+            specs.append((one.name, kind))
+            continue
+        default = defaults[one.identity] = values[one.default]
+        if isinstance(default, list | dict | msgspec.Struct):
+            default = msgspec.field(default_factory=lambda it=default: it)
+        specs.append((one.name, kind, default))
+    facts = {"names": {one.identity: one.name for one in fields}, "defaults": defaults}
     struct = msgspec.defstruct(
-        "Thing", specs, kw_only=True, frozen=True, tag=tag, **dict.fromkeys(flags, True)
+        "Thing", specs, kw_only=True, frozen=True, tag=tag, namespace=facts, **dict.fromkeys(flags, True)
     )
-    names = [one[0] for one in fields]
+    names = [one.name for one in fields]
     return struct, [
         struct(**dict(zip(names, row, strict=True))) for row in rows([one for _, one in realized])
     ]
@@ -184,6 +211,36 @@ def decodes(struct, payload):
     return True
 
 
+def by_identity(struct):
+    """Return the values of a struct's fields, and of those of the structs that are its fields."""
+    found = {identity: getattr(struct, name) for identity, name in struct.names.items()}
+    for value in [*found.values()]:
+        found |= by_identity(value) if isinstance(value, msgspec.Struct) else {}
+    return found
+
+
+def is_intact(sent, got):
+    """Return whether each field of both sides has kept its value and its default, and no other field has got one."""
+    if isinstance(sent, msgspec.Struct) and isinstance(got, msgspec.Struct):
+        old, new = by_identity(sent), by_identity(got)
+        # Forms cannot tell what a function returns.
+        plain = {
+            key: it for key, it in got.defaults.items() if not isinstance(it, list | dict | msgspec.Struct)
+        }
+        return (
+            all(is_intact(old[key], new[key]) for key in old.keys() & new.keys())
+            and all(is_intact(sent.defaults[key], plain[key]) for key in sent.defaults.keys() & plain.keys())
+            and all(
+                key in got.defaults and new[key] == got.defaults[key] for key in got.names.keys() - old.keys()
+            )
+        )
+    if isinstance(sent, dict) and isinstance(got, dict):
+        return sent.keys() == got.keys() and all(is_intact(sent[key], got[key]) for key in sent)
+    if isinstance(sent, list | tuple) and isinstance(got, list | tuple):
+        return len(sent) == len(got) and all(map(is_intact, sent, got))
+    return sent == got or msgspec.msgpack.encode(sent) == msgspec.msgpack.encode(got)
+
+
 def compare(shape, other):
     """Check one pair of shapes, and return what the rules and `msgspec` have said."""
     try:
@@ -197,18 +254,25 @@ def compare(shape, other):
     assert differences(form, msgspec.structs.replace(form, records=form.records | {"": form.root})) == []
     built, accepted = build_class(form), [decodes(reader, one) for one in payloads]
     assert [decodes(built, one) for one in payloads] == accepted, other
-    if all(one.is_silent for one in differences(describe(writer), form)):
-        assert all(accepted), (shape, other)
-        return "compatible"
-    return "cautious" if all(accepted) else "broken"
+    found = differences(describe(writer), form)
+    if not all(accepted):
+        assert not all(one.is_silent for one in found), (shape, other)
+        return "broken"
+    decoded = [[msgspec.msgpack.decode(one, type=it) for it in (writer, reader)] for one in payloads]
+    if not all(is_intact(*one) for one in decoded):
+        assert found, (shape, other)
+        return "lossy"
+    return "cautious" if found else "compatible"
 
 
 @pytest.mark.parametrize("pairs", [300, pytest.param(20_000, marks=pytest.mark.soak)])
-def test_a_compatible_class_decodes_everything_and_a_built_one_decodes_the_same(pairs):
+def test_a_compatible_class_keeps_every_value_and_a_built_one_decodes_the_same(pairs):
     results = Counter()
     for random in map(Random, range(pairs)):
         shape = record(random, 3)
         other = changed(random, shape)
+        other = changed(random, other) if random.random() < 0.4 else other
         results.update([compare(shape, other), compare(other, shape)])
     # Rules that refused every change would pass the checks above.
     assert min(results["compatible"], results["broken"]) > 3 * results["cautious"], results
+    assert results["lossy"] > pairs / 20, results

@@ -112,11 +112,26 @@ def test_a_damaged_form_is_none(text):
     assert read_form(text) is None
 
 
+def test_the_text_has_the_members_of_a_long_enum_once_and_the_text_of_a_release_means_the_same():
+    codes = enum.Enum("Code", {f"C{n}": f"C{n}" for n in range(200)})
+    described = form(("x", list[codes] | None), ("side", Side))
+    released = msgspec.json.encode(described).decode()
+    assert (described.to_text().count('"C199"'), released.count('"C199"')) == (1, 2)
+    assert read_form(described.to_text()) == read_form(released) == described
+    assert describe(Order).to_text() == msgspec.json.encode(describe(Order)).decode()
+
+
 def form(*fields, **options):
     return describe(defstruct("M", fields, **options))
 
 
+def nested(*fields):
+    inner = defstruct("Inner", fields, frozen=True)
+    return "inner", inner, inner()
+
+
 X, Y = ("x", int), ("y", int)
+RENAMED = "is not written, and `M.x` is not read: a renamed field would lose its value"
 ARRAY = {"array_like": True}
 
 
@@ -127,13 +142,33 @@ ARRAY = {"array_like": True}
         (form(X, Y), form(Y), None),
         (form(X, Y), form(Y, X), None),
         (form(X, **ARRAY), form(X, (*Y, 0), **ARRAY), None),
-        (form(X, **ARRAY), form(Y, **ARRAY), None),
-        (form(X), form(("x", float | None)), None),
+        (form(X, **ARRAY), form((*Y, msgspec.field(name="x")), **ARRAY), None),
+        (form(X), form((*Y, msgspec.field(name="x"))), None),
+        (form(("x", Annotated[int, msgspec.Meta(ge=0, lt=2**53)])), form(("x", float | None)), None),
+        (form((*X, 0)), form(("x", Decimal, Decimal(0))), None),
+        (form((*X, 0)), form(X), None),
+        (form(X), form((*X, 5)), None),
+        (form(nested((*X, 0))), form(nested((*X, 0), (*Y, 0))), None),
         (form(("x", Side)), form(("x", str)), None),
         (form(("x", Card)), form(("x", Card | Cash)), None),
         (form(("x", list[int])), form(("x", tuple[int, ...])), None),
         (form(X), form(X, Y), "M.y is required, but not written"),
-        (form(X), form((*Y, 0)), "M.y is written as `x`, so it would always have its default"),
+        (form(X), form((*Y, 0)), f"M.y {RENAMED}"),
+        (form(X), form(("y", int | None, None)), f"M.y {RENAMED}"),
+        (form(X), form(("note", str, ""), (*Y, 0)), f"M.note {RENAMED}"),
+        (form(X, nested()), form(nested((*X, 0))), f"M.inner.x {RENAMED}"),
+        (form((*X, 0)), form((*X, 1)), "M.x has another default than 0"),
+        (form(X, **ARRAY), form(Y, **ARRAY), "M.y has the place in the array where `x` is written"),
+        (
+            form(X, Y),
+            form((*X, msgspec.field(name="y")), (*Y, msgspec.field(name="x"))),
+            "M is written as 'x' for x, but read as y",
+        ),
+        (
+            form(X),
+            form(("x", float | Decimal)),
+            "M.x is written as int, but read as float, which rounds numbers beyond 2**53",
+        ),
         (form(X, Y, **ARRAY), form(Y, X, **ARRAY), "M.y has the place in the array where `x` is written"),
         (form(X), form(X, **ARRAY), "M is written as a map, but read as an array"),
         (
@@ -145,7 +180,7 @@ ARRAY = {"array_like": True}
         (
             form((*X, 0), omit_defaults=True),
             form((*X, 1)),
-            "M.x has another default than 0, which is not written",
+            "M.x has another default than 0",
         ),
         (form(("x", int | UnsetType, UNSET)), form(X), "M.x is required, but not always written"),
         (form(("x", int | None)), form(X), "M.x is written as None, but read as int"),

@@ -1,20 +1,25 @@
 """Decides whether a class of one form reads everything that a class of another form writes.
 
-Invariant: if `differences` finds none, `msgspec` decodes every valid message of the writer as a message of the reader.
+Invariant: if `differences` finds none, `msgspec` decodes every valid message of the writer as a message of the reader,
+each field of both classes keeps its value, and the reader either ignores fields or fills in defaults, but never both.
 The converse does not hold: a change of type counts even where the bytes happen to fit, such as a date read as text.
 
-Some differences are silent: the payload is decoded, but a value gets lost, lands in another field, or
-changes its meaning.
+Some differences are silent: the payload is decoded, but a value may get lost, land in another field, or change its
+meaning. Forms cannot tell a renamed or moved field from one that was removed while another was added, so both count.
+A changed default counts even if the writer writes the field, because the log may hold frames from before the field.
 """
 
+import operator
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
+import msgspec
 from msgspec import UNSET
 
+from sequencer.catalogue.classes import build_class
 from sequencer.catalogue.forms import Field, Form, Record, Shape, shape_text
 
-_WIDER: Final = frozenset({("int", "float"), ("int", "decimal")})
+_EXACT_IN_FLOAT: Final = Shape("int", limits={"ge": -(2**53), "le": 2**53})
 _KINDS: Final = {bool: "bool", int: "int", str: "str", type(None): "none"}
 
 
@@ -35,13 +40,24 @@ def differences(written: Form, read: Form) -> list[Difference]:
     """Return the reasons why a class of the form `read` does not read all messages of the form `written`."""
     if written == read:
         return []
-    return list(dict.fromkeys(_Comparison(written, read).records(written.name, read.name, read.name)))
+    comparison = _Comparison(written, read)
+    found = list(comparison.records(written.name, read.name, read.name))
+    return list(dict.fromkeys((*found, *comparison.renamed())))
 
 
 class _Comparison:
     def __init__(self, written: Form, read: Form) -> None:
         self._written, self._read = written, read
         self._seen: set[tuple[str, str]] = set()
+        self._ignored: dict[str, Shape] = {}
+        self._defaulted: dict[str, Shape] = {}
+
+    def renamed(self) -> Iterator[Difference]:
+        """Find the fields that may have got another name or place. `records` must have run."""
+        for path, shape in self._defaulted.items() if self._ignored else ():
+            former = min(self._ignored, key=lambda one: self._ignored[one] != shape)
+            text = f"is not written, and `{former}` is not read: a renamed field would lose its value"
+            yield Difference(path, text, True)
 
     def records(self, written_name: str, read_name: str, path: str) -> Iterator[Difference]:
         if (written_name, read_name) in self._seen:
@@ -62,24 +78,44 @@ class _Comparison:
 
     def _fields(self, written: Record, read: Record, path: str) -> Iterator[Difference]:
         sent, wanted = _by_place(written), _by_place(read)
-        names = {one.name for one in written.fields} & {one.name for one in read.fields}
         for place, field in wanted.items():
             here, source = f"{path}.{field.name}", sent.get(place)
-            if source is None:
-                yield from _missing(field, written, read, here)
-                continue
-            if source.name != field.name and names & {source.name, field.name}:
-                yield Difference(here, f"has the place in the array where `{source.name}` is written", True)
-            if source.may_be_absent and not field.is_optional:
-                yield Difference(here, "is required, but not always written")
-            elif source.may_be_absent and source.default is not UNSET and source.default != field.default:
-                yield Difference(
-                    here, f"has another default than {source.default!r}, which is not written", True
-                )
-            yield from self.shapes(source.shape, field.shape, here)
+            if source is None and field.is_optional:
+                self._defaulted[here] = field.shape
+            elif source is None:
+                yield Difference(here, "is required, but not written")
+            else:
+                yield from self._field(source, field, here)
+        yield from _swapped(_attributes(written), _attributes(read), path)
         for place, field in sent.items():
             if place not in wanted and (read.is_closed or place == read.tag_field):
                 yield Difference(f"{path}.{field.name}", "is written, but the class forbids such a field")
+            elif place not in wanted:
+                self._ignored[f"{path}.{field.name}"] = field.shape
+
+    def _field(self, written: Field, read: Field, path: str) -> Iterator[Difference]:
+        if written.name != read.name and _attribute(written) != _attribute(read):
+            yield Difference(path, f"has the place in the array where `{written.name}` is written", True)
+        if written.may_be_absent and not read.is_optional:
+            yield Difference(path, "is required, but not always written")
+        yield from self.shapes(written.shape, read.shape, path)
+        if written.is_optional and read.is_optional and not self._has_default(read, written.default):
+            former = "the writer" if written.default is UNSET else repr(written.default)
+            yield Difference(path, f"has another default than {former}", True)
+
+    def _has_default(self, field: Field, default: object) -> bool:
+        """Return whether the reader takes a default for its own, as `Decimal(0)` for 0."""
+        if default == field.default or UNSET in (default, field.default):
+            return bool(default == field.default)
+        name = f"{self._read.name}_default"
+        holder = build_class(Form(name, self._read.records | {name: Record((Field("it", field.shape),))}))
+        texts = (msgspec.json.encode({"it": one}) for one in (default, field.default))
+        try:
+            return holder is not None and operator.eq(
+                *(msgspec.json.decode(one, type=holder) for one in texts)
+            )
+        except (msgspec.MsgspecError, TypeError):
+            return False
 
     def shapes(self, written: Shape, read: Shape, path: str) -> Iterator[Difference]:
         if read.kind in ("any", "raw"):
@@ -105,10 +141,11 @@ class _Comparison:
         elif written.kind == "record":
             yield from self.records(written.name, member.name, path)
         else:
-            if not _is_within(written, member):
-                yield Difference(
-                    path, f"is written as {shape_text(written)}, but read as {shape_text(member)}"
-                )
+            text = f"is written as {shape_text(written)}, but read as {shape_text(member)}"
+            if not _is_within(written, member) or written.name != member.name:
+                yield Difference(path, text)
+            elif (written.kind, member.kind) == ("int", "float") and not _is_within(written, _EXACT_IN_FLOAT):
+                yield Difference(path, f"{text}, which rounds numbers beyond 2**53", True)
             for index, (one, other) in enumerate(zip(written.of, member.of, strict=True)):
                 step = {"tuple": f"[{index}]", "dict": ("[key]", "[]")[index % 2]}.get(written.kind, "[]")
                 yield from self.shapes(one, other, path + step)
@@ -134,7 +171,8 @@ class _Comparison:
             return same[0]
         # An enum of ints takes all ints of its union.
         has_ints = any(type(value) is int for one in members for value in one.values)
-        return next((one for one in members if (written.kind, one.kind) in _WIDER and not has_ints), None)
+        wider = ("float", "decimal") if written.kind == "int" and not has_ints else ()
+        return next((one for kind in wider for one in members if one.kind == kind), None)
 
 
 def _classes_by_tag(shape: Shape, form: Form) -> dict[object, str]:
@@ -143,7 +181,7 @@ def _classes_by_tag(shape: Shape, form: Form) -> dict[object, str]:
 
 
 def _swapped(written: Mapping[object, str], read: Mapping[object, str], path: str) -> Iterator[Difference]:
-    """Find values of an enum, or tags, that stand for another member. A name that is only replaced is harmless."""
+    """Find values of an enum, tags or keys that stand for another member. A name that is only replaced is harmless."""
     kept = set(written.values()) & set(read.values())
     for value, name in written.items():
         if read.get(value, name) != name and kept & {name, read[value]}:
@@ -171,14 +209,12 @@ def _by_place(record: Record) -> dict[int | str, Field]:
     return {index if record.is_array else one.name: one for index, one in enumerate(record.fields)}
 
 
-def _missing(field: Field, written: Record, read: Record, path: str) -> Iterator[Difference]:
-    if not field.is_optional:
-        yield Difference(path, "is required, but not written")
-        return
-    # A new name for a field with a default: each reader would get the default.
-    former = written.fields[read.fields.index(field) :][:1]
-    if former and former[0].shape == field.shape and all(one.name != former[0].name for one in read.fields):
-        yield Difference(path, f"is written as `{former[0].name}`, so it would always have its default", True)
+def _attribute(field: Field) -> str:
+    return field.attribute or field.name
+
+
+def _attributes(record: Record) -> dict[object, str]:
+    return {one.name: _attribute(one) for one in record.fields}
 
 
 def _has_value(read: Shape, value: bool | int | str | None) -> bool:

@@ -2,16 +2,22 @@
 
 A form has everything that decides which payloads a class decodes, except its own code, such as `__post_init__`. It has
 no module names and no docstrings, so equal classes give equal text in every process.
+
+The text of a long enum whose members are named like their values, such as currencies, lists them only once: as a
+literal with a name. Release 0.3.0 decodes the same payloads with that, and `read_form` makes it an enum again. Forms
+share nothing with each other, because that release reads each one alone.
 """
 
 import enum
 import json
+from collections.abc import Callable
 from functools import cache
 from typing import Any, Final
 
 import msgspec
 from msgspec import UNSET, Struct
 from msgspec import inspect as types
+from msgspec.structs import replace
 
 SCALARS: Final = {
     types.AnyType: "any",
@@ -35,6 +41,8 @@ SCALARS: Final = {
 LIMITS: Final = ("gt", "ge", "lt", "le", "multiple_of", "pattern", "min_length", "max_length", "tz")
 _RECORDS: Final = (types.StructType, types.DataclassType, types.TypedDictType, types.NamedTupleType)
 _PURE_FACTORIES: Final = (list, dict, tuple, set, frozenset, bytearray)
+_LONG_ENUM: Final = 32
+"""Shorter enums keep the text of release 0.3.0, so that an upgrade adds no form to the catalogue."""
 
 
 class Shape(Struct, frozen=True, omit_defaults=True):
@@ -104,14 +112,37 @@ class Form(Struct, frozen=True):
 
     def to_text(self) -> str:
         """Encode the form as JSON in printable ASCII."""
-        return json.dumps(msgspec.to_builtins(self), separators=(",", ":"))
+        return json.dumps(msgspec.to_builtins(_with_shapes(self, _shortened)), separators=(",", ":"))
+
+
+def _with_shapes(form: Form, change: Callable[[Shape], Shape]) -> Form:
+    """Return the form with a function applied to each shape, the inner ones first."""
+
+    def changed(shape: Shape) -> Shape:
+        return change(replace(shape, of=tuple(map(changed, shape.of))))
+
+    records = {
+        name: replace(record, fields=tuple(replace(one, shape=changed(one.shape)) for one in record.fields))
+        for name, record in form.records.items()
+    }
+    return Form(form.name, records)
+
+
+def _shortened(shape: Shape) -> Shape:
+    is_repeated = shape.kind == "enum" and len(shape.values) >= _LONG_ENUM and shape.members == shape.values
+    return replace(shape, kind="literal", members=()) if is_repeated else shape
+
+
+def _lengthened(shape: Shape) -> Shape:
+    is_enum = shape.kind == "literal" and shape.name
+    return replace(shape, kind="enum", members=tuple(map(str, shape.values))) if is_enum else shape
 
 
 @cache
 def read_form(text: str) -> Form | None:
     """Decode a form; None if the text is none that this release understands."""
     try:
-        form = msgspec.json.decode(text, type=Form)
+        form = _with_shapes(msgspec.json.decode(text, type=Form), _lengthened)
     except (msgspec.MsgspecError, RecursionError):
         return None
     return form if is_complete(form) else None
