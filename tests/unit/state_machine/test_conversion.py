@@ -17,6 +17,7 @@ from sequencer.errors import CorruptionError, UnsupportedError
 from sequencer.state_machine import HandoverError, Kernel, StateMachine, migrates
 from sequencer.state_machine.exports import compare_way_back, read_export
 from sequencer.state_machine.versions import LogVersion
+from sequencer.testing import MemoryLog
 
 BIG = 2**70
 """Only the exact form can hold it."""
@@ -426,3 +427,40 @@ def test_an_export_serves_only_its_service_and_version_and_shows_damage():
         damaged = data[:at] + bytes([data[at] ^ 0x80]) + data[at + 1 :]
         with pytest.raises((CorruptionError, UnsupportedError)):
             Kernel.continue_from(damaged, books, epoch=2, service=1, version=2)
+
+
+def with_bonus(
+    *fields, make=msgspec.defstruct, change=lambda it: setattr(it, "cents", it.cents + 5), **options
+):
+    return make("Account", [("cents", int), *fields], namespace={"__post_init__": change}, **options)
+
+
+@pytest.mark.parametrize(
+    ("new", "lost"),
+    [
+        (with_bonus(), True),
+        (with_bonus(("held", int, 0)), True),
+        (with_bonus(make=dataclasses.make_dataclass), True),
+        (with_bonus(change=lambda it: None), False),
+        (with_bonus(("held", int, 0), change=lambda it: setattr(it, "held", it.cents)), False),
+    ],
+)
+@pytest.mark.parametrize("other", [1, BIG])
+def test_a_value_that_a_new_post_init_changes_is_named_as_lost(new, lost, other):
+    books = (machine(tuple[int, dict[str, one]], lambda: (0, {})) for one in (Account, new))
+    continued, names = switch(*books, {"x": (other, {"ann": Account(100)})})
+    assert names == ["Books.x.cents (changed by __post_init__)"] * lost
+    assert lost or continued.x[1]["ann"].cents == 100
+
+
+def test_a_post_init_that_both_versions_have_changes_nothing():
+    old, new = with_bonus(), with_bonus(("held", int, 0))
+    continued, lost = switch(machine(list[old], list), machine(list[new], list), {"x": [old(100)]})
+    assert (continued.x[0].cents, lost) == (105, [])
+
+
+def test_a_test_refuses_an_upgrade_whose_post_init_changes_saved_values():
+    log, new = MemoryLog(), with_bonus()
+    books = log.start(machine(list[Account], lambda: [Account(100)]))
+    with pytest.raises(HandoverError, match=r"Books\.x\.cents"):
+        log.upgrade(books, machine(list[new], list))

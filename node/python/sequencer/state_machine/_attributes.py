@@ -24,6 +24,7 @@ from sequencer.state_machine._outline import (
     versions_of,
 )
 from sequencer.state_machine._plain_form import UNSAVABLE, UNWRITABLE, encode_plain
+from sequencer.state_machine._post_init import WatchingForm, has_post_init, rewritten
 from sequencer.state_machine._round_trip import ATOMS, UNKNOWN, shapes_in
 from sequencer.state_machine._state import Kept, StateCodec, is_empty
 from sequencer.state_machine._unions import is_blank
@@ -130,7 +131,7 @@ class Decoded(NamedTuple):
 
     found: Any
     lost: list[str]
-    """Filled fields that the type of that version lacks, as `.field`."""
+    """Filled fields that the type of that version lacks, as `.field`, and those that `_post_init` finds."""
 
 
 def live_attributes(codec: StateCodec, machine: StateMachine) -> dict[str, LiveAttribute]:
@@ -162,7 +163,7 @@ def decode_attribute(attribute: Attribute, codec: StateCodec, name: str, like: o
     """Decode an attribute by the type that a codec declares for it. The result shares nothing with the attribute.
 
     Invariant: the value keeps its meaning and is an instance of the declared type, or this is an error. Each filled
-    field that it loses is named.
+    field that it loses is named, and so is each one that a `__post_init__` changes.
 
     Args:
         like: Value that `__init__` assigns.
@@ -183,8 +184,11 @@ def decode_attribute(attribute: Attribute, codec: StateCodec, name: str, like: o
         try:
             if not is_exact:
                 found = codec.plain_decoder(name).decode(data)
+                lost += rewritten(bytes(data), found) if facts is not None and has_post_init(shape) else []
                 return Decoded(found if codec.has_hooks else restored(found, like), lost)
-            found = ExactForm(shape, replaced=() if facts is None else facts.classes).read(bytes(data), like)
+            form = WatchingForm(shape, () if facts is None else facts.classes)
+            found = form.read(bytes(data), like)
+            lost += form.rewritten
             # With an equal type, a value that did not fit the declaration before need not fit it now.
             if facts is None or facts.type == describe(shape) or not (why := misfit(shape, [found])):
                 return Decoded(found, lost)

@@ -5,6 +5,7 @@
    until the method has replaced each such message.
 2. That method gets the attributes of the lower version in `before`, whose annotation declares their types.
 3. An attribute or a field that holds something, and that neither the continuing version nor the method takes, is lost.
+   So is a value that a `__post_init__` changes while it is decoded.
 4. On the way down, the higher version converts the result up again. An attribute that comes back changed is lost as
    well. One that comes back equal without being passed on is derived from others, so dropping it is no loss.
 
@@ -31,6 +32,7 @@ from sequencer.state_machine._guard import LeakError
 from sequencer.state_machine._instance_check import misfit
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._outline import built_in_type, compare_versions, describe, message_versions
+from sequencer.state_machine._post_init import REWRITTEN
 from sequencer.state_machine._round_trip import ATOMS
 from sequencer.state_machine._state import StateCodec, declared_types, is_empty
 
@@ -181,6 +183,7 @@ def convert(state: MachineState, codec: StateCodec, migration: Migration | None)
     touched: dict[str, Attribute] = {}
     fields: dict[str, list[str]] = {}
     deleted, used = set(state.deleted), set[str]()
+    seen: dict[str, list[str]] = {}
     if migration is not None:
         own = Draft(codec, unchanged, is_target=True)
         old = _codec_for(migration.shape, _assumed_types(state.attributes, codec))
@@ -191,7 +194,7 @@ def convert(state: MachineState, codec: StateCodec, migration: Migration | None)
             for name, it in own.touched().items()
             if codec.may_have(name)
         }
-        unchanged, used = own.pending, before.read
+        unchanged, used, seen = own.pending, before.read, before.lost
         fields = {name: lost for name, lost in own.lost.items() if name not in own.assigned}
         deleted = (deleted | set(codec.deleted(own.machine))) - touched.keys()
     machine = codec.cls()
@@ -218,6 +221,9 @@ def convert(state: MachineState, codec: StateCodec, migration: Migration | None)
             assign(codec, machine, name, found)
     lost = [name for name in dropped - used if not state.attributes[name].facts.is_initial]
     lost += [name + field for name in fields.keys() - used for field in fields[name]]
+    # The method may have taken a dropped field, but it cannot have known that a value was rewritten.
+    decoded = (*fields.items(), *seen.items())
+    lost += [name + field for name, found in decoded for field in found if field.endswith(REWRITTEN)]
     return Converted(machine, unchanged, [f"{state.name}.{name}" for name in lost])
 
 

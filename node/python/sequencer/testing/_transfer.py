@@ -5,6 +5,7 @@ from collections.abc import Sequence
 
 from sequencer.state_machine import HandoverError, Input, Kernel, StateMachine
 from sequencer.state_machine._conversion import declares_shapes
+from sequencer.state_machine._post_init import REWRITTEN
 from sequencer.state_machine.exports import Continued
 from sequencer.state_machine.inputs import AT
 from sequencer.state_machine.state_differences import state_differences
@@ -30,7 +31,7 @@ def transfer(
         The new replicas, and what the conversion has lost.
 
     Raises:
-        HandoverError: The version cannot continue the state.
+        HandoverError: The version cannot continue the state, or a `__post_init__` of it would change saved values.
         ReplayMismatchError: The replicas have converted the state differently.
     """
     source = old.kernels[0]
@@ -65,6 +66,12 @@ def transfer(
         continued = convert(has_old_code=True)
         warnings.warn(f"on a cluster, this switch works only with --previous: {error}", stacklevel=4)
     first = continued[0]
+    if changed := [one.removesuffix(REWRITTEN) for one in first.lost if one.endswith(REWRITTEN)]:
+        raise HandoverError(
+            f"version {version} would change {', '.join(changed)}, because `__post_init__` runs on each saved record; "
+            "change values in handlers, or in a method that is marked with `@migrates`",
+            position=source.position,
+        )
     for other in continued[1:]:
         if other.digest != first.digest:
             found = "; ".join(state_differences(other.kernel.state_parts(), first.kernel.state_parts()))
