@@ -242,12 +242,17 @@ class OperatedCluster:
 
 def new_cluster(namespace: Namespace, name: str = "main", **spec: Any) -> OperatedCluster:  # noqa: ANN401
     """Apply a small cluster, and wait until it is ready."""
+    apply_cluster(namespace, name, **spec).wait_for("Ready")
+    return OperatedCluster(namespace, name)
+
+
+def apply_cluster(namespace: Namespace, name: str, **spec: Any) -> Resource:  # noqa: ANN401
+    """Apply a small cluster."""
     resource = Resource(namespace, KIND, name)
     # Clusters that tests create at the same moment would choose the same ports.
     link = 21000 + 2 * (zlib.crc32(f"{namespace.name}/{name}".encode()) % 4000)
     resource.apply(SMALL | {"network": {"ports": {"link": link, "admin": link + 1}}} | spec)
-    resource.wait_for("Ready")
-    return OperatedCluster(namespace, name)
+    return resource
 
 
 def _admin_address(link: str) -> str:

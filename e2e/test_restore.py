@@ -1,7 +1,8 @@
 """Tests the loss of a whole cluster with all its data, and its restore from object storage.
 
-The S3 server, the operator and the members are real. The test checks the conditions about the copies, and that every
-acknowledged message is in the restored log. Before the loss, two services and a reader are deployed together.
+The S3 server, the operator and the members are real. The test checks the conditions about the copies, that a new
+cluster waits beside the backup, and that every acknowledged message is in the restored log. Before the loss, two
+services and a reader are deployed together.
 """
 
 import asyncio
@@ -16,7 +17,7 @@ from e2e.bank import SMALL, Bank, cost, load_banks
 from e2e.cluster import Provider, until
 from e2e.namespaces import POD_WAIT_S, Namespace
 from e2e.object_store import SECRET, ObjectStorage
-from e2e.operated_cluster import KIND, OperatedCluster, Resource, new_cluster
+from e2e.operated_cluster import KIND, OperatedCluster, Resource, apply_cluster, new_cluster
 
 pytestmark = pytest.mark.usefixtures("operator")
 
@@ -42,6 +43,10 @@ def test_a_lost_cluster_is_restored_with_every_acknowledged_message(
         load.finish("while the log is copied", with_others=True)
     # The operator deletes the data as soon as all of it is stored.
     lost.resource.delete()
+    new = apply_cluster(namespace, "found", replicas=1, backup=storage.backup)
+    wait(new, "the backup is found", lambda: new.condition("Ready").get("reason") == "BackupFound")
+    assert lost.name in new.condition("Ready")["message"]
+    assert not namespace.pod_uid("found-1-0")
     restore = {"restore": {"cluster": lost.name}}
     found = new_cluster(
         namespace,

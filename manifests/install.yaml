@@ -610,9 +610,8 @@ spec:
                 description: State with which the cluster begins.
                 properties:
                   restore:
-                    description: Continue the log of another cluster from the stores of `backup`. Without this field, the
-                      log begins empty. If data of an earlier resource of this name exists, the members continue with it,
-                      unless it is that of the cluster to restore.
+                    description: Continue the log of another cluster from the stores of `backup`. If data of an earlier resource
+                      of this name exists, the members continue with it, unless it is that of the cluster to restore.
                     properties:
                       cluster:
                         description: 'UUID of the cluster whose log is restored: `status.clusterId` of its resource.'
@@ -665,6 +664,15 @@ spec:
                       rule: '!self.assumeDead || self.replace'
                     - message: a drill replaces no cluster, so leave out drill or replace
                       rule: '!self.drill || !self.replace'
+                  ignoreClusters:
+                    items:
+                      pattern: ^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$
+                      type: string
+                    maxItems: 256
+                    type: array
+                    description: UUIDs of stored clusters that this one does not continue. Without `restore`, a new cluster
+                      waits while the stores of `backup` have any other one; the condition `Ready` names it. The backups of
+                      these clusters stay.
                 type: object
               idle:
                 description: How a member's event loop waits for work.
@@ -747,13 +755,6 @@ spec:
               rule: '!has(self.deletionPolicy) || self.deletionPolicy != ''SnapshotThenDelete'' || has(self.backup)'
             - message: bootstrap.restore reads from the object stores in backup.stores, so set backup
               rule: '!has(self.bootstrap) || !has(self.bootstrap.restore) || has(self.backup)'
-            - message: bootstrap cannot be changed, except for assumeDead and skipStores, because it only concerns the start
-                of a new cluster
-              rule: '!has(self.bootstrap) || !has(self.bootstrap.restore) || (has(oldSelf.bootstrap) && has(oldSelf.bootstrap.restore)
-                && self.bootstrap.restore.cluster == oldSelf.bootstrap.restore.cluster && self.bootstrap.restore.at == oldSelf.bootstrap.restore.at
-                && self.bootstrap.restore.replace == oldSelf.bootstrap.restore.replace && self.bootstrap.restore.drill ==
-                oldSelf.bootstrap.restore.drill && has(self.bootstrap.restore.ignoreServices) == has(oldSelf.bootstrap.restore.ignoreServices)
-                && (!has(self.bootstrap.restore.ignoreServices) || self.bootstrap.restore.ignoreServices == oldSelf.bootstrap.restore.ignoreServices))'
             - message: pod.userId Auto requires storage.type Claim, since a directory of the host needs a known owner
               rule: string(self.pod.userId) != 'Auto' || self.storage.type == 'Claim'
             - message: 'idle Spin needs a dedicated core: set resources.cpu to a whole number'
@@ -1273,6 +1274,16 @@ spec:
         - message: metadata.name must begin with a letter and contain only a-z, 0-9 and -, since Kubernetes services are named
             after it
           rule: has(self.status) || self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+        - message: bootstrap cannot be changed, except for assumeDead and skipStores, because it only concerns the start of
+            a new cluster
+          rule: '!has(self.spec.bootstrap) || !has(self.spec.bootstrap.restore) || (has(oldSelf.spec.bootstrap) && has(oldSelf.spec.bootstrap.restore)
+            && self.spec.bootstrap.restore.cluster == oldSelf.spec.bootstrap.restore.cluster && self.spec.bootstrap.restore.at
+            == oldSelf.spec.bootstrap.restore.at && self.spec.bootstrap.restore.replace == oldSelf.spec.bootstrap.restore.replace
+            && self.spec.bootstrap.restore.drill == oldSelf.spec.bootstrap.restore.drill && has(self.spec.bootstrap.restore.ignoreServices)
+            == has(oldSelf.spec.bootstrap.restore.ignoreServices) && (!has(self.spec.bootstrap.restore.ignoreServices) ||
+            self.spec.bootstrap.restore.ignoreServices == oldSelf.spec.bootstrap.restore.ignoreServices)) || (has(oldSelf.status)
+            && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(one, one.reason == ''BackupFound'' || one.reason
+            == ''BackupUnknown''))'
         - message: 'an encrypted cluster cannot change to tls.mode Disabled: set tls.plainPrograms instead'
           rule: '!has(self.spec.tls) || self.spec.tls.mode != ''Disabled'' || !has(oldSelf.status) || !has(oldSelf.status.tls)
             || oldSelf.status.tls.state == ''Plain'' || oldSelf.spec.tls.mode == ''Disabled'''

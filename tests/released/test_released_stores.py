@@ -15,6 +15,8 @@ from released.stores import KEY_VARIABLE, Store
 from released.tellers import GROUP
 from sequencer.backup import Merger, _merging, log_archives
 from sequencer.object_store import ObjectStore
+from support.fakes.search_pod import run_search
+from support.operator.world import World, spec
 
 with_each_store = pytest.mark.parametrize(
     ("released", "name"),
@@ -63,3 +65,18 @@ def test_the_release_still_reads_its_store_after_it_was_merged(
         counts.append(len(archive.own_parts()) / len(before))
     assert min(counts) < 0.5
     store.verify(released, facts["clusters"])
+
+
+@with_each_store
+def test_the_operator_finds_a_backup_with_the_image_of_a_release_and_without_a_key(
+    tmp_path: Path, released: Build, name: str
+) -> None:
+    clusters = unpack(released.name, "stores", name, tmp_path)["clusters"]
+    world = World(spec(backup={"stores": ["s3://books"]}))
+    world.do(*world.plan())
+    stores = [tmp_path / "store"]
+    world.search["status"] = run_search(world.search, released.python, stores, tmp_path, world.now)
+    assert world.plan() == []
+    ready = world.status.conditions[0]
+    assert ready.reason == "BackupFound"
+    assert all(one in ready.message for one in clusters)

@@ -267,6 +267,9 @@ class Upgrade(Model):
     """Seconds for which all members must have been ready with the new release before the operator finalizes it."""
 
 
+ClusterId = Annotated[str, Field(pattern=r"^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$")]
+
+
 class Restore(Model):
     """Stored log with which a new cluster begins."""
 
@@ -281,7 +284,7 @@ class Restore(Model):
         )
     )
 
-    cluster: Annotated[str, Field(pattern=r"^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$")]
+    cluster: ClusterId
     """UUID of the cluster whose log is restored: `status.clusterId` of its resource."""
     at: Annotated[
         str, Field(pattern=r"^(latest|[0-9]+|[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]+(Z|[+-][0-9:]+))$")
@@ -311,9 +314,11 @@ class Bootstrap(Model):
     """State with which the cluster begins."""
 
     restore: Restore | None = None
-    """Continue the log of another cluster from the stores of `backup`. Without this field, the log begins empty. If
-    data of an earlier resource of this name exists, the members continue with it, unless it is that of the cluster to
-    restore."""
+    """Continue the log of another cluster from the stores of `backup`. If data of an earlier resource of this name
+    exists, the members continue with it, unless it is that of the cluster to restore."""
+    ignore_clusters: Annotated[list[ClusterId], Field(max_length=256)] | None = None
+    """UUIDs of stored clusters that this one does not continue. Without `restore`, a new cluster waits while the stores
+    of `backup` have any other one; the condition `Ready` names it. The backups of these clusters stay."""
 
 
 _SAME_RESTORE = (
@@ -324,8 +329,12 @@ _SAME_RESTORE = (
             "(!has(NEW.ignoreServices) || NEW.ignoreServices == OLD.ignoreServices)",
         ]
     )
-    .replace("NEW", "self.bootstrap.restore")
-    .replace("OLD", "oldSelf.bootstrap.restore")
+    .replace("NEW", "self.spec.bootstrap.restore")
+    .replace("OLD", "oldSelf.spec.bootstrap.restore")
+)
+_AWAITS_DECISION = (
+    "has(oldSelf.status) && has(oldSelf.status.conditions)"
+    " && oldSelf.status.conditions.exists(one, one.reason == 'BackupFound' || one.reason == 'BackupUnknown')"
 )
 
 
@@ -341,12 +350,6 @@ class SequencerClusterSpec(Model):
             rule(
                 "!has(self.bootstrap) || !has(self.bootstrap.restore) || has(self.backup)",
                 "bootstrap.restore reads from the object stores in backup.stores, so set backup",
-            ),
-            rule(
-                "!has(self.bootstrap) || !has(self.bootstrap.restore) || (has(oldSelf.bootstrap) && "
-                f"has(oldSelf.bootstrap.restore) && {_SAME_RESTORE})",
-                "bootstrap cannot be changed, except for assumeDead and skipStores, because it only concerns the start "
-                "of a new cluster",
             ),
             rule(
                 "string(self.pod.userId) != 'Auto' || self.storage.type == 'Claim'",
@@ -432,6 +435,12 @@ class SequencerCluster(Model):
     model_config = ConfigDict(
         json_schema_extra=rules(
             *name_rules(),
+            rule(
+                "!has(self.spec.bootstrap) || !has(self.spec.bootstrap.restore) || (has(oldSelf.spec.bootstrap) && "
+                f"has(oldSelf.spec.bootstrap.restore) && {_SAME_RESTORE}) || ({_AWAITS_DECISION})",
+                "bootstrap cannot be changed, except for assumeDead and skipStores, because it only concerns the start "
+                "of a new cluster",
+            ),
             rule(
                 "!has(self.spec.tls) || self.spec.tls.mode != 'Disabled' || !has(oldSelf.status)"
                 " || !has(oldSelf.status.tls)"

@@ -21,6 +21,7 @@ from sequencer_operator.observe.objects import (
     taken_ports,
 )
 from sequencer_operator.observe.references import read_references
+from sequencer_operator.observe.search import search_facts
 from sequencer_operator.observe.tls import observe_tls
 from sequencer_operator.observe.volumes import read_lost_volumes
 from sequencer_operator.plan.cluster.backup import STATUS_PORT
@@ -145,6 +146,7 @@ async def observe_cluster(
         backup=backup,
         references=references,
         restoring={member: step for member, step in zip(new, steps, strict=True) if step},
+        search=search_facts(owner.name, pods, records),
     )
     return ObservedCluster(facts, token, endpoints, client)
 

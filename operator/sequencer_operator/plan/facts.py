@@ -21,6 +21,7 @@ from sequencer_operator.plan.log_facts import (
 )
 from sequencer_operator.plan.references import Content, Reference
 from sequencer_operator.plan.refusal import Writes
+from sequencer_operator.plan.search_facts import SearchFacts
 
 PodTls = Literal["", "optional", "required"]
 """Whether a pod has no certificate, also serves its metrics without TLS, or only with it."""
@@ -381,6 +382,7 @@ class ClusterFacts:
     """End of the observation, which has begun at `now`; None if it has taken no time."""
     restoring: dict[int, str] = field(default_factory=dict)
     """Current step of each member that restores a backup, as a clause."""
+    search: SearchFacts = field(default_factory=SearchFacts)
     writes: Writes = field(default_factory=Writes)
     operator_namespace: str = ""
     """Namespace of the operator, for objects that must outlive the resource and its namespace."""

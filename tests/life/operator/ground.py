@@ -11,6 +11,7 @@ from datetime import UTC, datetime, timedelta
 from life.kubernetes import Objects
 from life.operator.application import Application
 from life.operator.members import CRASHING, MISSING, Process
+from life.operator.store import Store
 from sequencer_operator.observe.cluster import admin_token
 from sequencer_operator.plan.names import CLUSTER_LABEL, MEMBER_LABEL, PART_LABEL, credentials_name
 
@@ -40,6 +41,7 @@ class Ground(Objects):
     Attributes:
         clusters: Ground truth of each cluster, by name.
         application: Objects and processes of services and readers.
+        store: The object store that all clusters share.
         places: Kubernetes node with the data, by cluster and member. A volume is on none.
     """
 
@@ -48,7 +50,7 @@ class Ground(Objects):
         self.setting, self.story, self.time_s = setting, story, 0
         story.now_s = lambda: self.time_s
         self.machines, self.clusters, self.places = {}, {}, {}
-        self.application = Application(self)
+        self.application, self.store = Application(self), Store(self)
         self._added, self._deleted_at, self._runs = 0, {}, {}
         for _ in range(setting.machines):
             self.add_machine()
@@ -135,9 +137,23 @@ class Ground(Objects):
             and (on is None or one["spec"].get("nodeName") == on.name)
         ]
 
+    def _of_members(self, kind):
+        """Leave out the objects that `Store` plays."""
+        return [one for one in self.all(kind) if MEMBER_LABEL in one["metadata"]["labels"]]
+
+    def lose_cluster(self, name):
+        """Destroy all objects and all data of a cluster at once."""
+        for key, one in list(self.stored.items()):
+            if one["metadata"].get("labels", {}).get(CLUSTER_LABEL) == name:
+                del self.stored[key]
+        self.places = {key: place for key, place in self.places.items() if key[0] != name}
+        self.remove("SequencerCluster", name)
+
     def images(self, name):
         """Return id and image of the members of a cluster, for their present pods and for their next ones."""
-        templates = (one["spec"]["template"] for one in self.all("StatefulSet") if whose(one)[0] == name)
+        templates = (
+            one["spec"]["template"] for one in self._of_members("StatefulSet") if whose(one)[0] == name
+        )
         return {
             (whose(one)[1], one["spec"]["containers"][0]["image"]) for one in (*self.pods(name), *templates)
         }
@@ -163,10 +179,10 @@ class Ground(Objects):
         """Let time pass, and everybody do what is due. Return whether something goes on without further writes."""
         self.time_s += seconds
         is_busy = self._collect()
-        for one in self.all("StatefulSet"):
+        for one in self._of_members("StatefulSet"):
             self._create_pod(one)
         waiting = {}
-        for pod in self.all("Pod"):
+        for pod in self._of_members("Pod"):
             if why := self._schedule(pod):
                 unschedulable = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}
                 self._report(pod, "Pending", [unschedulable | {"message": why}], None)
@@ -180,6 +196,7 @@ class Ground(Objects):
             if pod["spec"].get("nodeName") in self.machines:
                 self._watch(pod, waiting.get(pod["metadata"]["name"]))
         self.application.tick()
+        self.store.tick()
         return is_busy
 
     def _collect(self):
@@ -253,6 +270,8 @@ class Ground(Objects):
         if member not in members.disks:
             if may_init != "true":
                 return _waiting("CrashLoopBackOff", _NO_LOG)
+            if not members.roster and (error := self.store.begin(name, text["cluster"], container)):
+                return _waiting("CrashLoopBackOff", error)
             members.format(member, text["data"], [*map(int, re.findall(r"founders]]\nid = (\d+)", config))])
             has_directory = any("hostPath" in one for one in pod["spec"]["volumes"])
             self.places[name, member] = machine.name if has_directory else None

@@ -1,6 +1,7 @@
 """Plays the steps of one history, and checks the properties after each round of the operator."""
 
 import itertools
+import json
 import random
 import re
 from collections import Counter
@@ -115,7 +116,27 @@ class History:
         """Ask for the finalization without the usual delay."""
         self._patch(self.ground.stored[KIND, "main"], spec={"upgrade": {"finalizeAfterSeconds": 0}})
 
+    def decide(self, what):
+        """Follow the advice for a backup that was found: `restore` it, or `ignore` it. Or `revert` the decision."""
+        resource = self.ground.stored[KIND, "main"]
+        if what == "revert":
+            self._patch(resource, spec={"bootstrap": None})
+        else:
+            self._decide(resource, what)
+
     # Faults.
+
+    def lose_namespace(self):
+        """Destroy `main` with all its objects and data, and apply its manifest again, which names no restore."""
+        resource = self.ground.stored[KIND, "main"]
+        ignored = resource["spec"].get("bootstrap", {}).get("ignoreClusters")
+        self.ground.lose_cluster("main")
+        self._create("main", **({"bootstrap": {"ignoreClusters": ignored}} if ignored else {}))
+        self.counts["namespaces lost"] += 1
+
+    def store(self, what):
+        """The object store is `down` or `up`."""
+        self.ground.store.is_up = what == "up"
 
     def delete(self, what):
         """Delete an object of a cluster. The `resource` is applied again."""
@@ -158,7 +179,8 @@ class History:
         self._draining.append(machine)
 
     def heal(self):
-        """Switch all Kubernetes nodes on, and end all drains."""
+        """Switch on all Kubernetes nodes and the store, and end all drains."""
+        self.store("up")
         self._draining.clear()
         for machine in self.ground.machines.values():
             if machine.is_cordoned or not machine.is_up:
@@ -203,7 +225,7 @@ class History:
 
     # Helpers of the steps.
 
-    def _create(self, name):
+    def _create(self, name, **more):
         setting = self._setting
         spec = {
             "image": "node:1",
@@ -217,8 +239,22 @@ class History:
         }
         if setting.has_volumes:
             spec |= {"network": {"mode": "Pod"}, "storage": {"type": "Claim", "size": "1Gi"}}
+        if setting.has_backup:
+            spec["backup"], spec["upgrade"]["needsBackup"] = {"stores": ["s3://shared"]}, False
         self.ground.clusters[name] = Members(name, self._tell)
-        self.ground.put({"kind": KIND, "metadata": {"name": name}, "spec": spec})
+        self.ground.put({"kind": KIND, "metadata": {"name": name}, "spec": spec | more})
+
+    def _decide(self, resource, what):
+        ready = conditions_of(resource).get("Ready", {})
+        if ready.get("reason") != "BackupFound":
+            return False
+        restore, found = map(json.loads, re.search(r"(\{.*\}).*(\[.*\])", ready["message"]).groups())
+        if what == "ignore":
+            self.ground.store.given_up |= set(found)
+            found += resource["spec"].get("bootstrap", {}).get("ignoreClusters", [])
+        self._patch(resource, spec={"bootstrap": restore if what == "restore" else {"ignoreClusters": found}})
+        self.counts[f"backups {what}d"] += 1
+        return True
 
     def _resource(self):
         return self.ground.stored[KIND, self._dice.choice(["main", *self.ground.clusters])]
@@ -386,5 +422,5 @@ class History:
             self.ground.remove(KIND, name)
             self.ground.put({"kind": KIND, "metadata": {"name": name}, "spec": resource["spec"]})
         else:
-            return False
+            return self._decide(resource, "restore" if name == "main" else "ignore")
         return True

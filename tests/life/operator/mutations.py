@@ -51,9 +51,16 @@ MUTATIONS = {
         ("operation:judge_rejection", "not machine.is_ready", "not getattr(machine, 'is_ready', True)"),
         ("operation:judge_rejection", "machine.changed_at", "getattr(machine, 'changed_at', None)"),
     ),
+    # Acknowledged messages vanish.
+    "empty-cluster-beside-its-backup": _mutation(
+        4, "lose namespace", ("search:_would_begin_empty", "", "return False")
+    ),
     # Faults that it never had show that the properties of safety can break.
     "restart-ignores-other-members": _mutation(
         3, "upgrade|restart", ("health:Health.is_safe_without", "", "return bool(self.successors(member))")
+    ),
+    "silent-store-counts-as-empty": _mutation(
+        140, "store down.*lose namespace", ("search:_unknown", "", "return None")
     ),
     "budget-allows-two-drains": _mutation(1, "renew|drain", ("budget:_pods_to_keep", "", "return 1")),
     "pods-start-before-the-announcement": _mutation(

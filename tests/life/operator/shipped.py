@@ -125,6 +125,9 @@ class Operator:
         found = {member: self._at(address, token) for member, address in addresses.items()}
         return {member: one[0].report(one[1]) for member, one in found.items() if one}
 
+    async def read_restore_step(self, _address):  # noqa: D102
+        return ""
+
     @contextlib.contextmanager
     def _order(self, address, token, text):
         members, process = self._at(address, token) or (None, None)

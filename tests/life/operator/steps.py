@@ -13,6 +13,7 @@ class Setting(NamedTuple):
         machines: Kubernetes nodes at the beginning.
         has_volumes: Whether members use claims and the pod network, so that they are not pinned.
         catch_up_ticks: Ticks from the start of a member until it has caught up.
+        has_backup: Whether the clusters have an object store, which they share.
     """
 
     seed: int
@@ -23,6 +24,7 @@ class Setting(NamedTuple):
     replace_after_s: int = 0
     member_timeout_s: int = 600
     catch_up_ticks: int = 1
+    has_backup: bool = False
 
 
 FAULTS = (
@@ -99,6 +101,36 @@ def _resizing(dice):
     ]
 
 
+def _disaster(dice):
+    before = dice.choice(([], [], ["store:down"], ["operator:killed"], ["second"]))
+    during = dice.choice(([], ["delete:Pod"], ["delete:resource"], ["upgrade"], ["operator:killed"]))
+    decision = dice.choice(
+        (
+            ["decide:restore"],
+            ["decide:ignore"],
+            [
+                "store:down",
+                "decide:restore",
+                "wait",
+                "decide:revert",
+                dice.choice(("delete:resource", "restart")),
+            ],
+        )
+    )
+    return [
+        *before,
+        "lose_namespace",
+        "wait:one",
+        *during,
+        "settle",
+        "heal",
+        "wait",
+        *decision,
+        "wait",
+        "heal",
+    ]
+
+
 EPISODES = (_disturbed, _disturbed, _upgrade, _trial, _loss, _absence, _renewal, _resizing)
 
 
@@ -115,6 +147,7 @@ def plan(seed):
         replace_after_s=dice.choice((0, 0, 0, 60)),
         member_timeout_s=dice.choice((60, 600)),
         catch_up_ticks=dice.choice((1, 1, 2)),
+        has_backup=seed % 8 == 4,
     )
     words = dice.choice(
         [[]] * 7 + [["second"], ["second", "operator:killed"], ["operator:killed", "wait:one"]]
@@ -129,6 +162,8 @@ def plan(seed):
         words += ["lose_disk:most", "wait"]
     elif seed % 10 == 0:
         words += ["heal", "settle", dice.choice(("readdress", "readdress:all")), "settle"]
+    for _ in range(dice.choice((1, 2)) if setting.has_backup else 0):
+        words += [*_disaster(dice), "settle"]
     steps = [parse(word, dice.getrandbits(32)) for word in words]
     if seed % 4 == 2:
         _mix_in_application(dice, steps)

@@ -19,6 +19,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from aiohttp import web
+from support.fakes.search_pod import search_status
 
 Object = dict[str, Any]
 GROUP = "sequencer.dev"
@@ -306,6 +307,8 @@ class FakeKubernetes:
                 self.remove("pods", metadata["name"], metadata["namespace"])
             elif metadata.get("labels", {}).get("sequencer.dev/part") == "pull" and "status" not in pod:
                 self.put("pods", {**pod, "status": {"phase": "Succeeded"}})
+            elif metadata.get("labels", {}).get("sequencer.dev/part") == "search" and "status" not in pod:
+                self.put("pods", {**pod, "status": search_status({}, datetime.now(UTC), pod)})
         for held in self.all("statefulsets"):
             namespace = held["metadata"]["namespace"]
             first = held["spec"].get("ordinals", {}).get("start", 0)

@@ -15,6 +15,7 @@ from sequencer_operator.api.cluster import SequencerClusterSpec
 from sequencer_operator.api.cluster_status import SequencerClusterStatus
 from sequencer_operator.apply.actions import refusal_of
 from sequencer_operator.kube import KubeError
+from sequencer_operator.observe.search import search_facts
 from sequencer_operator.plan import Action, ClusterFacts, judge_cluster, plan_cluster
 from sequencer_operator.plan.actions import (
     ApplyObject,
@@ -53,6 +54,7 @@ from sequencer_operator.plan.names import (
     TEMPLATE_LABEL,
 )
 from sequencer_operator.plan.refusal import Refusal, Writes
+from support.fakes.search_pod import search_status
 
 UID = "6f9619ff-8b86-4d01-b42d-00cf4fc964ff"
 BROKEN = "no-such-image"
@@ -147,6 +149,10 @@ class World:
     """Stores that hold the log; None is the hold that names no store."""
     backup_pod: PodFacts | None = None
     default_image: str = ""
+    search: dict[str, Any] | None = None
+    """Pod that searches the stores."""
+    stored: dict[str, str] | str = field(default_factory=dict)
+    """End of each stored cluster's log, newest first; or the error of the stores."""
 
     def facts(self) -> ClusterFacts:
         """Return the facts that `observe` would read."""
@@ -200,6 +206,7 @@ class World:
             },
             backup=self.backup,
             backup_pod=self.backup_pod,
+            search=search_facts("main", [self.search] if self.search else [], []),
             writes=Writes(refusal=self.refusal),
             operator_namespace="sequencer-system",
             default_image=self.default_image,
@@ -273,6 +280,8 @@ class World:
             if member not in self.sets:
                 del self.pods[member]
         self.wipes = {member: steps + 1 for member, steps in self.wipes.items()}
+        if self.search is not None and self.search.get("status", {}).get("phase") != "Succeeded":
+            self.search["status"] = search_status(self.stored, self.now, self.search)
         self._elect()
 
     def _make_data(self, member: int) -> None:
@@ -306,7 +315,10 @@ class World:
                 self.has_credentials = True
             case CreateObject() if action.manifest["kind"] == "Pod":
                 labels = action.manifest["metadata"]["labels"]
-                if labels[PART_LABEL] == "pull":
+                if labels[PART_LABEL] == "search":
+                    self.search = self.search or copy.deepcopy(action.manifest)
+                    self.search["metadata"]["uid"] = "search"
+                elif labels[PART_LABEL] == "pull":
                     self.pulls.setdefault(int(labels[MEMBER_LABEL]), copy.deepcopy(action.manifest))
                 else:
                     self.wipes.setdefault(int(labels[MEMBER_LABEL]), 0)
@@ -332,6 +344,8 @@ class World:
                 self.has_credentials = False
             case DeleteObject():
                 self.objects.pop((action.kind, action.name), None)
+            case DeletePod(uid="search"):
+                self.search = None
             case DeletePod():
                 for member, pod in list(self.pods.items()):
                     if pod.uid == action.uid:

@@ -4,7 +4,7 @@
    again.
 2. The record is written before the first member starts, and is kept with the data. A later resource of the same name
    finds both.
-3. A lost record is restored from the status.
+3. A lost record is restored from the status. If both are lost, `search` keeps the cluster from beginning again.
 4. A resource that restores the recorded cluster gets a new identity. Its members take higher ids, so they share no pod,
    volume or directory with the old ones. Until one of them has data, a resource without the restore gets the old
    identity back.
@@ -140,6 +140,9 @@ def _restore_state(facts: ClusterFacts, identity: Identity) -> RestoreState | No
     """Follow the options of the restore while a founder still needs them, so that a later change restarts no member."""
     restore, backup = wanted_restore(facts), facts.spec.backup
     has_data = [one.is_initialised for one in identity.founders]
+    if restore is None and backup is not None and not any(has_data):
+        # The restore is withdrawn. `search` decides whether the founders may begin without it.
+        return None
     if restore is None or backup is None or all(has_data):
         return identity.restore
     if any(has_data) and (identity.restore is None or identity.restore.cluster != restore.cluster):

@@ -1,7 +1,7 @@
 """Plans the next actions for a cluster.
 
 1. `deletion` plans the deletion of a resource. A paused resource gets no actions.
-2. The identity and the secrets of the cluster are recorded before any object that depends on them.
+2. A new cluster waits for `search`. Its identity and its secrets are recorded before any object that depends on them.
 3. All objects except pods are created or updated. These changes never stop a member.
 4. Missing StatefulSets are created all at once, since the initial members wait for each other. From here on,
    the members need their certificate.
@@ -46,6 +46,7 @@ from sequencer_operator.plan.cluster.objects import cluster_objects, config_mani
 from sequencer_operator.plan.cluster.operation import as_it_runs
 from sequencer_operator.plan.cluster.preparation import PREPARING, plan_clean_up
 from sequencer_operator.plan.cluster.rollout import is_outdated, plan_rollout
+from sequencer_operator.plan.cluster.search import plan_search, why_not_founded
 from sequencer_operator.plan.cluster.stores import plan_stores
 from sequencer_operator.plan.cluster.tls import lacks_certificates, plan_tls
 from sequencer_operator.plan.cluster.trial import plan_end_of_trial
@@ -69,6 +70,9 @@ def plan_cluster(facts: ClusterFacts) -> list[Action]:
         return actions
     facts = with_ports(facts, found)
     identity = reshape(facts, learnt(facts, found))
+    if why_not_founded(facts, identity) is not None:
+        # Without data, a finalizer would only delay a deletion.
+        return plan_search(facts, identity)
     if not facts.has_credentials:
         manifest, keys = credentials_manifest(facts)
         actions.append(CreateCredentials(manifest=manifest, keys=keys, reason=Reason.MISSING))
@@ -87,7 +91,7 @@ def plan_cluster(facts: ClusterFacts) -> list[Action]:
     templates = {template_hash(facts.spec, identity, member) for member in identity.members}
     health = judge_health(facts, identity)
     actions += _missing_configs(facts, identity, templates) + _missing_sets(facts, identity, health)
-    actions += plan_backup(facts, identity)
+    actions += plan_backup(facts, identity) + plan_search(facts, identity)
     actions += plan_retries(facts.sets.values(), facts.now)
     steps = plan_membership(facts, identity, health) or plan_rollout(facts, identity, health)
     actions += steps or plan_end_of_trial(facts, identity, health) or _ended_pods(facts)

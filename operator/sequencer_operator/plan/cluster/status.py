@@ -44,6 +44,7 @@ from sequencer_operator.plan.cluster.ports import why_no_ports
 from sequencer_operator.plan.cluster.preparation import PREPARING, why_unprepared
 from sequencer_operator.plan.cluster.restore import quorum_advice, restore_claims
 from sequencer_operator.plan.cluster.rollout import lacks_identity
+from sequencer_operator.plan.cluster.search import why_not_founded
 from sequencer_operator.plan.cluster.tls_status import tls_claims, tls_status
 from sequencer_operator.plan.conditions import Claim, merge_conditions, write_time
 from sequencer_operator.plan.facts import ClusterFacts, Identity
@@ -75,6 +76,8 @@ def judge_cluster(facts: ClusterFacts) -> SequencerClusterStatus:
         why = why_no_image(facts, found)
         return _pending(facts, [Claim(one, False, "NoImage", why) for one in ("Ready", "Available")])
     identity = reshape(facts, learnt(facts, found))
+    if (wait := why_not_founded(facts, identity)) is not None:
+        return _pending(facts, [Claim(one, False, *wait) for one in ("Ready", "Available")])
     health = judge_health(facts, identity)
     asked, facts = facts, as_it_runs(facts)
     operation = judge_operation(facts, identity, health)
