@@ -737,7 +737,7 @@ spec:
                 description: While true, the operator updates the status and changes nothing else.
                 type: boolean
               deletionPolicy:
-                description: What happens to persistent volumes, and to the offsets of a source, when the resource is deleted.
+                description: What happens to persistent volumes, and to the cursor of a reader, when the resource is deleted.
                 enum:
                 - Retain
                 - Delete

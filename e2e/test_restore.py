@@ -34,7 +34,8 @@ def test_a_lost_cluster_is_restored_with_every_acknowledged_message(
 ) -> None:
     load_banks(provider, 1)
     storage.grant(namespace)
-    bank, report = deploy(namespace, "bank", SPEC), deploy(namespace, "report", REPORT)
+    bank = deploy(namespace, "bank", SPEC)
+    report = deploy(namespace, "report", REPORT | {"deletionPolicy": "Delete"})
     # `test_exchange.py` restores three members.
     lost = new_cluster(namespace, replicas=1, backup=storage.backup, deletionPolicy="SnapshotThenDelete")
     check_application(lost, bank, report)

@@ -99,7 +99,6 @@ def _logged_reader(found: JsonObject) -> LoggedReader:
     return LoggedReader(
         name=str(found["name"]),
         holder=str(found["holder_name"]),
-        is_source=bool(found["is_source"]),
         has_run=reported_ns > 0,
         is_reporting=reported_ns > 0 and int(found["now_ns"]) - reported_ns <= limit_ns,
     )

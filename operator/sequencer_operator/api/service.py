@@ -349,7 +349,7 @@ class StateMachineServiceSpec(Model):
     paused: bool = False
     """While true, the operator updates the status and changes nothing else."""
     deletion_policy: DeletionPolicy = DeletionPolicy.RETAIN
-    """What happens to persistent volumes, and to the offsets of a source, when the resource is deleted."""
+    """What happens to persistent volumes, and to the cursor of a reader, when the resource is deleted."""
 
 
 class ActiveVersion(Model):

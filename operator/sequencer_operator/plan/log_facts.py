@@ -119,8 +119,6 @@ class LoggedReader:
     """Session of the active instance; empty for none."""
     has_run: bool = False
     """False while it is only announced."""
-    is_source: bool = False
-    """It publishes commands from the outside, and its cursor has the offsets there."""
     is_reporting: bool = False
     """Its newest report is recent enough for the leader to judge it."""
 

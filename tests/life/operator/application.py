@@ -23,6 +23,7 @@ class Application(Objects):
         super().__init__(None)
         self._ground, self.now, self._ending = ground, ground.now, {}
         self._is_retired = self._may_hold = False
+        self._policy = "Retain" if ground.setting.seed % 3 == 1 else "Delete"
 
     @property
     def is_deleting(self):
@@ -36,7 +37,8 @@ class Application(Objects):
         together = {"services": ["accounts"], "readers": [_READER]}
         spec = {"clusterRef": "main", "image": "app:1", "entrypoints": ["app:Class"], "startsWith": together}
         self.put({"kind": SERVICE, "metadata": {"name": "accounts"}, "spec": spec | {"replicas": 1}})
-        self.put({"kind": SERVICE, "metadata": {"name": _READER}, "spec": spec | {"kind": "Reader"}})
+        spec |= {"kind": "Reader", "deletionPolicy": self._policy}
+        self.put({"kind": SERVICE, "metadata": {"name": _READER}, "spec": spec})
 
     def upgrade(self, image="app:2"):
         """Give the reader another image."""
@@ -144,6 +146,7 @@ class Application(Objects):
             log.readers = {name: LoggedReader(name=name) for name in order.body["readers"]} | log.readers
             return
         assert (order.path, order.body) == (f"/v1/readers/{_READER}/orders", {"kind": "delete"})
+        require(self._policy == "Delete", "a retained reader keeps its cursor", "it is deleted")
         pods = [name for kind, name in self.stored if kind == "Pod" and name.startswith(_READER)]
         is_safe = self._is_retired and not pods
         require(is_safe or self._is_overdue(), "a reader is deleted after its pods", f"{pods} still exist")
@@ -184,7 +187,7 @@ class Application(Objects):
         if self._is_retired:
             require(found is None, "every request ends", "the resource of the reader still exists")
             require(
-                self._may_hold or _READER not in log.readers,
+                self._may_hold or self._policy == "Retain" or _READER not in log.readers,
                 "a deleted reader holds no log",
                 "it is in the log",
             )

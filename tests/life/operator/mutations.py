@@ -51,9 +51,12 @@ MUTATIONS = {
         ("operation:judge_rejection", "not machine.is_ready", "not getattr(machine, 'is_ready', True)"),
         ("operation:judge_rejection", "machine.changed_at", "getattr(machine, 'changed_at', None)"),
     ),
-    # Acknowledged messages vanish.
+    # Acknowledged messages vanish, or have no effect.
     "empty-cluster-beside-its-backup": _mutation(
         4, "lose namespace", ("search:_would_begin_empty", "", "return False")
+    ),
+    "retained-reader-loses-its-cursor": _mutation(
+        10, "retire", ("readers:plan_release", "if is_retained or", "if"), of="service"
     ),
     # Faults that it never had show that the properties of safety can break.
     "restart-ignores-other-members": _mutation(

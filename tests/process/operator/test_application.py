@@ -1,7 +1,7 @@
 """Two services and a reader through their manifests, with a real node and real processes; see `replica_stage`.
 
 Checked: the rows in SQLite show that nobody has missed a message, or seen one twice. The status names a stopped reader,
-and a deleted one holds no log.
+and one that is deleted with the policy `Delete` holds no log.
 """
 
 import asyncio
@@ -58,7 +58,7 @@ def test_an_application_starts_together_and_its_reader_is_replaced_stopped_and_d
         assert (status()["ready"], status()["activeReader"] in {"report-0", "report-1"}) == ("2/2", True)
 
         before = instances()
-        stage.put("report", REPORT | TOGETHER | settings | {"restart": "now"})
+        stage.put("report", REPORT | TOGETHER | settings | {"restart": "now", "deletionPolicy": "Delete"})
         await stage.pay(100)
         await stage.until(
             lambda: len(instances() - before) == 2 and status()["phase"] == "Ready", "the rollout"

@@ -142,7 +142,7 @@ def test_an_old_report_proves_nothing(age_s, waiting_ns, is_reporting):
 
 def deleted(*, age_s=0, finalizers=(), **spec):
     """Return a deleted reader whose pods have ended."""
-    facts = running(**spec)
+    facts = running(**{"deletionPolicy": "Delete"} | spec)
     deleted_at = facts.now - timedelta(seconds=age_s)
     owner = replace(facts.owner, deleted_at=deleted_at, finalizers=(READER_FINALIZER, *finalizers))
     stopped = replace(facts.set, replicas=0)
@@ -151,7 +151,6 @@ def deleted(*, age_s=0, finalizers=(), **spec):
 
 DELETE = {"kind": "delete"}
 LIVING = {"set": running().set, "pods": running().pods, "reader": WORKING}
-SOURCE = replace(WORKING, holder="", is_source=True)
 DELETIONS = {
     "its pods run": (replace(deleted(), **LIVING), [{"replicas": 0}]),
     "its pods are ending": (replace(deleted(), pods=running().pods), []),
@@ -169,14 +168,14 @@ DELETIONS = {
     "the cluster has no readers": (replace(deleted(), cluster_version=2), ["gone"]),
     "it is paused": (replace(deleted(paused=True), **LIVING), ["gone"]),
     "its pods are orphaned": (replace(deleted(finalizers=["orphan"]), **LIVING), ["gone"]),
-    "it may publish": (deleted(publish=[7]), ["gone"]),
-    "it has offsets": (replace(deleted(), reader=SOURCE), ["gone"]),
-    "its offsets shall go": (replace(deleted(deletionPolicy="Delete"), reader=SOURCE), [DELETE, "gone"]),
+    "its cursor is retained": (deleted(deletionPolicy="Retain"), ["gone"]),
+    "its offsets are retained": (deleted(deletionPolicy="Retain", publish=[7]), ["gone"]),
+    "its offsets shall go": (deleted(publish=[7]), [DELETE, "gone"]),
 }
 
 
 @pytest.mark.parametrize(("facts", "expected"), DELETIONS.values(), ids=DELETIONS)
-def test_a_deleted_reader_releases_its_hold(facts, expected):
+def test_only_the_policy_delete_removes_a_cursor(facts, expected):
     assert steps(facts) == expected
 
 

@@ -1,6 +1,7 @@
-"""What only readers need: their conditions, and the release of their hold on the log when the resource is deleted.
+"""What only readers need: their conditions, and the deletion of their cursor with the resource.
 
-The pods of a reader are those of a gateway: one is active, and is replaced last. A finalizer keeps a deleted resource:
+The pods of a reader are those of a gateway: one is active, and is replaced last. With the policy `Delete`, a
+finalizer keeps a deleted resource:
 
 1. Its pods end. An instance that still ran would store its cursor again.
 2. The leader deletes the reader, with its cursor and its hold.
@@ -10,8 +11,8 @@ Invariant: the cursor stays if the cluster is deleted too, if the resource is pa
 same manifests then continue where they were. After `DELETION_MAX` the resource goes whatever is missing; the leader
 then reports a reader without an instance.
 
-Invariant: the offsets of a source are deleted only with the policy `Delete`. Without them, the same manifest would
-publish all commands a second time.
+Invariant: only the policy `Delete` removes a cursor. Without it, the same manifest would leave out the messages since
+the deletion, and that of a source would publish all commands a second time.
 """
 
 from datetime import timedelta
@@ -46,7 +47,8 @@ def plan_release(facts: ServiceFacts) -> list[Action]:
     if deleted_at is None or READER_FINALIZER not in facts.owner.finalizers:
         return []
     done = SetFinalizer(name=READER_FINALIZER, is_present=False, reason=Reason.DELETED)
-    if facts.identity is None or facts.is_cluster_deleted or facts.spec.paused or _is_orphaned(facts):
+    is_retained = facts.spec.deletion_policy is not DeletionPolicy.DELETE or facts.spec.paused
+    if is_retained or facts.identity is None or facts.is_cluster_deleted or _is_orphaned(facts):
         return [done]
     if held is not None and held.replicas:
         # Without their StatefulSet, the pods would no longer be among the facts.
@@ -58,9 +60,7 @@ def plan_release(facts: ServiceFacts) -> list[Action]:
         return [abandoned] if is_overdue else []
     if facts.pods and not is_overdue:
         return []
-    is_source = facts.spec.publish is not None or (facts.reader is not None and facts.reader.is_source)
-    keeps_offsets = is_source and facts.spec.deletion_policy is not DeletionPolicy.DELETE
-    if keeps_offsets or facts.cluster_version < VERSION_WITH_READERS or facts.is_log_closed:
+    if facts.cluster_version < VERSION_WITH_READERS or facts.is_log_closed:
         return [done]
     path = f"/v1/readers/{reader_name(facts.owner.name, facts.spec)}/orders"
     return [LogOrder(leader=facts.leader, path=path, body={"kind": "delete"}, reason=Reason.DELETED), done]
