@@ -1,6 +1,6 @@
 """Tests the manifests that the pages describe: an installation without helm, the smallest cluster, and all examples.
 
-`test_exchange.py` applies `manifests/exchange.yaml`.
+`test_exchange.py` applies `manifests/exchange.yaml`, and `test_production.py` the manifests to copy.
 """
 
 import re
@@ -32,7 +32,8 @@ def test_without_helm_the_smallest_cluster_comes_up(namespace: Namespace, operat
         kubectl.run("apply", "--server-side", "--force-conflicts", "-f", str(INSTALL))
         operator.namespace.wait_for_pods("app.kubernetes.io/name=sequencer-operator", 2)
         namespace.run("apply", "-f", str(MINIMAL))
-        Resource(namespace, KIND, "main").wait_for("Ready")
+        (cluster := Resource(namespace, KIND, "main")).wait_for("Ready")
+        assert cluster.condition("Encrypted")["status"] == "True"
     finally:
         made = [one for one in yaml.safe_load_all(INSTALL.read_text("utf-8")) if one["kind"] not in KEPT]
         kubectl.run("delete", "--ignore-not-found", "-f", "-", stdin=yaml.safe_dump_all(made))

@@ -1,6 +1,7 @@
 """Builds the configuration files and command lines of the Kubernetes programs, without starting them."""
 
 import json
+import os
 from pathlib import Path
 
 from .certificates import kubeconfig_of
@@ -11,6 +12,8 @@ CONTAINERD_SOCKET = "/run/containerd/containerd.sock"
 CNI_FOLDERS = ("/usr/lib/cni", "/opt/cni/bin")
 REQUESTS = "operator-requests.log"
 """File beside the kubeconfig with all requests of the operator."""
+STATIC_CORES_MIN = 8
+"""Cores of a host that can spare exclusive ones, beside the pods of other tests."""
 MONITOR_GRACE = "16s"
 """Time without status reports after which a node counts as not ready: four missed reports."""
 
@@ -138,9 +141,15 @@ def _cni(layout: Layout, node: int) -> dict[str, object]:
     return {"cniVersion": "0.4.0", "name": "pods", "plugins": [bridge]}
 
 
+def has_exclusive_cores() -> bool:
+    """Return whether the kubelets use the CPU policy `static`. They see all cores of the host, so all must be ours."""
+    return os.cpu_count() == len(os.sched_getaffinity(0)) >= STATIC_CORES_MIN
+
+
 def _kubelet(layout: Layout, node: int) -> dict[str, object]:
     name, address = layout.registration(node)
     return {
+        **({"cpuManagerPolicy": "static", "reservedSystemCPUs": "0"} if has_exclusive_cores() else {}),
         "apiVersion": "kubelet.config.k8s.io/v1beta1",
         "kind": "KubeletConfiguration",
         "address": address,

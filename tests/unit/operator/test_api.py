@@ -144,7 +144,7 @@ def test_every_rule_has_an_invalid_resource() -> None:
         "storage.size and storage.className require storage.type Claim",
         "state.size and state.className require state.type Claim",
         "state is immutable: create a new service",
-        # This one needs a status; see e2e/test_tls.py.
+        # This one needs a status; see e2e/test_production.py.
         "an encrypted cluster cannot change to tls.mode Disabled: set tls.plainPrograms instead",
     }
 
