@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 from msgspec import Struct, defstruct
-from sequencer.catalogue.check import check
+from sequencer.catalogue.check import Report, check
 from sequencer.catalogue.declaring import entries_of, service_part
 from sequencer.catalogue.decoding import CatalogueTypes
 from sequencer.catalogue.listing import read_listing, to_listing
@@ -102,6 +102,47 @@ def test_a_break_that_is_deployed_already_is_a_note():
     assert findings(deployed, deployed) == [("note", "reader report", "Out.n")]
     (note,) = check(deployed, Catalogue(deployed)).findings
     assert note.is_deployed
+
+
+def test_programs_that_wait_for_each_other_are_a_break():
+    ask, ask_2 = struct(3, N), struct(3, TEXT, version=2, older=struct(3, N))
+    deployed = (part("bank", reads=[ask], emits=[OUT]), part("shop", reads=[OUT], emits=[ask]))
+    new = [part("bank", reads=[ask_2], emits=[OUT_2]), part("shop", reads=[OUT_2], emits=[ask_2])]
+    assert [who for kind, who, _ in findings(new, deployed) if kind == "break"] == [
+        "service bank",
+        "service shop",
+    ]
+
+
+def test_a_field_cannot_return_under_another_name():
+    deployed = (part("bank", emits=[OUT], past=[struct(2, N, NOTE)]), DEPLOYED[1])
+    new = part("report", reads=[struct(2, N, ("remark", str, ""))])
+    assert findings([new], deployed) == [("break", "reader report", "Out.remark")]
+
+
+@pytest.mark.parametrize(
+    ("new", "facts", "is_unchecked"),
+    [
+        (part("shop", reads=[OUT]), {"position": 64}, False),
+        (part("shop", reads=[OUT]), {"position": 64, "unknown": ("service shop",)}, True),
+        (part("shop", reads=[OUT]), {}, True),
+        (part("shop"), {"position": 64}, True),
+        (part("audit", reads=[OUT]), {"position": 64}, True),
+        (DEPLOYED[0], {"position": 64, "unknown": ("service bank",)}, True),
+        (DEPLOYED[0], {}, False),
+    ],
+)
+@pytest.mark.parametrize("shown", [None, [9]])
+def test_a_program_that_may_run_without_a_declaration_is_named(new, facts, is_unchecked, shown):
+    saved = msgspec.json.encode(to_listing(Catalogue(DEPLOYED, **facts), shown)).decode()
+    unchecked = check([new], read_listing(saved)).unchecked
+    assert [one.facts["program"] for one in unchecked] == [str(new)] * is_unchecked
+
+
+def test_the_listing_of_a_release_is_still_read():
+    listing = msgspec.to_builtins(to_listing(Catalogue(DEPLOYED)))
+    saved = msgspec.json.encode({key: listing[key] for key in ("cluster_version", "messages")}).decode()
+    assert check(DEPLOYED, read_listing(saved, needs_all=True)) == Report([], [1, 2], [])
 
 
 def test_a_release_is_advised_only_after_the_step_that_allows_it():

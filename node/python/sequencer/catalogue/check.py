@@ -1,19 +1,24 @@
 """Compares the declarations of new code with a catalogue, and finds the changes that would break somebody.
 
-1. Each new reader of a message must read what the log may hold: all forms that its writers have declared so far. For a
+1. The contract must let all programs take over in some order; see `order`.
+2. Each new reader of a message must read what the log may hold: all forms that its writers have declared so far. For a
    message of clients, these are the forms that the services have accepted.
-2. Each reader must read what the new code writes. A reader that the new code replaces counts in its new form.
 3. Clients declare nothing. So the deployed class of an output or answer counts as a reader, too.
 4. A service may emit only schemas that nobody else owns or emits.
+5. A program whose deployed code the catalogue may lack is unchecked, which is no pass.
 
-A break that the deployed code has as well is only a note: otherwise one accepted change would fail every later check.
+The cluster enforces only rule 1. A break that the deployed code has as well is only a note: otherwise one accepted
+change would fail every later check.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from msgspec import Struct
 
+from sequencer._problems import Problem, Step
 from sequencer.catalogue.compatibility import differences
+from sequencer.catalogue.contract import CLIENTS, Conflict, unread
+from sequencer.catalogue.order import CYCLE_ADVICE, after_release, release_order, standing_conflicts
 from sequencer.catalogue.values import READS, WRITES, Catalogue, Entry, Part, Use
 
 
@@ -39,10 +44,11 @@ class Finding(Struct, frozen=True, kw_only=True):
 
 
 class Report(Struct, frozen=True):
-    """The findings of a check, and the ids of the schemas that both the code and the catalogue have."""
+    """The findings of a check, the ids of the schemas that both sides have, and the unchecked programs."""
 
     findings: list[Finding]
     compared: list[int]
+    unchecked: list[Problem]
 
 
 def check(new: Sequence[Part], catalogue: Catalogue, *, is_project: bool = False) -> Report:
@@ -51,6 +57,14 @@ def check(new: Sequence[Part], catalogue: Catalogue, *, is_project: bool = False
     Args:
         is_project: Whether these are all parts of the project, so that a missing one may have been removed.
     """
+    findings = [*_by_contract(new, catalogue), *beyond_contract(new, catalogue, is_project=is_project)]
+    known = {entry.schema for part in catalogue.parts for entry in part.entries}
+    compared = known & {entry.schema for part in new for entry in part.entries}
+    return Report(_ordered(findings), sorted(compared), unchecked_programs(new, catalogue))
+
+
+def beyond_contract(new: Sequence[Part], catalogue: Catalogue, *, is_project: bool) -> list[Finding]:
+    """Return the findings of rules 2 to 4."""
     replaced = {(one.kind, one.name) for one in new}
     deployed = {(one.kind, one.name): one for one in catalogue.parts}
     others = [one for one in catalogue.parts if (one.kind, one.name) not in replaced]
@@ -64,28 +78,64 @@ def check(new: Sequence[Part], catalogue: Catalogue, *, is_project: bool = False
             if catalogue.is_writer(part, entry):
                 findings += _ownership(part, entry, new, catalogue)
                 findings += _clients(part, entry, before)
-                for reader in (*new, *others):
-                    findings += _reader(part, entry, reader, before, deployed.get((reader.kind, reader.name)))
-    findings += _lost_outputs(new, others, catalogue, is_project=is_project)
-    known = {entry.schema for part in catalogue.parts for entry in part.entries}
-    compared = known & {entry.schema for part in new for entry in part.entries}
+    return _ordered([*findings, *_lost_outputs(new, others, catalogue, is_project=is_project)])
+
+
+def unchecked_programs(new: Sequence[Part], catalogue: Catalogue) -> list[Problem]:
+    """Return the programs whose deployed messages are unknown. Only a service can be known to be new."""
+    declared = {str(one) for one in catalogue.parts if one.is_current}
+    found = []
+    for part in new:
+        # A leader that names the position also names all services without a declaration.
+        is_new = part.kind == "service" and catalogue.position > 0 and str(part) not in catalogue.unknown
+        if part.kind == "service" and not part.entries:
+            why, advice = "its code declares no messages, as in Rust", "If its messages are unchanged"
+        elif str(part) in declared and str(part) in catalogue.unknown:
+            why, advice = "it is switching its version", "Wait for the switch. To go on nevertheless"
+        elif str(part) not in declared and not is_new:
+            why = "the catalogue lacks its deployed messages"
+            advice = "If it runs, its log says why it has not declared them. If it is new"
+        else:
+            continue
+        step = Step(f"{advice}, pass --accept {part.name}.")
+        found.append(Problem("undeclared", f"{part}: {why}.", {"program": str(part)}, (step,)))
+    return found
+
+
+def without_accepted(problems: Iterable[Problem], names: Collection[str]) -> list[Problem]:
+    """Return the problems of all programs but those with these names."""
+    return [one for one in problems if one.facts["program"].partition(" ")[2] not in names]
+
+
+def _ordered(findings: Iterable[Finding]) -> list[Finding]:
     unique = {(one.schema, one.who, one.field, one.text): one for one in findings}
-    return Report(sorted(unique.values(), key=lambda one: (not one.is_break, one.schema)), sorted(compared))
+    return sorted(unique.values(), key=lambda one: (not one.is_break, one.schema, one.who))
 
 
-def _problems(written: Entry, reader: Part) -> list[tuple[str, str]]:
-    """Return field and reason for each failure of a part on a message; none if it does not read the schema."""
-    own = {one.version: one.form for one in reader.current(READS) if one.schema == written.schema}
-    if not own:
-        return []
-    if written.version in own:
-        return [
-            (one.field, f"`{one.field}` {one.text}")
-            for one in differences(written.form, own[written.version])
-        ]
-    if written.version > max(own):
-        return [("", f"it knows only version {max(own)}")]
-    return [("", f"it has no upcaster from version {written.version}")]
+def _by_contract(new: Sequence[Part], catalogue: Catalogue) -> Iterator[Finding]:
+    def finding(one: Conflict, advice: str, *, is_break: bool = True, is_deployed: bool = False) -> Finding:
+        return Finding(
+            schema=one.schema,
+            message=one.message,
+            who=one.reader,
+            field=one.field,
+            text=one.text,
+            advice=advice,
+            is_break=is_break,
+            is_deployed=is_deployed,
+        )
+
+    order, before = release_order(new, catalogue), standing_conflicts(catalogue, catalogue.parts)
+    for one in standing_conflicts(after_release(new, catalogue), new):
+        if one in before:
+            yield finding(one, one.advice, is_break=False, is_deployed=True)
+    for turn in order.turns:
+        yield from (
+            finding(one, f"Deploy {one.other} before {turn.program}.", is_break=False) for one in turn.waits
+        )
+    yield from (finding(one, f"The programs wait for each other. {CYCLE_ADVICE}") for one in order.cycle)
+    # Rule 2 covers the messages of clients, in all their forms.
+    yield from (finding(one, one.advice) for one in order.refused if one.other != CLIENTS)
 
 
 def _advice(written: Entry, reader: Part, field: str) -> str:
@@ -149,8 +199,8 @@ def _old_frames(part: Part, before: Part, catalogue: Catalogue) -> Iterator[Find
             and any(one.schema == written.schema for one in own)
         ):
             continue
-        known = _problems(written, before)
-        for field, reason in _problems(written, part):
+        known = unread(written, before)
+        for field, reason in unread(written, part):
             # No old frame reaches a part that begins to read a message now, unless it asks for history.
             is_outdated = Use.PAST in written.uses and written.schema not in reads_already
             yield Finding(
@@ -163,38 +213,6 @@ def _old_frames(part: Part, before: Part, catalogue: Catalogue) -> Iterator[Find
                 is_break=(field, reason) not in known and not is_outdated,
                 is_deployed=(field, reason) in known,
             )
-
-
-def _reader(
-    writer: Part, entry: Entry, reader: Part, before: Part, deployed: Part | None
-) -> Iterator[Finding]:
-    is_changed = all(
-        (one.schema, one.version, one.form) != (entry.schema, entry.version, entry.form)
-        for one in before.current(WRITES)
-    )
-    known = [] if deployed is None else _problems(entry, deployed)
-    problems = _problems(entry, reader)
-    for field, reason in problems:
-        yield Finding(
-            schema=entry.schema,
-            message=entry.form.name,
-            who=str(reader),
-            field=field,
-            text=f"{reader} would not read version {entry.version} as {writer} sends it: {reason}",
-            advice=_advice(entry, reader, field),
-            is_break=is_changed or (field, reason) not in known,
-            is_deployed=not is_changed and (field, reason) in known,
-        )
-    if known and not problems and is_changed and reader is not writer:
-        yield Finding(
-            schema=entry.schema,
-            message=entry.form.name,
-            who=str(reader),
-            field=known[0][0],
-            text=f"the deployed code of {reader} would not read what {writer} sends: {known[0][1]}",
-            advice=f"Deploy {reader} before {writer}.",
-            is_break=False,
-        )
 
 
 def _clients(part: Part, entry: Entry, before: Part) -> Iterator[Finding]:

@@ -56,10 +56,19 @@ class Message(Struct, frozen=True):
 
 
 class Listing(Struct, frozen=True):
-    """Some or all messages of a catalogue."""
+    """Some or all messages of a catalogue. Release 0.3.0 writes only the first two fields.
+
+    Attributes:
+        declared: All programs whose running code has a declaration, also those without one of these messages.
+        unknown, position: As in `Catalogue`.
+    """
 
     cluster_version: int
     messages: list[Message]
+    declared: list[tuple[PartKind, str]] | None = None
+    unknown: tuple[str, ...] = ()
+    position: int = 0
+    has_all: bool = True
 
 
 def to_listing(catalogue: Catalogue, schemas: Collection[int] | None = None) -> Listing:
@@ -87,17 +96,22 @@ def to_listing(catalogue: Catalogue, schemas: Collection[int] | None = None) -> 
                 schema, names.get(schema), catalogue.owner_name(schema), owner and owner.version, variants
             )
         )
-    return Listing(catalogue.cluster_version, messages)
+    declared = sorted((one.kind, one.name) for one in catalogue.parts if one.is_current)
+    return Listing(
+        catalogue.cluster_version, messages, declared, catalogue.unknown, catalogue.position, schemas is None
+    )
 
 
-def read_listing(text: str) -> Catalogue:
+def read_listing(text: str, *, needs_all: bool = False) -> Catalogue:
     """Decode the JSON of a `Listing`.
 
     Raises:
-        ValueError: The text is something else.
+        ValueError: The text is something else, or has only some messages although the caller needs all.
     """
     listing = msgspec.json.decode(text, type=Listing)
-    entries: dict[tuple[PartKind, str], list[Entry]] = {}
+    if needs_all and not listing.has_all:
+        raise ValueError("it has only one message")
+    entries: dict[tuple[PartKind, str], list[Entry]] = {key: [] for key in listing.declared or ()}
     owners: dict[int, Owner] = {}
     services: dict[int, str] = {}
     for message in listing.messages:
@@ -113,5 +127,8 @@ def read_listing(text: str) -> Catalogue:
                 uses = Use(sum(one for one in Use if str(one.name).lower() in user.uses))
                 entry = Entry(message.schema, variant.version, uses, variant.form)
                 entries.setdefault((user.kind, user.name), []).append(entry)
-    parts = tuple(Part(kind, name, tuple(found)) for (kind, name), found in entries.items())
-    return Catalogue(parts, owners, services, listing.cluster_version)
+    declared = listing.declared
+    if declared is None:
+        declared = [key for key, found in entries.items() if any(Use.PAST not in one.uses for one in found)]
+    parts = tuple(Part(*key, tuple(found), key in declared) for key, found in entries.items())
+    return Catalogue(parts, owners, services, listing.cluster_version, listing.unknown, listing.position)

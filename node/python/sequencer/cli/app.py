@@ -19,7 +19,7 @@ from sequencer.cli.streams import protect_streams
 from sequencer.errors import SequencerError
 
 _COMMANDS = (
-    *("new", "manifests"),
+    *("new", "manifests", "plan"),
     *("node", "dev", "status", "doctor", "publish", "subscribe", "top", "trace", "query", "gateway"),
     *("lint", "bench", "stat", "trim", "finalize", "replay", "analyze"),
 )

@@ -1,4 +1,4 @@
-"""`sequencer new`: writes a small project with a state machine, tests, a client, a notebook and a Dockerfile."""
+"""`sequencer new`: writes a small project with a state machine, tests, a client, a Dockerfile and a CI job."""
 
 import shlex
 from pathlib import Path
@@ -15,7 +15,7 @@ def new(
         Path, typer.Argument(metavar="NAME", help="New directory; it also names the service.")
     ],
 ) -> None:
-    """Write a project to start from: a payments ledger with its tests, a client, a notebook and a Dockerfile.
+    """Write a project to start from: a payments ledger with tests, a client, a notebook, a Dockerfile and a CI job.
 
     Example: sequencer new ledger
     """

@@ -8,9 +8,10 @@ import msgspec
 import typer
 
 from sequencer._text_files import read_text_file
-from sequencer.catalogue.check import Finding
+from sequencer.catalogue.changes import field_text
+from sequencer.catalogue.check import Finding, without_accepted
 from sequencer.catalogue.check import check as check_parts
-from sequencer.catalogue.forms import Form, shape_text
+from sequencer.catalogue.forms import Form
 from sequencer.catalogue.listing import Listing, Message, read_listing, to_listing
 from sequencer.catalogue.values import CATALOGUE_CLUSTER_VERSION, Catalogue
 from sequencer.cli.connection import ConnectionOptions
@@ -33,6 +34,14 @@ app = Commands(help="Show the catalogue of messages, and check code against it."
 
 _MessageArgument = Annotated[
     str, typer.Argument(metavar="NAME|SCHEMA", help="Name or schema id of a message.")
+]
+AcceptOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--accept",
+        metavar="NAME|SCHEMA",
+        help="Let the breaks of this message pass, or the problems of this program; may be repeated.",
+    ),
 ]
 _WRITING = ("emits", "replies", "mentions")
 
@@ -117,52 +126,55 @@ def check(
             help="JSON output of `list` or `show`, instead of the catalogue of a cluster.",
         ),
     ] = None,
-    accepted: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--accept", metavar="NAME|SCHEMA", help="Let the breaks of this message pass; may be repeated."
-        ),
-    ] = None,
+    accepted: AcceptOption = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Check that the code in the current directory breaks no reader, and still reads the messages in the log.
 
-    The exit code is 1 if a change would break something, or if the catalogue has none of the code's messages.
+    The exit code is 1 if a change would break something, or if the catalogue lacks a program that may run.
 
     Example: sequencer schema check --against catalogue.json
     """
     # These modules load slowly, and the other commands do not need them.
     from sequencer._project import require_project
-    from sequencer.local.declarations import machines_part, project_parts
+    from sequencer.local.declarations import accepted_schemas, machines_part, project_parts
 
     if name is not None and not machines:
         raise typer.BadParameter("--name needs the state machines of the service, as MODULE:CLASS.")
-    parts = [machines_part(machines, name)] if machines else project_parts(require_project())
-    catalogue = read_catalogue(options) if against is None else _read_file(against)
+    project = None if machines else require_project()
+    catalogue = read_catalogue(options) if against is None else read_saved_catalogue(against)
+    parts = project_parts(project, catalogue) if project else [machines_part(machines or (), name, catalogue)]
     report = check_parts(parts, catalogue, is_project=not machines)
     if not report.compared:
         why = "Select the cluster that runs this project." if catalogue.parts else catalogue.why_empty()
         raise FailedError(
             f"Nothing was checked, because the catalogue has none of the code's messages. {why}"
         )
-    allowed = {catalogue.find(one) for one in accepted or ()}
+    allowed = accepted_schemas(accepted or (), parts, catalogue)
+    unchecked = without_accepted(report.unchecked, accepted or ())
     findings = [
         msgspec.structs.replace(one, is_break=False) if one.schema in allowed else one
         for one in report.findings
     ]
     breaks = sum(one.is_break for one in findings)
     if output is Output.JSON:
-        print_json({"ok": not breaks, "compared": report.compared, "findings": findings})
+        facts = {"compared": report.compared, "findings": findings, "unchecked": unchecked}
+        print_json({"ok": not (breaks or unchecked), **facts})
     else:
         for one in findings:
             _print_finding(one)
-        result = f"{_count(breaks, 'break')}" if breaks else "no break"
+        for problem in unchecked:
+            print_text(f"unchecked: {problem.text}", color="red")
+            print_text(f"  {problem.advice()}")
+        result = f"{counted(breaks, 'break')}" if breaks else "no break"
         if deployed := sum(one.is_deployed and one.schema not in allowed for one in findings):
             result = (
-                f"{_count(breaks, 'new break')}, and {_count(deployed, 'break')} in the deployed code too"
+                f"{counted(breaks, 'new break')}, and {counted(deployed, 'break')} in the deployed code too"
             )
-        print_text(f"Compared {_count(len(report.compared), 'message')} with the catalogue: {result}.")
-    if breaks:
+        if unchecked:
+            result += f"; not checked: {', '.join(one.facts['program'] for one in unchecked)}"
+        print_text(f"Compared {counted(len(report.compared), 'message')} with the catalogue: {result}.")
+    if breaks or unchecked:
         raise typer.Exit(ExitCode.FAILED)
 
 
@@ -218,10 +230,11 @@ def forget(
         print_text(f"The catalogue no longer has {' and '.join(map(str, ended))}.")
 
 
-def _read_file(file: Path) -> Catalogue:
+def read_saved_catalogue(file: Path, *, needs_all: bool = False) -> Catalogue:
+    """Read the JSON output of `list`, or that of `show` unless the caller needs all messages."""
     try:
-        return read_listing(read_text_file(file))
-    except (ValueError, RecursionError) as error:
+        return read_listing(read_text_file(file), needs_all=needs_all)
+    except (FileNotFoundError, ValueError, RecursionError) as error:
         raise FailedError(
             f"{file} is no catalogue: {error}. Write it with `sequencer schema list -o json`."
         ) from error
@@ -246,8 +259,7 @@ def _form_lines(form: Form) -> list[str]:
         traits = ["an array"] * record.is_array + [f"tag {record.tag!r}"] * (record.tag is not None)
         lines.append(f"  {name}" + (f" ({', '.join(traits)})" if traits else ""))
         for field in record.fields:
-            default = "..." if field.default is msgspec.UNSET else repr(field.default)
-            lines.append(f"    {field.name}: {shape_text(field.shape)}" + f" = {default}" * field.is_optional)
+            lines.append(f"    {field.name}: {field_text(field)}")
             shapes = [field.shape]
             for shape in shapes:
                 shapes += shape.of
@@ -262,5 +274,6 @@ def _print_finding(finding: Finding) -> None:
     print_text(f"  {finding.advice}")
 
 
-def _count(number: int, noun: str) -> str:
+def counted(number: int, noun: str) -> str:
+    """Return a number with its noun, in the plural if needed."""
     return f"{number} {noun}{'' if number == 1 else 's'}"

@@ -1,4 +1,4 @@
-"""Writes a small project with a state machine, tests, a client, a notebook and a Dockerfile."""
+"""Writes a small project with a state machine, tests, a client, a notebook, a Dockerfile and a CI job."""
 
 import keyword
 import os
@@ -28,9 +28,10 @@ _IGNORED = {
     # Logs, local settings and tools stay out of the image. So does the manifest, which names the image.
     ".dockerignore": (
         *(".sequencer", ".git", ".env", ".venv", "venv", "**/__pycache__", "**/.*_cache", "**/*.incident"),
-        *("*.ipynb", "test_*.py", "Dockerfile", "kubernetes.yaml"),
+        *("*.ipynb", "test_*.py", "Dockerfile", "kubernetes.yaml", ".github"),
     ),
 }
+_PLACES = {"plan.yml": ".github/workflows/plan.yml"}
 _SERVICE = re.compile(r'(?:(?<=name=")|(?<=\(")|(?<=services\.))ledger\b')
 """Places where the template names the service and not its module. Kubernetes admits no `_` in that name."""
 
@@ -57,7 +58,7 @@ def write_project(directory: Path) -> str:
     names = {LEDGER: module, LEDGER.title(): machine}
     written = {}
     for name, text in files.items():
-        written[name.replace(LEDGER, module)] = module.replace("_", "-").join(
+        written[_PLACES.get(name, name.replace(LEDGER, module))] = module.replace("_", "-").join(
             re.sub(r"\b[Ll]edger\b", lambda found: names[found[0]], part) for part in _SERVICE.split(text)
         )
     _write(directory, written)
@@ -85,6 +86,7 @@ def _write(directory: Path, files: dict[str, str]) -> None:
         if any(directory.iterdir()):
             raise FailedError(f"{directory} is not empty. Choose another name.")
         for name, text in (ignored | files).items():
+            (directory / name).parent.mkdir(parents=True, exist_ok=True)
             (directory / name).write_text(
                 text.replace(":RELEASE", f":{version('sequencer')}"), encoding="utf-8"
             )
