@@ -12,6 +12,7 @@ from sequencer.hosting.code_check import CodeCheck
 from sequencer.hosting.failed_saves import FailedSaves
 from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
 from sequencer.service import Mode
+from sequencer.service._code_acceptance import PATIENCE_S
 from sequencer.service._divergence import DivergenceError
 from sequencer.types import FrameKind
 from support.machines.bank import Bank, FragileTill, Till, WrongTill
@@ -138,7 +139,7 @@ def test_corrected_code_does_not_answer_a_skipped_message_while_a_copy_computes_
     assert bank.balances() == [10]
     with bank.replica(FragileTill, 2, version=1, **CHECKED) as host:
         bank.deposit(1)
-        bank.run(host)
+        bank.run(host, seconds=PATIENCE_S + 1)
     assert bank.balances() == [10, 11]
 
 
@@ -154,5 +155,5 @@ def test_corrected_code_passes_the_check_at_a_message_whose_skip_is_final(tmp_pa
         bank.run(host)
     with bank.replica(Till, 2, version=1, **CHECKED) as host:
         bank.deposit(1)
-        bank.run(host)
+        bank.run(host, seconds=PATIENCE_S + 1)
     assert bank.balances() == [10, 11]

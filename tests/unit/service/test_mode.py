@@ -123,7 +123,7 @@ def test_a_service_that_halts_only_saves_the_reports(bank):
 
 def test_changed_code_does_nothing_until_it_has_passed_and_then_reports_the_markers(bank):
     tempt(bank)
-    with watched(bank, FragileTill, 1, check_code=True) as (run, deeds):
+    with watched(bank, FragileTill, 1, check_code=True, replicas=1) as (run, deeds):
         run()
     assert deeds[Mode.CHECKING] == set()
     marker = bank.log.frames(kind=FrameKind.SNAPSHOT_MARKER)[-1]

@@ -46,6 +46,8 @@ _SECURED = "secured-epoch"
 _BORROWED = "borrowed-"
 _MARKER_TIME = "marker-time"
 _DOUBTFUL = "doubtful-"
+_BUILD = -1
+"""Key in `SnapshotHead.schemas`; no frame ends at position 1, so no anchor has it."""
 
 
 class SnapshotHead(msgspec.Struct, frozen=True, kw_only=True):
@@ -62,7 +64,7 @@ class SnapshotHead(msgspec.Struct, frozen=True, kw_only=True):
     schemas: dict[int, tuple[int, int, int]] = {}
     """Schemas registered in the log up to there. By id: newest version, kind of the owner, owner.
 
-    Entries with a negative id are no schemas: see `anchor`.
+    Entries with a negative id are no schemas: see `anchor` and `build`.
     """
     inherited: int = 0
     """Position up to which another version has computed the state; 0 if there is none."""
@@ -84,6 +86,19 @@ class SnapshotHead(msgspec.Struct, frozen=True, kw_only=True):
         """Return this head with an anchor."""
         entry = {} if anchor is None else {-anchor.end: (anchor.at, 0, anchor.time_ns)}
         return msgspec.structs.replace(self, schemas={**self.schemas, **entry})
+
+    @property
+    def build(self) -> int:
+        """Build that was allowed to answer when it took the snapshot; 0 if it is unknown.
+
+        Earlier releases copy this entry too, so it counts only at its own position.
+        """
+        build, _, position = self.schemas.get(_BUILD, (0, 0, 0))
+        return build if position == self.position else 0
+
+    def built_by(self, build: int) -> "SnapshotHead":
+        """Return this head with a build."""
+        return msgspec.structs.replace(self, schemas={**self.schemas, _BUILD: (build, 0, self.position)})
 
 
 class Snapshot(NamedTuple):

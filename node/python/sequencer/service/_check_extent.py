@@ -1,10 +1,10 @@
 """Decides whether the check of changed code has covered enough of the log to prove anything.
 
-A replica may have only one snapshot, or lack the log behind its older ones. The check then begins at the end of the
-log, where no code can differ.
+A replica may have only one snapshot, fetch the newest one into an empty directory, or lack the log behind its older
+ones. The check then begins at the end of the log, where no code can differ.
 
 Invariant: changed code passes only if it has reproduced an output of the log, or has computed as much log as lies
-between two snapshots, or all log from the base or the registration on.
+between two snapshots, or all log from the base, the registration, or a snapshot of its own build on.
 """
 
 from sequencer.errors import FailedError
@@ -18,12 +18,16 @@ class CheckExtent:
     """The log that the kernels of one replica have computed.
 
     Attributes:
-        is_widened: Whether the check has begun again at an earlier position, so that no later snapshot may shorten it.
+        start: Position at which the present kernel has begun.
+        cut_at: Position at which the kernel pauses, so that its digest can be compared with the log; 0 for none.
     """
 
     def __init__(self, settings: ServiceSettings, kernel: Kernel | NativeKernel) -> None:
         self._settings = settings
-        self._was_enough = self.is_widened = False
+        self._was_enough = self._goes_stepwise = False
+        self._readable_from: Position | None = None
+        """Start of the last check that has reached the end of the log, and was too short."""
+        self.cut_at = Position(0)
         self._begin(kernel)
 
     def follow(self, kernel: Kernel | NativeKernel, origin: Position) -> None:
@@ -32,27 +36,45 @@ class CheckExtent:
         self._begin(kernel)
 
     def _begin(self, kernel: Kernel | NativeKernel) -> None:
-        self._kernel, self._start, self._inherited = kernel, kernel.position, (kernel.epoch, kernel.k)
+        self._kernel, self._inherited = kernel, (kernel.epoch, kernel.k)
+        self.start = kernel.position
+
+    @property
+    def is_widened(self) -> bool:
+        """Whether the check has begun again at an earlier position, so that no later snapshot may shorten it."""
+        return self._readable_from is not None
 
     def is_enough(self, origin: Position) -> bool:
-        """Return whether the invariant holds."""
-        computed = self._kernel.position - self._start
+        """Return whether the kernels have computed enough of the log for code of any build."""
+        computed = self._kernel.position - self.start
         return (
             self._was_enough
             or self._kernel.admitted > self._inherited
-            or computed >= (1 if self._start <= origin else self._settings.snapshot_bytes)
+            or computed >= (1 if self.start <= origin else self._settings.snapshot_bytes)
         )
 
     def widen(self, origin: Position) -> Position:
         """Return the newest position from which the check must begin again.
 
         Raises:
-            FailedError: It has begun there already.
+            FailedError: The last attempt has found no earlier state.
         """
-        if self.is_widened:
+        if self._readable_from is not None and self.start >= self._readable_from:
             raise self.error()
-        self.is_widened = True
-        return Position(max(origin, self._kernel.position - self._settings.snapshot_bytes))
+        self._readable_from = self.start
+        far = self._kernel.position - self._settings.snapshot_bytes
+        return Position(max(origin, self.start - 1 if self._goes_stepwise else far))
+
+    def narrow(self, origin: Position) -> Position:
+        """As `widen`, when the log does not reach back that far. The check now goes back one snapshot at a time.
+
+        Raises:
+            FailedError: It does so already.
+        """
+        if self._goes_stepwise or self._readable_from is None:
+            raise self.error()
+        self._goes_stepwise = True
+        return Position(max(origin, self._readable_from - 1))
 
     def error(self) -> FailedError:
         """Return the error for changed code that cannot get an older state, or the log behind it."""

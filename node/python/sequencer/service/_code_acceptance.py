@@ -1,25 +1,172 @@
-"""Decides whether changed code of the same version has passed its check against the log."""
+"""Decides whether changed code of the same version has passed its check against the log.
 
+The kernel compares outputs, and the digests that all replicas compute at the same positions. The newest inputs lie
+behind those, so at the end of the log:
+
+1. A check that has compared too little begins again at an earlier position: see `_check_extent`.
+2. The replica requests a marker, and waits for the digest that a running replica reports there.
+3. If none runs, or the service has halted, the newest digest of the log takes its place. A replica reports one after
+   each silence, at a position that nobody knows beforehand. So the kernel computes the log up to there once more.
+
+Invariant: code is accepted only if it has computed all that the log has of its epoch, and has matched a fresh digest if
+a running replica gives one. Until then the replica is not ready, and a difference ends only this replica.
+"""
+
+import logging
+import math
+from collections.abc import Callable
 from typing import Final
 
+from sequencer._native import decode_body
+from sequencer.hosting.service_frames import frames_of_service
+from sequencer.service._divergence import changed_code_error
+from sequencer.service._epoch_takeover import Restart
 from sequencer.service._follower import Follower
-from sequencer.service._mode import Mode
+from sequencer.service._mode import Mode, Stage
+from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshots import ReplicaSnapshots
+from sequencer.state_machine import Diverged, Divergence, Progress
+from sequencer.state_machine.inputs import CAUSE, EPOCH, KIND, PAYLOAD, SEQUENCE
+from sequencer.types import FrameKind, Position
 
-_UNCHECKED: Final = (Mode.CHECKING, Mode.STANDBY, Mode.CONVERTING)
-"""Modes in which changed code is accepted at the end of the log. Without a state, there is nothing to compare."""
+_LOG = logging.getLogger(__name__)
+PATIENCE_S: Final = 2.0
+"""Time for another replica to report its digest, besides the time that this one has needed. It doubles with each marker.
+
+Replicas may not ask the leader who else runs. So silence for this long means that nobody does, and clients wait.
+"""
+_MARKERS_MAX: Final = 4
+"""Markers for replicas that answer clients and report no digest, for example because their state cannot be encoded."""
+_LOGGED_MAX: Final = 64
+_CAUGHT_UP: Final = (Mode.CHECKING, Mode.STANDBY, Mode.CONVERTING)
+"""Modes in which changed code can pass once it has caught up. Without a state, there is nothing to compare."""
 
 
-def has_passed(mode: Mode, follower: Follower, snapshots: ReplicaSnapshots, *, is_ready: bool) -> bool:
-    """Return whether to accept the changed code of a replica that has read the whole log.
+class CodeAcceptance:
+    """The end of the check of one replica. Times are in seconds of a monotonic clock."""
 
-    Invariant: code is accepted only if it has computed all that the log has of its epoch. Code that stops at an
-    input which no replica has handled meets this too, and a switch needs its last outputs and its state.
-    """
-    ahead = follower.ahead
-    if ahead is not None and ahead.differs:
-        return False
-    if mode is Mode.CHECK_STOPPED:
-        is_compared = ahead is not None and not snapshots.awaits_digest(follower.kernel.position)
-        return is_compared and follower.stops.passed_to is None
-    return mode in _UNCHECKED and is_ready
+    def __init__(
+        self,
+        settings: ServiceSettings,
+        follower: Follower,
+        snapshots: ReplicaSnapshots,
+        request_marker: Callable[[], None],
+    ) -> None:
+        self._settings = settings
+        self._follower = follower
+        self._snapshots = snapshots
+        self._request_marker = request_marker
+        self._logged: dict[Position, Progress] = {}
+        """The last progress frames, by position of their state."""
+        self._own: dict[Position, Progress] = {}
+        """Progress of this replica at the markers since `_fresh_from`, and where it has repeated the check."""
+        self._fresh_from: Position | None = None
+        self._has_run = self._is_heard = self._has_given_up = False
+        self._markers = self._term = 0
+        self._asked_s = self._due_s = -math.inf
+
+    def read(self, frames: bytes, at: Position) -> None:
+        """Note what other replicas have sent in a part of the log."""
+        for one in frames_of_service(frames, at, service=self._settings.service):
+            if one[KIND] in (FrameKind.OUTPUT, FrameKind.PROGRESS):
+                self._has_run = self._is_heard = True
+            if one[KIND] == FrameKind.PROGRESS and (body := decode_body(FrameKind.PROGRESS, one[PAYLOAD])):
+                applied = Position(one[CAUSE])
+                self._logged[applied] = Progress(one[EPOCH], applied, one[SEQUENCE], body["digest"])
+                if len(self._logged) > _LOGGED_MAX:
+                    del self._logged[min(self._logged)]
+
+    def on_applied(self) -> None:
+        """Compute the digest if the kernel stands where the log has its newest one."""
+        kernel = self._follower.kernel
+        if kernel.position == self._follower.extent.cut_at and (found := kernel.measure()) is not None:
+            self._own[found.applied] = found
+
+    def turn(self, mode: Mode, now_s: float, *, has_caught_up: bool, term: int) -> None:
+        """Take the next step for a replica that has read the whole log, and accept its code if none is left.
+
+        Args:
+            has_caught_up: Whether nothing but the check keeps the replica from being ready.
+
+        Raises:
+            DivergenceError: The state differs from a digest in the log.
+            FailedError: There is nothing to compare the code with.
+        """
+        follower, snapshots = self._follower, self._snapshots
+        needs_proof = follower.kernel.is_in_charge and follower.dispute is None
+        if needs_proof and not (snapshots.is_of_own_build or follower.extent.is_enough(follower.origin)):
+            follower.restart(Restart(follower.extent.widen(follower.origin)))
+            return
+        if not self._has_reproduced(mode, has_caught_up=has_caught_up):
+            return
+        if needs_proof:
+            self._note_marker(now_s)
+            if not self._has_matched() and (self._awaits_digest(now_s, term) or self._repeats_check()):
+                return
+        snapshots.code.accept()
+
+    def _has_reproduced(self, mode: Mode, *, has_caught_up: bool) -> bool:
+        """Code that stops at an input which no replica has handled counts too: a switch needs its outputs and state."""
+        follower = self._follower
+        if follower.ahead is not None and follower.ahead.differs:
+            return False
+        if mode is Mode.CHECK_STOPPED:
+            is_compared = not self._snapshots.awaits_digest(follower.kernel.position)
+            return is_compared and follower.ahead is not None and follower.stops.passed_to is None
+        return mode in _CAUGHT_UP and has_caught_up
+
+    def _note_marker(self, now_s: float) -> None:
+        marked, fresh_from = self._snapshots.marked, self._fresh_from
+        if fresh_from is None:
+            return
+        known = len(self._own)
+        if marked is not None and marked.applied > fresh_from:
+            self._own[marked.applied] = marked
+        if len(self._own) > known or self._snapshots.is_marking:
+            # A large state takes the others as long as this replica.
+            self._due_s = max(self._due_s, now_s + PATIENCE_S + (now_s - self._asked_s))
+
+    def _has_matched(self) -> bool:
+        pairs = [(own, self._logged[at]) for at, own in self._own.items() if at in self._logged]
+        for own, logged in pairs:
+            if own != logged:
+                where = own.epoch, own.k, own.applied, self._settings.replica
+                self._snapshots.set_unchecked_aside()
+                raise changed_code_error(Divergence(*where, Diverged.DIGEST, own.digest, logged.digest))
+        return bool(pairs)
+
+    def _awaits_digest(self, now_s: float, term: int) -> bool:
+        """Request a marker if one is due; return False once no fresh digest can be had."""
+        follower, kernel = self._follower, self._follower.kernel
+        may_have_others = self._settings.replicas != 1 and (self._has_run or follower.extent.start > 0)
+        # At a halt or a switch, no replica gets to a new marker.
+        is_moving = follower.stage is Stage.APPLYING and kernel.stopped is None
+        if self._has_given_up or not (may_have_others and is_moving):
+            return False
+        if term != self._term:
+            # An election loses markers and digests, and silences all replicas.
+            self._term, self._markers, self._due_s = term, 0, -math.inf
+        if term == 0 or now_s < self._due_s:
+            return True
+        if self._markers > 0 and (not self._is_heard or self._markers == _MARKERS_MAX):
+            self._has_given_up = True
+            _LOG.warning("no other replica reports a digest, so only the log can check the changed code")
+            return False
+        _LOG.info("the changed code waits for a digest of a running replica")
+        self._request_marker()
+        self._fresh_from = self._fresh_from or kernel.position
+        self._asked_s, self._due_s = now_s, now_s + PATIENCE_S * 2**self._markers
+        self._markers, self._is_heard = self._markers + 1, False
+        return True
+
+    def _repeats_check(self) -> bool:
+        """Compute the log again up to its newest digest, once; return False if that would compare nothing new."""
+        kernel, extent, marked = self._follower.kernel, self._follower.extent, self._snapshots.marked
+        newest = max((at for at, one in self._logged.items() if one.epoch == kernel.epoch), default=0)
+        is_new = extent.start < newest <= kernel.position and (marked is None or marked.applied != newest)
+        if extent.cut_at or not is_new:
+            return False
+        extent.cut_at = Position(newest)
+        own = [at for at in self._snapshots.unchecked if at < newest]
+        self._follower.restart(Restart(max(self._follower.origin, extent.start, *own)))
+        return True

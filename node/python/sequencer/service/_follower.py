@@ -79,6 +79,7 @@ class Follower:
         stage: What happens to the next frames.
         ahead: The log behind an active kernel that stands still; None for any other.
         front: State in front of the last stop that `source` was asked about.
+        extent: The log that the check of changed code has covered.
         dispute: The divergence because of which the kernel computes the state again; None for none.
         read_to: Position up to which the records of the log have had their effect, or a standby has read.
         inputs: Number of inputs applied so far.
@@ -118,7 +119,7 @@ class Follower:
         # The snapshots of a canary may be of an earlier epoch, and of other code with the same number.
         self.kernel = snapshots.release() if start.is_canary else snapshots.begin()
         self.stage = Stage.STANDING_BY if start.is_canary else Stage.APPLYING
-        self._extent = CheckExtent(settings, self.kernel)
+        self.extent = CheckExtent(settings, self.kernel)
         self.ahead: ReadAhead | None = None
         self.read_to = Position(0)
         self.inputs = 0
@@ -174,14 +175,12 @@ class Follower:
         Raises:
             SubscriptionEndedError: The log no longer contains frames that this replica needs.
             DivergenceError: The next version has ended the epoch of this replica with other outputs.
-            FailedError: The code has changed, and there is nothing to compare it with.
+            FailedError: The code has changed, and the log to compare it with is gone.
         """
         if (missing := self._reader.find_beginning(now_s, recomputes=self.start.recomputes)) is not None:
             self._on_missing_log(missing)
         if (restart := self.takeover.turn(self.kernel, now_s, is_current=is_current)) is not None:
             self.restart(restart)
-        if self._snapshots.code.names_other_code and self._reader.has_read_all and self.kernel.is_in_charge:
-            self._complete_check()
         kernel = self.kernel
         if (divergence := kernel.divergence) is not None and self.takeover.overrules(divergence):
             raise taken_over_error(divergence)
@@ -194,20 +193,14 @@ class Follower:
             self._question.ask(pause_s=_ASK_AGAIN_S)
         self._question.turn(now_s)
 
-    def _complete_check(self) -> None:
-        """Begin the check of changed code at an earlier position, if it has compared nothing."""
-        if not self._extent.is_enough(self._origin):
-            if self.start.origin is None and not self.start.can_compute:
-                raise self._extent.error()
-            self.restart(Restart(self._extent.widen(self._origin)))
-
     @property
-    def _origin(self) -> Position:
+    def origin(self) -> Position:
+        """Position of the export from which the state descends; 0 for the registration."""
         return Position(0) if self.start.origin is None else self.start.origin.position
 
     @property
     def _needs_old_log(self) -> bool:
-        return self._extent.is_widened and self._snapshots.code.is_new
+        return self.extent.is_widened and self._snapshots.code.is_new
 
     @property
     def _may_fall_back(self) -> bool:
@@ -376,8 +369,10 @@ class Follower:
             self.restart()
         elif self.start.can_do_without_previous and not self.start.recomputes:
             self.fall_back(f"the log begins at {error.position}")
+        elif self._needs_old_log:
+            self.restart(Restart(self.extent.narrow(self.origin)))
         else:
-            raise self._extent.error() if self._needs_old_log else error
+            raise error
 
     # Replacing the kernel.
 
@@ -385,7 +380,7 @@ class Follower:
         """Restart from the snapshot that `restart` selects; by default, as the current takeover needs."""
         start, (upto, is_doubtful) = self.start, restart or self.takeover.restart
         if self.dispute is not None:
-            upto = Position(max(self._origin, min(self.dispute.first - 1, upto or self.dispute.first)))
+            upto = Position(max(self.origin, min(self.dispute.first - 1, upto or self.dispute.first)))
         if start.origin is not None and upto is not None and upto < start.origin.position:
             start.origin, start.needed_until = None, max(start.needed_until, self._reader.position)
         self._skips, self._trimmed_to = self.skips, None
@@ -400,6 +395,8 @@ class Follower:
         if kernel.position == 0 and start.origin is not None:
             self._use(kernel, Stage.RESTORING)
             self._reader.subscribe(start.origin.position)
+        elif kernel.position == 0 and not start.can_compute and self._needs_old_log:
+            self.restart(Restart(self.extent.narrow(self.origin)))
         elif kernel.position == 0 and not start.can_compute:
             self._stand_by_at_end()
         else:
@@ -471,7 +468,7 @@ class Follower:
         self.stops.restarted(kernel, is_resolved=self._retraced is None)
         self.takeover.restarted(kernel)
         self.limits.impose(kernel)
-        self._extent.follow(kernel, self._origin)
+        self.extent.follow(kernel, self.origin)
         self._listener.on_kernel()
 
     # Standing still.
@@ -550,7 +547,7 @@ class Follower:
 
     def _apply(self, frames: bytes, at: Position, apply: _Apply | None = None) -> None:
         kernel, snapshots, apply = self.kernel, self._snapshots, apply or self._timing.apply_frames
-        for piece in cut_frames(frames, at, service=self._settings.service):
+        for piece in cut_frames(frames, at, service=self._settings.service, also=self.extent.cut_at):
             active, inputs, snapshots.applying = kernel.active, kernel.inputs, (piece.frames, piece.at)
             try:
                 for body in apply(kernel, piece.frames, piece.at):

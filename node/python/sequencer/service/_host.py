@@ -32,7 +32,7 @@ from sequencer.hosting.store_race import silent_last
 from sequencer.hosting.uploads import Uploads
 from sequencer.service._bad_input_log import BadInputLog
 from sequencer.service._canary import Canary
-from sequencer.service._code_acceptance import has_passed
+from sequencer.service._code_acceptance import CodeAcceptance
 from sequencer.service._declaration import Declaration
 from sequencer.service._exporter import Exporter
 from sequencer.service._follower import Follower, Listener
@@ -46,7 +46,7 @@ from sequencer.service._mode import DIFFERING, Mode, Stage
 from sequencer.service._output_sender import OutputSender, facts_of
 from sequencer.service._processing_times import ProcessingTimes
 from sequencer.service._queries import QueryQueue
-from sequencer.service._readiness import Observation, Readiness, ReadyState
+from sequencer.service._readiness import LAG_BYTES_MAX, Observation, Readiness, ReadyState
 from sequencer.service._record_sender import RecordSender
 from sequencer.service._recovery import Recovery
 from sequencer.service._replica_reports import ReplicaReports
@@ -131,6 +131,7 @@ class Host(ReplicaView):
         self._clock = clock or environment.clock.monotonic
         self.identity = Identity.of(machines, expectations)
         self.snapshots = keeper
+        keeper.build = self.identity.build
         if uploads is not None:
             keeper.store_with(uploads)
         native = self._native = connect(settings) if connect else connect_replica(settings, environment)
@@ -160,6 +161,7 @@ class Host(ReplicaView):
         self._recovery = Recovery(
             native, settings, self._follower, snapshots=keeper, reader=self.reader, requests=self.requests
         )
+        self._acceptance = CodeAcceptance(settings, self._follower, keeper, self.requests.request_marker)
         self.gauged = self.kernel, self.kernel.gauge()
         self.sending = OutputSender(native, self.kernel, resend_s=settings.resend_s)
         self.runs = SteadyRuns(
@@ -314,12 +316,10 @@ class Host(ReplicaView):
             )
         elif reader.has_read_all and mode is not Mode.WAITING:
             self._reports.stand_by(self.epoch, self.position)
-        self._readiness.turn(self._observe(mode), now_s)
         if self.snapshots.code.is_new and reader.has_read_all:
-            is_ready = self._readiness.state(now_s) is ReadyState.READY
-            if has_passed(mode, follower, self.snapshots, is_ready=is_ready):
-                self.snapshots.code.accept()
+            self._acceptance.turn(mode, now_s, has_caught_up=self._has_caught_up, term=self.term)
             mode = self.mode
+        self._readiness.turn(self._observe(mode), now_s)
         is_current = reader.has_read_all and self.term > 0
         self.switches.turn(now_s, mode, is_current=is_current)
         self.bad_inputs.turn(self.kernel, now_s)
@@ -377,11 +377,14 @@ class Host(ReplicaView):
         """Readiness of the replica; thread-safe."""
         return self._readiness.state(self._clock())
 
+    @property
+    def _has_caught_up(self) -> bool:
+        is_compared = not self.snapshots.awaits_digest(self._reports.ready_at)
+        return self._reports.ready_epoch > 0 and is_compared and self.lag_bytes <= LAG_BYTES_MAX
+
     def _observe(self, mode: Mode) -> Observation:
         return Observation(
-            # Changed code is accepted once it is ready, so the digests of what it has read must be compared by then.
-            has_begun=self._reports.ready_epoch > 0
-            and not self.snapshots.awaits_digest(self._reports.ready_at),
+            has_begun=self._reports.ready_epoch > 0 and not self.snapshots.code.is_new,
             lag_bytes=self.lag_bytes,
             is_stopped=self._follower.halt is not None,
             differs=mode in DIFFERING,
@@ -459,6 +462,8 @@ class Host(ReplicaView):
         if not frames:
             return
         self._declaration.check(frames, at, self._follower.start.found)
+        if self.snapshots.code.is_new:
+            self._acceptance.read(frames, at)
         if records := read_records(frames, at, service=self.settings.service):
             self._duties_due_s = -math.inf
         if records or self.switches.is_pending:
@@ -521,6 +526,8 @@ class Host(ReplicaView):
 
     def _on_applied(self, frames: bytes, at: Position, has_inputs: bool) -> None:  # a callback
         self.queries.applied(self.kernel.newest_frame)
+        if self.snapshots.code.is_new:
+            self._acceptance.on_applied()
         if has_inputs:
             self._reports.on_input(self._clock())
         if self.snapshots.unreported:

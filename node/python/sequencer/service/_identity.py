@@ -35,6 +35,11 @@ class Identity(NamedTuple):
     Its second half leaves the differences out; see `sequencer.verdict.service_facts.had_other_code`.
     """
 
+    @property
+    def build(self) -> int:
+        """The environment and the own code, as a number above 0 for the heads of snapshots."""
+        return int(self.code[16:], 16) >> 1 | 1
+
     @classmethod
     def of(cls, machines: Machines, expectations: Sequence[Expectation] = ()) -> "Identity":
         """Compute the digests, after the state machines have been imported."""

@@ -45,7 +45,7 @@ class Observation(NamedTuple):
     """State of a replica at one moment."""
 
     has_begun: bool
-    """The replica has read the whole log once, and the log registers its service."""
+    """The replica has read the whole log once, the log registers its service, and its code is checked."""
     lag_bytes: int
     """Committed log that has not been applied, in bytes."""
     is_stopped: bool

@@ -57,6 +57,8 @@ class Loaded(NamedTuple):
     """Whether the snapshot has just come from a store."""
     anchor: Anchor | None = None
     """Last frame that the snapshot includes, if it names that frame."""
+    build: int = 0
+    """Build that has taken the snapshot, if it names one."""
 
 
 class SnapshotLoader:
@@ -209,7 +211,8 @@ class SnapshotLoader:
             if number >= 0
         }
         _LOG.info("snapshot loaded", extra={"facts": {"position": kernel.position}})
-        return Loaded(kernel, schemas, self._inherited(snapshot), len(snapshot.kernel), anchor=head.anchor)
+        inherited, size = self._inherited(snapshot), len(snapshot.kernel)
+        return Loaded(kernel, schemas, inherited, size, anchor=head.anchor, build=head.build)
 
     def _inherited(self, snapshot: Snapshot) -> Position:
         head = snapshot.head

@@ -12,6 +12,7 @@ import logging
 from collections import deque
 from collections.abc import Collection, Mapping
 from functools import partial
+from pathlib import Path
 from types import MappingProxyType
 from typing import Final
 
@@ -57,6 +58,10 @@ class ReplicaSnapshots:
         chores: Changes files in the directory, so that the replica need not wait for the disk.
         stores: Object stores that the settings name.
         code: Record of the code that has computed the state.
+        build: Build of this replica, which its snapshots name once the code is checked; 0 for none.
+        is_of_own_build: Whether the replica has continued such a snapshot, and no other code has run in its directory.
+            The log in front of that snapshot then needs no check.
+        unchecked: Positions of the snapshots that this process has taken before its code was checked.
         failures: Files of the directory that could not be saved.
         schemas: Owners of schemas, according to the log read so far; each snapshot contains them.
         inherited: Position up to which another version has computed the state; 0 if there is none.
@@ -102,6 +107,8 @@ class ReplicaSnapshots:
         self.unreported: deque[Progress] = deque(maxlen=_UNREPORTED_MAX)
         self.stores = self._saved.stores
         self.code = self._saved.code
+        self.build, self.is_of_own_build = 0, False
+        self.unchecked: set[Position] = set()
         self.failures = self._saved.failures
         self.schemas: dict[int, SchemaOwner] = {}
         self.inherited = Position(0)
@@ -201,6 +208,7 @@ class ReplicaSnapshots:
         self.schemas.update(loaded.schemas | self.schemas)
         self._use(loaded.kernel, loaded.inherited, newest=loaded.newest, size=loaded.size)
         self._loaded = loaded.anchor
+        self.is_of_own_build |= loaded.build == self.build != 0 and not self.code.names_other_code
         if loaded.is_fetched:
             self._secure(loaded.kernel.epoch)
         return loaded.kernel
@@ -249,6 +257,19 @@ class ReplicaSnapshots:
         self._markers.passed(self.directory.last_marker())
         self._secured_epoch = 0
         self.chores.rewrite("secured epoch", partial(self.directory.note_secured, 0))
+
+    def set_unchecked_aside(self) -> None:
+        """Take no more snapshots, and set those of this process aside, because its code has failed the check.
+
+        Invariant: the correct code never starts from a state that refused code has computed.
+        """
+        self.is_paused = True
+        self.finish()
+        for at in self.unchecked:
+            for path in filter(Path.exists, (self.directory.path_of(at), self.directory.marked_path(at))):
+                self.failures.write(
+                    "new name of a doubtful snapshot", partial(self.directory.set_aside, path)
+                )
 
     def check_again(self) -> None:
         """Let the next `begin` start from an older snapshot if the code has changed, as the first one does."""
@@ -404,9 +425,13 @@ class ReplicaSnapshots:
         if (anchor := self.anchor) is None:
             return None
         schemas = {number: (one.version, int(one.kind), one.owner) for number, one in self.schemas.items()}
-        return msgspec.structs.replace(
+        head = msgspec.structs.replace(
             self._saved.head(kernel.position), inherited=self.inherited, schemas=schemas
         ).anchored(anchor)
+        if self.code.is_new:
+            self.unchecked.add(kernel.position)
+            return head
+        return head.built_by(self.build) if kernel.is_in_charge else head
 
     # Ending.
 

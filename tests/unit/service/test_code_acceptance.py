@@ -1,0 +1,226 @@
+"""Changed code of the same version passes only with evidence, also in an empty directory.
+
+Input: real replicas on a stepped cluster, with and without a store, and a new pod with equal, harmless or wrong code.
+Checked: wrong code is never ready and leaves no trace, the running replica keeps answering, and harmless code passes.
+"""
+
+import pytest
+from sequencer.backup import LogArchive, SnapshotStore
+from sequencer.errors import FailedError
+from sequencer.hosting.snapshots import list_snapshots
+from sequencer.object_store import ObjectStore
+from sequencer.service import Mode
+from sequencer.service._code_acceptance import PATIENCE_S
+from sequencer.service._divergence import DivergenceError
+from sequencer.service._readiness import ReadyState
+from sequencer.state_machine import Context, StateMachine, handles
+from sequencer.types import FrameKind, Term
+from support.machines.bank import SERVICE, Deposit
+from support.machines.switching_bank import POISON, FeeTill, FreeTill, SwitchingBank
+
+
+class SameTill(FreeTill, name="Till"):
+    """Another build with the same behaviour."""
+
+
+class Points(StateMachine):
+    """Has no outputs, so only a digest shows what it has computed."""
+
+    factor = staticmethod(lambda: 1)
+
+    def __init__(self) -> None:
+        self.points = 0
+
+    @handles(Deposit)
+    def add(self, deposit: Deposit, ctx: Context) -> None:
+        self.points += self.factor() * deposit.cents // (deposit.cents != POISON)
+
+
+class SamePoints(Points, name="Points"):
+    """Another build with the same behaviour."""
+
+
+class DoublePoints(Points, name="Points"):
+    """Another rule."""
+
+    factor = staticmethod(lambda: 2)
+
+
+@pytest.fixture
+def bank(tmp_path):
+    bank = SwitchingBank(tmp_path, hold_bytes=0)
+    bank.options = {"check_code": True}
+    yield bank
+    bank.kill()
+
+
+def outcome(bank, machine, number=11, **options):
+    """Start a replica, and return its error; None if it passes. It must not be ready before that."""
+    host = bank.start(machine, number, may_fail=True, **options)
+    program = bank.replicas[number].program
+
+    def is_decided():
+        assert host.ready_state is not ReadyState.READY or host.mode is Mode.RUNNING
+        return program.error or host.mode in (Mode.RUNNING, Mode.STOPPED)
+
+    bank.cluster.run_until(is_decided)
+    assert not bank.log.frames(kind=FrameKind.DIVERGENCE_REPORT)
+    if program.error:
+        bank.kill(number)
+    return program.error
+
+
+def is_refused(error):
+    return isinstance(error, DivergenceError) and "has changed, and differs" in str(error)
+
+
+def now_s(bank):
+    return bank.cluster.environment.clock.monotonic()
+
+
+def with_store(bank, machine=FreeTill):
+    """Run replica 10 with a store, and return a function that stores a snapshot."""
+    url = str(bank.directory / "store")
+    bank.options["stores"] = (url,)
+    assert outcome(bank, machine, 10) is None
+    store = SnapshotStore(ObjectStore(url), cluster=bank.cluster.connection.cluster, service=SERVICE)
+
+    def store_snapshot():
+        bank.cluster.run(0.1)
+        at = bank.mark()
+        bank.cluster.run_until(lambda: any(one.position > at for one in store.newest()))
+
+    return store_snapshot
+
+
+# An empty directory behind a stored snapshot.
+
+
+@pytest.mark.parametrize("runs_alone", [False, True])
+def test_the_check_begins_in_front_of_a_stored_snapshot(bank, runs_alone):
+    store_snapshot = with_store(bank)
+    bank.deposit(100)
+    store_snapshot()
+    if runs_alone:
+        bank.kill(10, loses_disk=True)
+    assert is_refused(outcome(bank, FeeTill))
+    assert is_refused(outcome(bank, FeeTill)), "also with the snapshots that the first attempt has fetched"
+    assert outcome(bank, SameTill) is None
+    bank.deposit(100)
+    bank.check_books()
+
+
+def test_without_older_log_only_the_build_of_the_snapshot_starts(bank):
+    store_snapshot = with_store(bank)
+    bank.deposit(100)
+    floor = bank.cluster.end_segment()
+    store_snapshot()
+    bank.cluster.trim(floor)
+    bank.kill(10, loses_disk=True)
+    error = outcome(bank, FeeTill, 12)
+    assert isinstance(error, FailedError) and "cannot be checked" in str(error)
+    assert outcome(bank, FreeTill) is None
+
+
+@pytest.mark.parametrize("is_archived", [False, True])
+def test_the_check_goes_back_as_far_as_the_log_reaches(bank, is_archived):
+    store_snapshot = with_store(bank)
+    floor = bank.cluster.end_segment()
+    store_snapshot()
+    bank.deposit(100)
+    store_snapshot()
+    store_snapshot()
+    start = bank.cluster.trim(floor)
+    if is_archived:
+        archive = LogArchive(ObjectStore(bank.options["stores"][0]), cluster=bank.cluster.connection.cluster)
+        archive.save(bank.log.data[:start], 0, Term(0))
+    assert is_refused(outcome(bank, FeeTill, 12))
+    assert outcome(bank, SameTill) is None
+
+
+# Only the state differs.
+
+
+@pytest.mark.parametrize("checks_code", [False, True])
+def test_changed_code_must_match_a_fresh_digest_of_the_running_replica(bank, checks_code):
+    old = bank.start(Points, 10, check_code=checks_code)
+    bank.cluster.run(1.5)
+    bank.deposit(100)
+    assert is_refused(outcome(bank, DoublePoints))
+    assert not list_snapshots(bank.directory / "11"), "correct code must not start from that state"
+    began_s = now_s(bank)
+    assert outcome(bank, SamePoints, 12) is None
+    assert now_s(bank) - began_s < PATIENCE_S and old.mode is Mode.RUNNING
+
+
+def test_the_build_of_an_older_stored_snapshot_needs_that_digest_too(bank):
+    with_store(bank, Points)()
+    bank.kill(10, loses_disk=True)
+    bank.start(DoublePoints, 10, check_code=False)
+    bank.deposit(100)
+    assert is_refused(outcome(bank, Points))
+
+
+def test_an_election_does_not_end_the_wait_for_the_digest(bank):
+    bank.start(Points, 10)
+    bank.cluster.run(1.5)
+    bank.deposit(100)
+    bank.pause(10)
+    new = bank.start(DoublePoints, 11, may_fail=True)
+    bank.cluster.run_until(lambda: bank.log.frames(kind=FrameKind.SNAPSHOT_MARKER))
+    bank.cluster.kill_node()
+    bank.cluster.run(2 * PATIENCE_S)
+    bank.cluster.start_node()
+    assert new.mode is Mode.CHECKING
+    bank.pause(10, is_paused=False)
+    bank.cluster.run_until(lambda: bank.replicas[11].program.error)
+    assert is_refused(bank.replicas[11].program.error)
+
+
+def test_a_replica_that_answers_and_omits_a_digest_is_asked_again(bank):
+    old = bank.start(FreeTill, 10)
+    bank.deposit(1)
+    bank.cluster.run(0.1)
+    tell, old.requests.tell_progress = old.requests.tell_progress, lambda _: None
+    new = bank.start(SameTill, 11)
+    while len(bank.log.frames(kind=FrameKind.SNAPSHOT_MARKER)) < 2:
+        assert new.mode is Mode.CHECKING
+        bank.deposit(1)
+        bank.cluster.run(0.5)
+    old.requests.tell_progress = tell
+    bank.deposit(1)
+    bank.cluster.run_until(lambda: new.mode is Mode.RUNNING)
+    assert len(bank.log.frames(kind=FrameKind.SNAPSHOT_MARKER)) == 3
+
+
+@pytest.mark.parametrize("keeps_disk", [False, True])
+@pytest.mark.parametrize("replicas", [1, 2])
+def test_without_a_running_replica_the_newest_digest_of_the_log_counts(bank, replicas, keeps_disk):
+    bank.options["replicas"] = replicas
+    old = bank.start(Points, 10)
+    bank.deposit(100)
+    bank.cluster.run(1.5)
+    old.save()
+    bank.kill(10, loses_disk=not keeps_disk)
+    bank.deposit(5)
+    assert is_refused(outcome(bank, DoublePoints, 10))
+    began_s = now_s(bank)
+    assert outcome(bank, SamePoints, 10) is None
+    assert (now_s(bank) - began_s < PATIENCE_S) == (replicas == 1)
+
+
+def test_a_halted_service_is_compared_with_its_newest_digest(bank):
+    old = bank.start(Points, 10)
+    bank.deposit(100)
+    bank.cluster.run(1.5)
+    bank.deposit(POISON)
+    bank.cluster.run_until(lambda: old.mode is Mode.STOPPED)
+    assert is_refused(outcome(bank, DoublePoints))
+    assert outcome(bank, SamePoints) is None
+    assert not bank.log.frames(kind=FrameKind.SNAPSHOT_MARKER)
+
+
+def test_the_first_replicas_of_a_service_wait_for_nobody(bank):
+    began_s = now_s(bank)
+    bank.start_version(FreeTill, 1)
+    assert now_s(bank) - began_s < PATIENCE_S and not bank.log.frames(kind=FrameKind.SNAPSHOT_MARKER)
