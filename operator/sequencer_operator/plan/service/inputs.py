@@ -9,7 +9,7 @@ import json
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.service import StateMachineServiceSpec, VersionInputs
 from sequencer_operator.plan.facts import ServiceFacts
-from sequencer_operator.plan.service.images import LoggedImage
+from sequencer_operator.plan.service.images import LoggedImage, read_image
 
 
 def inputs_of(spec: StateMachineServiceSpec) -> JsonObject:
@@ -27,6 +27,10 @@ def judge_inputs(facts: ServiceFacts, active: ServiceFacts | None) -> list[Versi
     if facts.log is None or active is None or active.set is None or active.is_fixed:
         return facts.status.inputs
     spec, last = active.spec, facts.log.last_switch
+    logged = read_image(facts.log.image) if facts.log.run_by is None else None
+    if logged is not None and not logged.is_of(spec) and _records(facts, spec.version, logged):
+        # The new image has not been accepted yet, so the previous one may have to return.
+        return facts.status.inputs
     before = [
         one for one in facts.status.inputs or () if last and one.version == last.continues != spec.version
     ]
@@ -36,12 +40,13 @@ def judge_inputs(facts: ServiceFacts, active: ServiceFacts | None) -> list[Versi
     ]
 
 
+def _records(facts: ServiceFacts, version: int, logged: LoggedImage) -> list[VersionInputs]:
+    return [one for one in facts.status.inputs or () if (one.version, one.image) == (version, logged.image)]
+
+
 def logged_spec(facts: ServiceFacts, version: int, logged: LoggedImage) -> StateMachineServiceSpec:
     """Return the spec of a version that the log names. Without a record, its inputs are those in the resource."""
-    records = (
-        one for one in facts.status.inputs or () if (one.version, one.image) == (version, logged.image)
-    )
-    inputs: JsonObject = next((json.loads(one.fields) for one in records), {})
+    inputs: JsonObject = next((json.loads(one.fields) for one in _records(facts, version, logged)), {})
     fields = facts.spec.model_dump(mode="json", by_alias=True) | inputs
     return StateMachineServiceSpec.model_validate(fields).model_copy(
         update={"version": version, **logged.fields()}

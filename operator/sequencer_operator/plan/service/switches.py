@@ -29,6 +29,7 @@ from sequencer_operator.plan.service.approvals import (
     is_withdrawn,
 )
 from sequencer_operator.plan.service.canary import judge_canary
+from sequencer_operator.plan.service.failed_image import with_accepted_image
 from sequencer_operator.plan.service.images import read_image, running_image
 from sequencer_operator.plan.service.rollback import accepted_losses, plan_rollback, returning
 from sequencer_operator.plan.service.stateful_set import service_template_hash
@@ -52,7 +53,7 @@ def wanted_versions(facts: ServiceFacts) -> list[ServiceFacts]:
         return [facts]
     if facts.leader is None:
         # The resource may name a version that must not answer, so nothing new starts.
-        return [] if facts.set is None else [facts]
+        return [] if facts.set is None else [with_accepted_image(facts)]
     if facts.log is None:
         # A standby would wait for a state that does not exist.
         first = replace(facts, lane=replace(facts.lane, start=""))
@@ -67,7 +68,7 @@ def wanted_versions(facts: ServiceFacts) -> list[ServiceFacts]:
         return [active]
     if facts.log.is_transferring:
         return []
-    upcoming = next_version(facts)
+    active, upcoming = with_accepted_image(active), next_version(facts)
     return [active] if upcoming is None else [active, upcoming]
 
 

@@ -4,6 +4,7 @@ Each version has a StatefulSet of its own. The functions here return the facts o
 that version, so the builders of objects need to know of only one.
 
 Invariant: the log alone says which version answers. If that version has no StatefulSet, its image comes from the log.
+So it does if its StatefulSet is left with an image that no pod could start.
 """
 
 from dataclasses import replace
@@ -48,6 +49,8 @@ def version_facts(facts: ServiceFacts, version: int, logged: LoggedImage | None)
     other = next((one for one in facts.others if one.version == version), None)
     if other is not None:
         found = as_it_is(facts, other)
+        if logged is not None and not logged.is_of(found.spec) and _cannot_start(other):
+            found = replace(found, spec=logged_spec(found, version, logged))
     elif version == facts.spec.version:
         found = replace(facts, others=(), lane=facts.lane if facts.set else _free_lane(facts, version))
     elif logged is not None:
@@ -57,6 +60,12 @@ def version_facts(facts: ServiceFacts, version: int, logged: LoggedImage | None)
     else:
         return None
     return replace(found, pinned_image=logged.pinned) if logged and logged.is_of(found.spec) else found
+
+
+def _cannot_start(other: OtherVersion) -> bool:
+    """Return whether all pods of a StatefulSet's template fail. One that only halts may be the only one with the state."""
+    pods = [pod for pod in other.pods if pod.template == other.set.template]
+    return other.code is not None and bool(pods) and all(pod.trouble for pod in pods)
 
 
 def as_it_is(facts: ServiceFacts, other: OtherVersion) -> ServiceFacts:
