@@ -6,6 +6,7 @@ Input: parts of a log, as a subscription delivers them. Directories, stores and 
 import asyncio
 import contextlib
 import os
+import socket
 from types import SimpleNamespace
 from unittest.mock import ANY
 
@@ -15,8 +16,9 @@ from sequencer._native import encode_record
 from sequencer.backup import SnapshotStore
 from sequencer.client import Batch, Restore
 from sequencer.environment import Environment
-from sequencer.gateway import Gateway, GatewayHost, GatewaySettings
+from sequencer.gateway import Gateway, GatewayHost, GatewaySettings, _evidence
 from sequencer.gateway._evidence import state_digest
+from sequencer.gateway._pipe import Pipe
 from sequencer.gateway._role import RoleView
 from sequencer.gateway._settings import group_id
 from sequencer.gateway._snapshots import GatewaySnapshots
@@ -188,6 +190,36 @@ def test_clients_do_not_wait_for_a_snapshot_which_has_the_state_of_its_position(
 
     parent = os.getpid()
     asyncio.run(asyncio.wait_for(story(), WAIT_S))
+
+
+def test_a_gateway_that_ends_relays_its_clients_while_it_digests_its_last_snapshot(group, monkeypatch):
+    state, hashed, relayed_after = msgspec.msgpack.encode([[one, "x" * 100] for one in range(2000)]), [], []
+    digest, real = state_digest(state), _evidence._hash
+    monkeypatch.setattr(_evidence, "_hash", lambda data: hashed.append(data) or real(data))
+
+    class Large(Counter):
+        def snapshot(self):
+            return state
+
+    async def story():
+        keeper = group.start("east", Large())._snapshots
+        client, near, far, active = map(
+            group.stack.enter_context, (*socket.socketpair(), *socket.socketpair())
+        )
+        for one in (near, far, active):
+            one.setblocking(False)
+        pipe = Pipe(
+            near, far, may_pass=lambda: relayed_after.append(len(hashed)) or True, on_hold=id, on_end=id
+        )
+        client.send(b"order")
+        await keeper.save(64, RoleView(1), is_last=True)
+        await keeper.finish()
+        assert active.recv(100) == b"order"
+        pipe.end()
+
+    asyncio.run(story())
+    assert relayed_after[0] < len(hashed) / 10
+    assert [int(one.gateway_digest, 16) for one in group.store.newest()] == [digest]
 
 
 def test_after_a_failed_copy_the_gateway_takes_the_snapshot_itself(group, caplog):

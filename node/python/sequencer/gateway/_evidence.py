@@ -6,7 +6,6 @@ Recipients and contents appear only as checksums.
 
 import asyncio
 import hashlib
-import time
 import zlib
 from collections.abc import Generator, Mapping
 from itertools import zip_longest
@@ -25,7 +24,8 @@ _NAMED_MAX: Final = 16
 _NAMED_DEPTH: Final = 2
 _WHOLE_BYTES: Final = 4096
 """A larger value is decoded one level at a time, so that the event loop can run in between."""
-_STEP_S: Final = 0.0005
+_STEP_BYTES: Final = 2048
+"""Part of a state that is digested between two turns of the event loop; about half a millisecond of work."""
 _MASK: Final = 2**64 - 1
 _decode_level = msgspec.msgpack.Decoder(dict[Any, msgspec.Raw] | list[msgspec.Raw]).decode
 _encode_content = msgspec.msgpack.Encoder(enc_hook=repr, order="deterministic").encode
@@ -145,17 +145,21 @@ def state_difference(own: Mapping[str, int], other: Mapping[str, int], position:
     )
 
 
-async def state_digests(state: bytes) -> dict[str, int]:
+async def state_digests(state: bytes, *, depth: int = _NAMED_DEPTH) -> dict[str, int]:
     """Return digests of the parts of an encoded state by name. Other tasks run meanwhile.
 
     In msgpack, the order of maps and lists is ignored, since it may come from sets. Other encodings are one part.
+
+    Args:
+        depth: Levels of fields that get digests of their own. With 0, the only part `state` has the `state_digest`.
     """
     parts: dict[str, int] = {}
-    due_s = time.monotonic() + _STEP_S
-    for _ in _add_parts(parts, "state", msgspec.Raw(state), _NAMED_DEPTH):
-        if time.monotonic() >= due_s:
+    done = 0
+    for size in _add_parts(parts, "state", msgspec.Raw(state), depth):
+        if done >= _STEP_BYTES:
             await asyncio.sleep(0)
-            due_s = time.monotonic() + _STEP_S
+            done = 0
+        done += size
     return parts
 
 
@@ -169,7 +173,7 @@ def state_digest(state: bytes) -> int:
 
 def _add_parts(
     parts: dict[str, int], name: str, value: msgspec.Raw, depth: int
-) -> Generator[None, None, None]:
+) -> Generator[int, None, None]:
     level = _level(value) if depth else None
     if isinstance(level, dict) and 0 < len(level) <= _NAMED_MAX and all(_is_name(key) for key in level):
         for key, inner in level.items():
@@ -190,8 +194,9 @@ def _level(value: msgspec.Raw) -> dict[Any, msgspec.Raw] | list[msgspec.Raw] | N
     return level
 
 
-def _digest(value: msgspec.Raw) -> Generator[None, None, int]:
-    yield
+def _digest(value: msgspec.Raw) -> Generator[int, None, int]:
+    """Return the digest of a value, and yield the size of each step in front of it."""
+    yield len(value)
     if len(value) <= _WHOLE_BYTES:
         try:
             return _hash(_settled(msgspec.msgpack.decode(value)).encode())

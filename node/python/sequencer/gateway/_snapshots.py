@@ -24,7 +24,7 @@ import msgspec
 from sequencer._anchors import Anchor
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import SequencerError, StorageError
-from sequencer.gateway._evidence import state_digest
+from sequencer.gateway._evidence import state_digest, state_digests
 from sequencer.gateway._gateway import Gateway, typed_state
 from sequencer.gateway._restored_state import find_loss
 from sequencer.gateway._role import Grant, RoleView
@@ -72,6 +72,14 @@ class _Decoded(NamedTuple):
     position: Position
     content: _Content
     anchor: Anchor | None
+
+
+class _Encoded(NamedTuple):
+    """Snapshot that is to be written, and the gateway's part of its data."""
+
+    head: SnapshotHead
+    data: bytes
+    state: bytes
 
 
 class Reference(NamedTuple):
@@ -246,15 +254,17 @@ class GatewaySnapshots:
 
         Args:
             anchor: Last frame that the state includes.
-            is_last: Whether the gateway is about to end, and serves no clients.
+            is_last: Whether the gateway is about to end.
         """
         if (saved := self._saved) is None or position <= self.position:
             return self._write(None, self.position)
 
-        def encode() -> tuple[SnapshotHead, bytes] | None:
+        def encode() -> _Encoded | None:
             if (state := self._gateway.snapshot()) is None:
                 return None
-            digest = None if is_last and len(state) > _LAST_DIGEST_BYTES_MAX else state_digest(state)
+            # Invariant: no digest blocks a gateway that ends. It still relays clients, and closes the connections of
+            # its own ones, which wait for that before they try another gateway.
+            digest = None if is_last else state_digest(state)
             content = _Content(
                 role.grant,
                 role.address,
@@ -265,13 +275,12 @@ class GatewaySnapshots:
                 tuple(role.holders),
                 role.cluster_version,
             )
-            return msgspec.structs.replace(
-                saved.head(position).anchored(anchor), digest=digest
-            ), msgspec.msgpack.encode(content)
+            head = msgspec.structs.replace(saved.head(position).anchored(anchor), digest=digest)
+            return _Encoded(head, msgspec.msgpack.encode(content), state)
 
         def work(outcome: CopyOutcome) -> None:
             if (found := encode()) is not None:
-                outcome.bytes = saved.directory.save(*found)
+                outcome.bytes = saved.directory.save(found.head, found.data)
 
         is_required, self._is_required = self._is_required, False
         if self._forks and self._copies.is_worth_it and not is_last and self._copies.run(position, work):
@@ -351,9 +360,7 @@ class GatewaySnapshots:
             elif outcome.failure:
                 self._note_failed(outcome.failure, before, is_required=is_required)
 
-    async def _write(
-        self, encoded: tuple[SnapshotHead, bytes] | None, before: Position, *, is_required: bool = False
-    ) -> None:
+    async def _write(self, encoded: _Encoded | None, before: Position, *, is_required: bool = False) -> None:
         def write(directory: SnapshotDirectory, head: SnapshotHead, data: bytes) -> None:
             directory.save(head, data)
             position = Position(head.position)
@@ -364,8 +371,13 @@ class GatewaySnapshots:
         async with self._writing:
             if self._saved is None or encoded is None:
                 return
+            head, data, state = encoded
             try:
-                await self._on_executor(partial(write, self._saved.directory, *encoded))
+                if head.digest is None and len(state) <= _LAST_DIGEST_BYTES_MAX:
+                    head = msgspec.structs.replace(
+                        head, digest=(await state_digests(state, depth=0))["state"]
+                    )
+                await self._on_executor(partial(write, self._saved.directory, head, data))
             except (StorageError, MemoryError) as error:
                 self._note_failed(reason_of(error), before, is_required=is_required)
             else:
