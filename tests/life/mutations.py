@@ -244,7 +244,11 @@ MUTATIONS = {
     "failing-code-passes-its-check": _mutation(
         43,
         "patch",
-        (f"{_SERVICE}._code_acceptance:has_passed", "", "if follower.halt: return True"),
+        (
+            f"{_SERVICE}._code_acceptance:CodeAcceptance._has_reproduced",
+            "",
+            "if self._follower.halt: return True",
+        ),
     ),
     # A good version fails, or a status is not true.
     "trial-begins-in-an-earlier-epoch": _mutation(

@@ -77,7 +77,7 @@ class History(Player):
         made, before = edit(self.head, name, dice), self.head
         self.head = made.image
         self.books.is_faulty |= made.is_faulty or bool(how and made.touches)
-        self.books.excuses.add(made.excuse)
+        self.books.excuses |= {made.excuse} - {CHANGED_RULE}
         self.counts[f"edits: {name}"] += 1
         programs = [READER, SHOP, AUDIT, WALLETS]
         if how == "hasty":
@@ -90,6 +90,8 @@ class History(Player):
                 self.site.start_reader(self.head)
                 continue
             is_raised = program in made.touches and how != "forgotten"
+            if program == WALLETS and self.head.fee and (is_raised or not self._would_show_a_rule()):
+                self.books.excuses.add(CHANGED_RULE)
             is_done = self._promote(program, before) if is_raised else self._roll(program)
             self.counts[
                 f"{'promotions' if is_raised else 'rolling restarts'}{' that fail' * (not is_done)}"
@@ -98,6 +100,11 @@ class History(Player):
                 # Later steps take the image for deployed.
                 self.books.is_faulty = True
                 return
+
+    def _would_show_a_rule(self):
+        """Return whether the replicas of wallets check their code, against a log with a debit of their version."""
+        self.read()
+        return self.ground.setting.checks_code and self.books.has_debit and self.active(WALLETS) == 1
 
     def _promote(self, service, before):
         site, active = self.site, self.active(service)
@@ -124,7 +131,7 @@ class History(Player):
             self.books.is_faulty |= unit.image.migration[0] == service
             unit.image = self.head
             self.site.start(unit)
-            self.ground.run(2.0, lambda one=unit.process: one.is_ready or not one.is_running)
+            self.ground.run(5.0, lambda one=unit.process: one.is_ready or not one.is_running)
             if not unit.process.is_ready:
                 return False
         return True

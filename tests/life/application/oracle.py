@@ -23,7 +23,7 @@ CHANGED_DEFAULT = "changed default"
 OPTIONAL_FIELD = "renamed field with a default"
 """Shop and statement may book 0 cents for a `Paid` that has only the field's old name."""
 CHANGED_RULE = "changed rule under an unchanged version"
-"""Wallets may debit one cent more."""
+"""Wallets may debit one cent more, unless a check of its code had a debit to compare."""
 TWO_IMAGES = "two images under one version"
 """If no replica can compute their log again, the totals of that service may jump once, at a switch with --may-lose."""
 _BOOKS = {WALLETS: (PAID, CLOSED), SHOP: (SETTLED,), AUDIT: (NOTED,)}
@@ -94,6 +94,11 @@ class Books:
         self.payments, self.excuses, self.is_faulty = {}, set(), False
         self.duties, self.skips, self.noticed, self.counts = {}, {}, set(), Counter()
         self._totals, self._paid_keys, self._jumps = Counter(), {}, set()
+
+    @property
+    def has_debit(self):
+        """Whether the log has a `Paid`."""
+        return bool(self._paid_keys)
 
     def waiting(self, now_s):
         """Return the cents that wait, by consumer."""

@@ -17,6 +17,13 @@ def test_the_status_names_the_way_out_of_a_divergence_at_which_all_replicas_have
     assert outcome.counts["halts: diverged"] and not outcome.counts["advice: force-promote"]
 
 
+def test_a_changed_rule_does_not_answer_from_an_empty_disk_behind_a_stored_snapshot():
+    steps = parse("pay, wait, snapshot:wallets, wait, release:rule, lose_disk:wallets, pay")
+    outcome = search.play_steps(Setting(1, has_store=True, checks_code=True), steps)
+    assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
+    assert not outcome.counts[f"excused: {oracle.CHANGED_RULE}"]
+
+
 def books_after(*outputs, excuse="", sent=(("cents", 100),)):
     books = Books()
     books.payments[1], books.excuses, books.is_faulty = Payment(1, 100), {excuse}, True

@@ -89,7 +89,7 @@ class SnapshotHead(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def build(self) -> int:
-        """Build that was allowed to answer when it took the snapshot; 0 if it is unknown.
+        """Build that has taken the snapshot, if it has passed a check of the log before; otherwise 0.
 
         Earlier releases copy this entry too, so it counts only at its own position.
         """

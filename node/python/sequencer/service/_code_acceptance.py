@@ -31,7 +31,7 @@ from sequencer.types import FrameKind, Position
 
 _LOG = logging.getLogger(__name__)
 PATIENCE_S: Final = 2.0
-"""Time for another replica to report its digest, besides the time that this one has needed. It doubles with each marker.
+"""Time for another replica to report its digest, besides the time that this one has needed; doubled for each marker.
 
 Replicas may not ask the leader who else runs. So silence for this long means that nobody does, and clients wait.
 """

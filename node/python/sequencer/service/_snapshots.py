@@ -430,8 +430,8 @@ class ReplicaSnapshots:
         ).anchored(anchor)
         if self.code.is_new:
             self.unchecked.add(kernel.position)
-            return head
-        return head.built_by(self.build) if kernel.is_in_charge else head
+        is_known = kernel.is_in_charge and (self.is_of_own_build or not self.code.is_new)
+        return head.built_by(self.build) if is_known else head
 
     # Ending.
 

@@ -63,7 +63,7 @@ def version_facts(facts: ServiceFacts, version: int, logged: LoggedImage | None)
 
 
 def _cannot_start(other: OtherVersion) -> bool:
-    """Return whether all pods of a StatefulSet's template fail. One that only halts may be the only one with the state."""
+    """Return whether all pods of a StatefulSet's template fail. One that only halts may have the only state."""
     pods = [pod for pod in other.pods if pod.template == other.set.template]
     return other.code is not None and bool(pods) and all(pod.trouble for pod in pods)
 
