@@ -14,6 +14,7 @@ from life.player import CONSENTS
 from life.story import Violation, require
 from sequencer import errors
 from sequencer._bodies import read_record
+from sequencer.service._code_acceptance import PATIENCE_S
 from sequencer.types import FrameKind, service_id
 
 _NAMES = {service_id(name): name for name in SERVICES}
@@ -140,8 +141,9 @@ class Player:
                     "no halt and no notice",
                     f"{status.get(name)}",
                 )
-            # Replicas are also down for a moment after a restart.
-            reported = (*_HALTS, *["down"] * (self.books.is_faulty and pause_s > 1))
+            # Replicas are also down for a moment after a restart, and while their check waits for a running one.
+            start_s = PATIENCE_S if self.ground.setting.checks_code else 1
+            reported = (*_HALTS, *["down"] * (self.books.is_faulty and pause_s > start_s))
             if all(state in reported for state in states.values()):
                 return {name: status[name] for name in waiting}
         if waiting:
