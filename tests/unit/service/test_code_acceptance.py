@@ -177,6 +177,18 @@ def test_an_election_does_not_end_the_wait_for_the_digest(bank):
     assert is_refused(bank.replicas[11].program.error)
 
 
+def test_the_time_of_the_others_begins_when_the_marker_is_in_the_log(bank):
+    bank.start(Points, 10)
+    bank.cluster.run(1.5)
+    new = bank.start(SamePoints, 11)
+    request, delayed = new.requests.request_marker, []
+    new.requests.request_marker = lambda: delayed.append(request)
+    bank.cluster.run(2 * PATIENCE_S)
+    assert new.mode is Mode.CHECKING and len(delayed) == 1
+    request()
+    bank.cluster.run_until(lambda: new.mode is Mode.RUNNING, 1.0)
+
+
 def test_a_replica_that_answers_and_omits_a_digest_is_asked_again(bank):
     old = bank.start(FreeTill, 10)
     bank.deposit(1)

@@ -14,7 +14,6 @@ a running replica gives one. Until then the replica is not ready, and a differen
 
 import logging
 import math
-from collections.abc import Callable
 from typing import Final
 
 from sequencer._native import decode_body
@@ -22,6 +21,7 @@ from sequencer.hosting.service_frames import frames_of_service
 from sequencer.service._divergence import changed_code_error
 from sequencer.service._epoch_takeover import Restart
 from sequencer.service._follower import Follower
+from sequencer.service._leader_requests import LeaderRequests
 from sequencer.service._mode import Mode, Stage
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshots import ReplicaSnapshots
@@ -35,6 +35,8 @@ PATIENCE_S: Final = 2.0
 
 Replicas may not ask the leader who else runs. So silence for this long means that nobody does, and clients wait.
 """
+_MARKER_S_MAX: Final = 10.0
+"""Time for a marker to reach this replica. The others cannot answer before that, so their time begins then."""
 _MARKERS_MAX: Final = 4
 """Markers for replicas that answer clients and report no digest, for example because their state cannot be encoded."""
 _LOGGED_MAX: Final = 64
@@ -50,12 +52,12 @@ class CodeAcceptance:
         settings: ServiceSettings,
         follower: Follower,
         snapshots: ReplicaSnapshots,
-        request_marker: Callable[[], None],
+        requests: LeaderRequests,
     ) -> None:
         self._settings = settings
         self._follower = follower
         self._snapshots = snapshots
-        self._request_marker = request_marker
+        self._requests = requests
         self._logged: dict[Position, Progress] = {}
         """The last progress frames, by position of their state."""
         self._own: dict[Position, Progress] = {}
@@ -124,7 +126,7 @@ class CodeAcceptance:
             self._own[marked.applied] = marked
         if len(self._own) > known or self._snapshots.is_marking:
             # A large state takes the others as long as this replica.
-            self._due_s = max(self._due_s, now_s + PATIENCE_S + (now_s - self._asked_s))
+            self._due_s = now_s + PATIENCE_S * 2 ** (self._markers - 1) + (now_s - self._asked_s)
 
     def _has_matched(self) -> bool:
         pairs = [(own, self._logged[at]) for at, own in self._own.items() if at in self._logged]
@@ -141,7 +143,7 @@ class CodeAcceptance:
         may_have_others = self._settings.replicas != 1 and (self._has_run or follower.extent.start > 0)
         # At a halt or a switch, no replica gets to a new marker.
         is_moving = follower.stage is Stage.APPLYING and kernel.stopped is None
-        if self._has_given_up or not (may_have_others and is_moving):
+        if self._has_given_up or not (may_have_others and is_moving and self._requests.may_mark):
             return False
         if term != self._term:
             # An election loses markers and digests, and silences all replicas.
@@ -153,9 +155,9 @@ class CodeAcceptance:
             _LOG.warning("no other replica reports a digest, so only the log can check the changed code")
             return False
         _LOG.info("the changed code waits for a digest of a running replica")
-        self._request_marker()
+        self._requests.request_marker()
         self._fresh_from = self._fresh_from or kernel.position
-        self._asked_s, self._due_s = now_s, now_s + PATIENCE_S * 2**self._markers
+        self._asked_s, self._due_s = now_s, now_s + _MARKER_S_MAX
         self._markers, self._is_heard = self._markers + 1, False
         return True
 

@@ -161,7 +161,7 @@ class Host(ReplicaView):
         self._recovery = Recovery(
             native, settings, self._follower, snapshots=keeper, reader=self.reader, requests=self.requests
         )
-        self._acceptance = CodeAcceptance(settings, self._follower, keeper, self.requests.request_marker)
+        self._acceptance = CodeAcceptance(settings, self._follower, keeper, self.requests)
         self.gauged = self.kernel, self.kernel.gauge()
         self.sending = OutputSender(native, self.kernel, resend_s=settings.resend_s)
         self.runs = SteadyRuns(

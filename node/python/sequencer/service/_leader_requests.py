@@ -63,6 +63,7 @@ class LeaderRequests:
     Attributes:
         handled: As above, for the code that answers; it is replaced after a return to older code.
         schemas: Owners of schemas, according to the log read so far.
+        may_mark: False once the leader has refused a marker for good.
         is_reported: Whether the leader has acknowledged the divergence report.
         is_report_new: Whether the log had no report of this replica and epoch before.
         reported_at: Newest position whose digest entered the log by a report of this replica.
@@ -89,7 +90,7 @@ class LeaderRequests:
         self._page: dict[str, Any] | None = None
         self.is_reported = self.is_report_new = False
         self.reported_at = Position(0)
-        self._may_mark = True
+        self.may_mark = True
         self._reads_archive = bool(settings.stores) and settings.hold_bytes > 0
         self._is_untold = self._reads_archive
 
@@ -202,7 +203,7 @@ class LeaderRequests:
 
     def request_marker(self) -> None:
         """Request a marker, at which every replica takes a snapshot."""
-        if self._may_mark:
+        if self.may_mark:
             tag = self._native.command(
                 FrameKind.SNAPSHOT_MARKER, wanted_body(), source_id=self._settings.service
             )
@@ -277,7 +278,7 @@ class LeaderRequests:
         elif reply.get("is_retryable") or (asked is _Request.SCHEMA and refusal in _SWITCHING):
             self._not_before_s[key] = now_s + _ASK_AGAIN_S
         elif asked is _Request.MARKER:
-            self._may_mark = False
+            self.may_mark = False
             facts = {"why": reply.get("message")}
             _LOG.warning(
                 "this replica cannot request snapshots for the object stores", extra={"facts": facts}
