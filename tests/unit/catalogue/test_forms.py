@@ -157,6 +157,11 @@ ARRAY = {"array_like": True}
         (form(X), form(("y", int | None, None)), f"M.y {RENAMED}"),
         (form(X), form(("note", str, ""), (*Y, 0)), f"M.note {RENAMED}"),
         (form(X, nested()), form(nested((*X, 0))), f"M.inner.x {RENAMED}"),
+        (
+            form(("x", Literal[0])),
+            form(("x", Literal[0] | Annotated[int, msgspec.Meta(ge=1)])),
+            "M.x may be 0, which int (ge=1) | Literal[0] does not allow",
+        ),
         (form((*X, 0)), form((*X, 1)), "M.x has another default than 0"),
         (form(X, **ARRAY), form(Y, **ARRAY), "M.y has the place in the array where `x` is written"),
         (

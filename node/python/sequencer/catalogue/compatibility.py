@@ -117,16 +117,19 @@ class _Comparison:
         except (msgspec.MsgspecError, TypeError):
             return False
 
-    def shapes(self, written: Shape, read: Shape, path: str) -> Iterator[Difference]:
+    def shapes(
+        self, written: Shape, read: Shape, path: str, union: Shape | None = None
+    ) -> Iterator[Difference]:
         if read.kind in ("any", "raw"):
             return
         yield from _swapped(_classes_by_tag(written, self._written), _classes_by_tag(read, self._read), path)
         if written.kind == "union":
             for one in written.of:
-                yield from self.shapes(one, read, path)
+                yield from self.shapes(one, read, path, written)
             yield from self._merged(written, read, path)
         elif written.kind in ("enum", "literal"):
-            if refused := [repr(one) for one in written.values if not _has_value(read, one)]:
+            valid = [one for one in written.values if union is None or _has_value(union, one)]
+            if refused := [repr(one) for one in valid if not _has_value(read, one)]:
                 yield Difference(
                     path, f"may be {', '.join(refused)}, which {shape_text(read)} does not allow"
                 )
@@ -219,8 +222,9 @@ def _attributes(record: Record) -> dict[object, str]:
 
 def _has_value(read: Shape, value: bool | int | str | None) -> bool:
     members = read.of if read.kind == "union" else (read,)
-    if any(type(known) is type(value) and known == value for one in members for known in one.values):
-        return True
+    # In a union, the plain type takes all values of its kind, and its limits also hold for those of a literal.
+    if all(one.kind != _KINDS[type(value)] for one in members):
+        return any(type(known) is type(value) and known == value for one in members for known in one.values)
     size = len(value) if isinstance(value, str) else value
     bounds: dict[str, Any] = dict.fromkeys(
         ("min_length", "max_length") if isinstance(value, str) else ("ge", "le"), size
