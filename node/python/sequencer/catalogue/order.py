@@ -16,9 +16,7 @@ from msgspec.structs import replace
 from sequencer.catalogue.contract import Conflict, activated, conflicts
 from sequencer.catalogue.values import Catalogue, Part
 
-CYCLE_ADVICE = (
-    "Change one direction per release: first let the readers accept both forms, and then send the new one."
-)
+CYCLE_ADVICE = "Change one direction per release: keep one of these messages as it is until the next one."
 
 
 class Turn(Struct, frozen=True):

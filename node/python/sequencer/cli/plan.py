@@ -153,7 +153,7 @@ def _print_course(title: str, course: "Course", programs: dict[str, "Program"], 
     for turn in course.turns:
         awaited = ", ".join(dict.fromkeys(f"{one.other} ({one.message})" for one in turn.waits))
         action = _action(programs[turn.program], is_revert=is_revert)
-        print_text(f"  {turn.number}. {turn.program}: {action}" + (f", after {awaited}" if awaited else ""))
+        print_text(f"  {turn.number}. {turn.program}{awaited and f', after {awaited}'}: {action}")
         for one in turn.accepted:
             print_text(f"     Accepted here, but the cluster needs its own consent: {one.text}.")
 

@@ -14,7 +14,7 @@ from msgspec import Struct
 from sequencer._problems import Problem, Step
 from sequencer.catalogue.changes import Change, message_changes
 from sequencer.catalogue.check import Finding, beyond_contract, unchecked_programs, without_accepted
-from sequencer.catalogue.contract import Conflict, deployed_as
+from sequencer.catalogue.contract import CLIENTS, Conflict, deployed_as
 from sequencer.catalogue.order import CYCLE_ADVICE, Order, Turn, after_release, release_order
 from sequencer.catalogue.values import Catalogue, Part
 from sequencer.local.declarations import accepted_schemas, project_parts
@@ -206,7 +206,12 @@ def _conflict(one: Conflict) -> Problem:
 def _finding(one: Finding) -> Problem:
     too = " The deployed code has this break too." if one.is_deployed else ""
     facts = {name: getattr(one, name) for name in ("schema", "message", "field", "who")}
-    return Problem("message", f"{one.message}: {one.text}.{too}", facts, (Step(one.advice),))
+    consent = [f"If all clients are ready for it, pass --accept {one.message}."] * (
+        one.is_break and one.who == CLIENTS
+    )
+    return Problem(
+        "message", f"{one.message}: {one.text}.{too}", facts, tuple(map(Step, (one.advice, *consent)))
+    )
 
 
 def _not_deployed(service: ServicePlan, directory: Path) -> Problem:
