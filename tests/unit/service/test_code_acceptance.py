@@ -16,7 +16,7 @@ from sequencer.service._readiness import ReadyState
 from sequencer.state_machine import Context, StateMachine, handles
 from sequencer.types import FrameKind, Term
 from support.machines.bank import SERVICE, Deposit
-from support.machines.switching_bank import POISON, FeeTill, FreeTill, SwitchingBank
+from support.machines.switching_bank import POISON, FeeTill, FreeTill, HaltingTill, SwitchingBank
 
 
 class SameTill(FreeTill, name="Till"):
@@ -136,6 +136,16 @@ def test_the_check_goes_back_as_far_as_the_log_reaches(bank, is_archived):
         archive.save(bank.log.data[:start], 0, Term(0))
     assert is_refused(outcome(bank, FeeTill, 12))
     assert outcome(bank, SameTill) is None
+
+
+def test_a_version_that_has_halted_at_its_base_starts_in_an_empty_directory(bank):
+    bank.start_version(HaltingTill, 1)
+    poison = bank.deposit(POISON)
+    bank.cluster.run_until(lambda: set(bank.modes().values()) == {Mode.STOPPED})
+    bank.start_version(HaltingTill, 2, standby=True)
+    assert bank.switch(2).start == poison
+    bank.kill(loses_disk=True)
+    assert outcome(bank, HaltingTill, 20) is None
 
 
 # Only the state differs.

@@ -32,7 +32,7 @@ class CheckExtent:
 
     def follow(self, kernel: Kernel | NativeKernel, origin: Position) -> None:
         """Continue with another kernel. `origin` is the position of the base; 0 for none."""
-        self._was_enough = self.is_enough(origin)
+        self._was_enough |= self._kernel.position > self.start and self.is_enough(origin)
         self._begin(kernel)
 
     def _begin(self, kernel: Kernel | NativeKernel) -> None:
@@ -45,12 +45,13 @@ class CheckExtent:
         return self._readable_from is not None
 
     def is_enough(self, origin: Position) -> bool:
-        """Return whether the kernels have computed enough of the log for code of any build."""
+        """Return whether the check is long enough for code of any build. A service may have halted at its base."""
         computed = self._kernel.position - self.start
         return (
             self._was_enough
             or self._kernel.admitted > self._inherited
-            or computed >= (1 if self.start <= origin else self._settings.snapshot_bytes)
+            or self.start <= origin
+            or computed >= self._settings.snapshot_bytes
         )
 
     def widen(self, origin: Position) -> Position:
