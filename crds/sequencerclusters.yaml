@@ -809,7 +809,7 @@ spec:
             description: Observed state; the operator writes it.
             properties:
               observedGeneration:
-                description: Spec generation that this status describes.
+                description: Spec generation that this status describes; -1 before the operator has seen the resource.
                 type: integer
               clusterId:
                 description: UUID of the cluster.
@@ -819,7 +819,7 @@ spec:
                   one.
                 type: string
               phase:
-                description: Summary in one word.
+                description: State of the members in one word. The condition `Ready` also says whether they match the resource.
                 enum:
                 - Pending
                 - Forming
@@ -1158,6 +1158,24 @@ spec:
                 - cluster
                 - options
                 type: object
+              orphanedServices:
+                items:
+                  description: Service for which the cluster keeps the log, although it has neither a resource nor a replica.
+                  properties:
+                    name:
+                      description: Name in the log.
+                      type: string
+                    id:
+                      description: Id in the log.
+                      type: integer
+                  required:
+                  - name
+                  - id
+                  type: object
+                maxItems: 64
+                type: array
+                description: Services in the log without a resource or a replica. Apply their manifests again, or release
+                  the log with `kubectl sequencer service delete`.
               tls:
                 description: State of encryption; absent if it is disabled.
                 properties:
@@ -1261,13 +1279,15 @@ spec:
                 - type
                 x-kubernetes-list-type: map
             type: object
+            default:
+              observedGeneration: -1
         type: object
         x-kubernetes-validations:
         - message: metadata.name must have at most 40 characters, since pod names are derived from it
           rule: size(self.metadata.name) <= 40
         - message: metadata.name must begin with a letter and contain only a-z, 0-9 and -, since Kubernetes services are named
             after it
-          rule: has(self.status) || self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+          rule: (has(self.status) && has(self.status.phase)) || self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
         - message: bootstrap cannot be changed, except for assumeDead and skipStores, because it only concerns the start of
             a new cluster
           rule: '!has(self.spec.bootstrap) || !has(self.spec.bootstrap.restore) || (has(oldSelf.spec.bootstrap) && has(oldSelf.spec.bootstrap.restore)

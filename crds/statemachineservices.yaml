@@ -769,10 +769,11 @@ spec:
             description: Observed state; the operator writes it.
             properties:
               observedGeneration:
-                description: Spec generation that this status describes.
+                description: Spec generation that this status describes; -1 before the operator has seen the resource.
                 type: integer
               phase:
-                description: Summary in one word.
+                description: State of the replicas that answer, in one word. The condition `Ready` also covers the requested
+                  version.
                 enum:
                 - Pending
                 - Starting
@@ -873,6 +874,10 @@ spec:
                     description: Why the operator does not switch by itself; empty if it does, or if only `spec.canary.approval`
                       forbids it.
                     type: string
+                  warning:
+                    type: string
+                    description: 'What may be a mistake, but prevents nothing: the same image digest as that of the active
+                      version.'
                   compared:
                     description: Compared messages of the replica with the fewest; rounded.
                     type: integer
@@ -1022,6 +1027,8 @@ spec:
                 - type
                 x-kubernetes-list-type: map
             type: object
+            default:
+              observedGeneration: -1
         required:
         - spec
         type: object
@@ -1030,11 +1037,11 @@ spec:
           rule: size(self.metadata.name) <= 40
         - message: metadata.name must begin with a letter and contain only a-z, 0-9 and -, since Kubernetes services are named
             after it
-          rule: has(self.status) || self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+          rule: (has(self.status) && has(self.status.phase)) || self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
         - message: metadata.name must not be the cluster's name, alone or with -peers, -backup or -1, since objects of the
             cluster use these names
-          rule: has(self.status) || !(self.metadata.name in [self.spec.clusterRef, self.spec.clusterRef + '-peers', self.spec.clusterRef
-            + '-backup', self.spec.clusterRef + '-1'])
+          rule: (has(self.status) && has(self.status.phase)) || !(self.metadata.name in [self.spec.clusterRef, self.spec.clusterRef
+            + '-peers', self.spec.clusterRef + '-backup', self.spec.clusterRef + '-1'])
     subresources:
       status: {}
       scale:

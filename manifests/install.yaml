@@ -815,7 +815,7 @@ spec:
             description: Observed state; the operator writes it.
             properties:
               observedGeneration:
-                description: Spec generation that this status describes.
+                description: Spec generation that this status describes; -1 before the operator has seen the resource.
                 type: integer
               clusterId:
                 description: UUID of the cluster.
@@ -825,7 +825,7 @@ spec:
                   one.
                 type: string
               phase:
-                description: Summary in one word.
+                description: State of the members in one word. The condition `Ready` also says whether they match the resource.
                 enum:
                 - Pending
                 - Forming
@@ -1164,6 +1164,24 @@ spec:
                 - cluster
                 - options
                 type: object
+              orphanedServices:
+                items:
+                  description: Service for which the cluster keeps the log, although it has neither a resource nor a replica.
+                  properties:
+                    name:
+                      description: Name in the log.
+                      type: string
+                    id:
+                      description: Id in the log.
+                      type: integer
+                  required:
+                  - name
+                  - id
+                  type: object
+                maxItems: 64
+                type: array
+                description: Services in the log without a resource or a replica. Apply their manifests again, or release
+                  the log with `kubectl sequencer service delete`.
               tls:
                 description: State of encryption; absent if it is disabled.
                 properties:
@@ -1267,13 +1285,15 @@ spec:
                 - type
                 x-kubernetes-list-type: map
             type: object
+            default:
+              observedGeneration: -1
         type: object
         x-kubernetes-validations:
         - message: metadata.name must have at most 40 characters, since pod names are derived from it
           rule: size(self.metadata.name) <= 40
         - message: metadata.name must begin with a letter and contain only a-z, 0-9 and -, since Kubernetes services are named
             after it
-          rule: has(self.status) || self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+          rule: (has(self.status) && has(self.status.phase)) || self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
         - message: bootstrap cannot be changed, except for assumeDead and skipStores, because it only concerns the start of
             a new cluster
           rule: '!has(self.spec.bootstrap) || !has(self.spec.bootstrap.restore) || (has(oldSelf.spec.bootstrap) && has(oldSelf.spec.bootstrap.restore)
@@ -2086,10 +2106,11 @@ spec:
             description: Observed state; the operator writes it.
             properties:
               observedGeneration:
-                description: Spec generation that this status describes.
+                description: Spec generation that this status describes; -1 before the operator has seen the resource.
                 type: integer
               phase:
-                description: Summary in one word.
+                description: State of the replicas that answer, in one word. The condition `Ready` also covers the requested
+                  version.
                 enum:
                 - Pending
                 - Starting
@@ -2190,6 +2211,10 @@ spec:
                     description: Why the operator does not switch by itself; empty if it does, or if only `spec.canary.approval`
                       forbids it.
                     type: string
+                  warning:
+                    type: string
+                    description: 'What may be a mistake, but prevents nothing: the same image digest as that of the active
+                      version.'
                   compared:
                     description: Compared messages of the replica with the fewest; rounded.
                     type: integer
@@ -2339,6 +2364,8 @@ spec:
                 - type
                 x-kubernetes-list-type: map
             type: object
+            default:
+              observedGeneration: -1
         required:
         - spec
         type: object
@@ -2347,11 +2374,11 @@ spec:
           rule: size(self.metadata.name) <= 40
         - message: metadata.name must begin with a letter and contain only a-z, 0-9 and -, since Kubernetes services are named
             after it
-          rule: has(self.status) || self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+          rule: (has(self.status) && has(self.status.phase)) || self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
         - message: metadata.name must not be the cluster's name, alone or with -peers, -backup or -1, since objects of the
             cluster use these names
-          rule: has(self.status) || !(self.metadata.name in [self.spec.clusterRef, self.spec.clusterRef + '-peers', self.spec.clusterRef
-            + '-backup', self.spec.clusterRef + '-1'])
+          rule: (has(self.status) && has(self.status.phase)) || !(self.metadata.name in [self.spec.clusterRef, self.spec.clusterRef
+            + '-peers', self.spec.clusterRef + '-backup', self.spec.clusterRef + '-1'])
     subresources:
       status: {}
       scale:

@@ -135,6 +135,7 @@ def logged_service(found: JsonObject) -> LoggedService:
             if not one["is_active"] and one.get("halted_at") is not None
         },
         is_down=found.get("down_s") is not None,
+        diverged=tuple(map(int, found.get("diverged") or ())),
         is_deleted=bool(found.get("is_deleted")),
         is_strict=bool(found.get("is_strict")),
         active_replicas=len(active) - len(halts),

@@ -93,6 +93,11 @@ def test_a_canary_is_listed_if_it_differs_or_does_not_get_on():
     assert of_service(false("Canary", "Comparing"), canary=differs) == ["Comparing"]
     # The canary of a gateway waits for traffic, and its update waits for the canary.
     assert of_service(false("Ready", "Updating", 6), false("Canary", "Comparing", 6)) == ["Comparing"]
+    long_trial = false("Ready", "Updating", 60), false("Canary", "Comparing", 60)
+    assert of_service(*long_trial, canary=plugin.Canary(2, "Comparing")) == []
+    no_image = false("Ready", "ChangeBlocked"), false("Canary", "Starting")
+    assert of_service(*no_image, plugin.Condition("Stalled", "True", "Failed")) == ["Starting"]
+    assert of_service(false("Ready", "ChangeBlocked")) == ["ChangeBlocked"]
 
 
 def test_a_change_of_the_membership_counts_no_members_as_done():

@@ -17,6 +17,7 @@ from life import shell
 from life.releases import Release
 from sequencer_operator.kube import Conflict, KubeApi
 from support.fakes.kubernetes_api import merged
+from support.operator.sidecars import PROXY, has_sidecars
 
 NAMESPACE = "trading"
 RESTART_S = 2.0
@@ -218,7 +219,8 @@ class Kubelet:
             if is_same
             else {**ready, "lastTransitionTime": f"{self._objects.now():%FT%TZ}"}
         )
-        status = {"phase": "Running", "conditions": [ready], "containerStatuses": [container]}
+        containers = [*[PROXY] * has_sidecars(self._ground.setting.seed), container]
+        status = {"phase": "Running", "conditions": [ready], "containerStatuses": containers}
         if status != old:
             self._objects.put({**found, "status": status})
 

@@ -15,6 +15,7 @@ from life import shell
 from life.kubernetes import NAMESPACE, Kubelet, Objects, Unwatched
 from life.log_facts import NAME
 from life.releases import AUDIT, DEPOSIT, HOLD
+from life.story import require
 from sequencer.errors import UnavailableError
 from sequencer.kubernetes import Kubectl
 from sequencer_operator.kube import Conflict
@@ -246,16 +247,30 @@ class OnKubernetes:
         return canary.get("version") == release.version and shell.names_difference(canary.get("unmet", ()))
 
     def answering_version(self):
-        """Return the version that answers, if the resource is `Ready`; otherwise None."""
+        """Return the version that answers, if the phase is `Ready`; otherwise None."""
         status = self._resource.get("status", {})
-        is_ready = any(
-            (one["type"], one["status"]) == ("Ready", "True") for one in status.get("conditions", ())
-        )
-        return status["active"]["version"] if is_ready else None
+        if status.get("phase") != "Ready":
+            return None
+        ready = next(one for one in status["conditions"] if one["type"] == "Ready")
+        asked, version = self._resource["spec"]["version"], status["active"]["version"]
+        if (ready["status"], ready["observedGeneration"]) == (
+            "True",
+            self._resource["metadata"]["generation"],
+        ):
+            waits = asked > version and status.get("canary", {}).get("phase") == "AwaitingApproval"
+            require(
+                asked == version or waits, "up is true", f"Ready for version {asked}, but {version} answers"
+            )
+        return version
 
     def advice(self):
         """Return the orders that the conditions advise."""
-        text = "\n".join(one["message"] for one in self._resource.get("status", {}).get("conditions", ()))
+        conditions = self._resource.get("status", {}).get("conditions", ())
+        # These only repeat the message of another condition.
+        repeats = {"Reconciling", "Stalled", "ChangeBlocked"}
+        text = "\n".join(
+            one["message"] for one in conditions if repeats.isdisjoint((one["type"], one["reason"]))
+        )
         self._wants_correction = "Deploy corrected code as a spec.version above" in text
         self._ground.story.tell(f"the conditions say:\n{text}")
         ways = [[words] for words in shell.quoted_commands(text) if _ORDERS & set(words)]

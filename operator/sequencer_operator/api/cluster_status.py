@@ -177,11 +177,20 @@ class BackupState(Model):
     """Names of the stores of the archiver, and of former ones whose hold on the log is not released yet."""
 
 
+class OrphanedService(Model):
+    """Service for which the cluster keeps the log, although it has neither a resource nor a replica."""
+
+    name: str
+    """Name in the log."""
+    id: int
+    """Id in the log."""
+
+
 class SequencerClusterStatus(Model):
     """Observed state of a cluster."""
 
     observed_generation: int = 0
-    """Spec generation that this status describes."""
+    """Spec generation that this status describes; -1 before the operator has seen the resource."""
     cluster_id: str = ""
     """UUID of the cluster."""
     image: str = ""
@@ -189,7 +198,7 @@ class SequencerClusterStatus(Model):
     phase: Literal[
         "Pending", "Forming", "Ready", "Degraded", "Restarting", "QuorumLost", "Paused", "Deleting"
     ] = "Pending"
-    """Summary in one word."""
+    """State of the members in one word. The condition `Ready` also says whether they match the resource."""
     ready: str = ""
     """Healthy members, such as 3/3."""
     replicas: int = 0
@@ -220,6 +229,9 @@ class SequencerClusterStatus(Model):
     """State of the copies in object storage; absent without `spec.backup`, once no store holds the log."""
     restore: RestoreState | None = None
     """Restore with which the cluster has begun."""
+    orphaned_services: Annotated[list[OrphanedService], Field(max_length=64)] | None = None
+    """Services in the log without a resource or a replica. Apply their manifests again, or release the log with
+    `kubectl sequencer service delete`."""
     tls: TlsStatus | None = None
     """State of encryption; absent if it is disabled."""
     references: list[ReferenceState] | None = None

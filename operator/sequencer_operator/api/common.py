@@ -22,6 +22,9 @@ Quantity: TypeAlias = Annotated[
 NAME = r"^[a-z]([-a-z0-9]*[a-z0-9])?$"
 """Valid names of Kubernetes services."""
 
+IS_KNOWN = "(has(self.status) && has(self.status.phase))"
+"""Part of a rule: an operator has written the status. The default of the status has no phase."""
+
 
 class Model(BaseModel):
     """Base of all resource fields: camel case in YAML, immutable in Python.
@@ -56,8 +59,8 @@ def immutable(why: str) -> JsonObject:
 def name_rules() -> tuple[dict[str, str], ...]:
     """Build rules for resource names, from which the operator derives names of pods and Kubernetes services.
 
-    Resources with a status may be older than the second rule. They skip it, so that users can still change and delete
-    them.
+    Resources that an operator knows may be older than the second rule. They skip it, so that users can still change
+    and delete them.
     """
     return (
         rule(
@@ -65,7 +68,7 @@ def name_rules() -> tuple[dict[str, str], ...]:
             "metadata.name must have at most 40 characters, since pod names are derived from it",
         ),
         rule(
-            f"has(self.status) || self.metadata.name.matches('{NAME}')",
+            f"{IS_KNOWN} || self.metadata.name.matches('{NAME}')",
             "metadata.name must begin with a letter and contain only a-z, 0-9 and -, since Kubernetes services are "
             "named after it",
         ),

@@ -126,8 +126,9 @@ def structural_schema(model: type[Model]) -> JsonObject:
         "metadata": {"type": "object"},
         **schema["properties"],
     }
-    # The API server must not apply defaults to the status, which is empty until the operator writes it.
     _without_defaults(properties["status"])
+    # The status has no other default. Without this one, kstatus calls a resource done that no operator has seen.
+    properties["status"]["default"] = {"observedGeneration": -1}
     return {**schema, "properties": properties}
 
 

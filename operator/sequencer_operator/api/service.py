@@ -6,6 +6,7 @@ from typing import Annotated, Literal
 from pydantic import ConfigDict, Field
 
 from sequencer_operator.api.common import (
+    IS_KNOWN,
     Condition,
     DeletionPolicy,
     Model,
@@ -403,6 +404,8 @@ class CanaryStatus(Model):
     """Data that the switch would drop. `spec.canary.mayLose` accepts that."""
     needs_approval: str = ""
     """Why the operator does not switch by itself; empty if it does, or if only `spec.canary.approval` forbids it."""
+    warning: str | None = None
+    """What may be a mistake, but prevents nothing: the same image digest as that of the active version."""
     compared: int = 0
     """Compared messages of the replica with the fewest; rounded."""
     different: int = 0
@@ -434,9 +437,9 @@ class StateMachineServiceStatus(Model):
     """Observed state of a service."""
 
     observed_generation: int = 0
-    """Spec generation that this status describes."""
+    """Spec generation that this status describes; -1 before the operator has seen the resource."""
     phase: Literal["Pending", "Starting", "Ready", "Degraded", "Updating", "Paused"] = "Pending"
-    """Summary in one word."""
+    """State of the replicas that answer, in one word. The condition `Ready` also covers the requested version."""
     replicas: int = 0
     """Number of pods."""
     ready_replicas: int = 0
@@ -478,7 +481,7 @@ class StateMachineService(Model):
         json_schema_extra=rules(
             *name_rules(),
             rule(
-                "has(self.status) || !(self.metadata.name in [self.spec.clusterRef, self.spec.clusterRef + '-peers',"
+                f"{IS_KNOWN} || !(self.metadata.name in [self.spec.clusterRef, self.spec.clusterRef + '-peers',"
                 " self.spec.clusterRef + '-backup', self.spec.clusterRef + '-1'])",
                 "metadata.name must not be the cluster's name, alone or with -peers, -backup or -1, since objects of "
                 "the cluster use these names",

@@ -8,6 +8,7 @@ from datetime import datetime
 
 from sequencer_operator.api.cluster import SequencerCluster
 from sequencer_operator.api.common import JsonObject
+from sequencer_operator.api.service import StateMachineServiceSpec
 from sequencer_operator.channel import Channel
 from sequencer_operator.kube import KubeApi
 from sequencer_operator.node_admin import NodeAdmin
@@ -27,7 +28,8 @@ from sequencer_operator.observe.volumes import read_lost_volumes
 from sequencer_operator.plan.cluster.backup import STATUS_PORT
 from sequencer_operator.plan.cluster.health import NO_POD
 from sequencer_operator.plan.cluster.identity import identity_from_status, parse_identity
-from sequencer_operator.plan.facts import BackupFacts, ClusterFacts, Identity, PodFacts
+from sequencer_operator.plan.cluster.orphans import silent_services
+from sequencer_operator.plan.facts import BackupFacts, ClusterFacts, Identity, Owner, PodFacts
 from sequencer_operator.plan.names import (
     CLUSTER_LABEL,
     MEMBER_LABEL,
@@ -36,7 +38,7 @@ from sequencer_operator.plan.names import (
     members_name,
 )
 from sequencer_operator.plan.node_config import ADMIN_TOKEN_KEY, bracketed
-from sequencer_operator.plan.permissions import BACKUP, MEMBERS, OPERATOR
+from sequencer_operator.plan.permissions import BACKUP, MEMBERS, OPERATOR, logged_name
 from sequencer_operator.plan.references import pod_references, store_references
 
 logger = logging.getLogger(__name__)
@@ -142,6 +144,7 @@ async def observe_cluster(
         lost_volumes=await read_lost_volumes(api, claims, _pods(pods, "member"), kube_nodes),
         wipes=_pods(pods, "wipe"),
         pulls=_pods(pods, "pull"),
+        followers=await _read_followers(api, owner) if silent_services(nodes.values()) else frozenset(),
         backup_pod=None if copier is None else pod_facts(copier),
         backup=backup,
         references=references,
@@ -149,6 +152,14 @@ async def observe_cluster(
         search=search_facts(owner.name, pods, records),
     )
     return ObservedCluster(facts, token, endpoints, client)
+
+
+async def _read_followers(api: KubeApi, owner: Owner) -> frozenset[str | int]:
+    return frozenset(
+        logged_name(one["metadata"]["name"], StateMachineServiceSpec.model_validate(one["spec"]))
+        for one in await api.list("StateMachineService", owner.namespace)
+        if one["spec"].get("clusterRef") == owner.name
+    )
 
 
 def _identity(record: JsonObject | None) -> Identity | None:

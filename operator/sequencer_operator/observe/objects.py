@@ -7,6 +7,7 @@ from typing import Final
 
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.plan.cluster.loss import NO_LOG
+from sequencer_operator.plan.containers import own_container, own_status
 from sequencer_operator.plan.facts import KubeNode, Owner, PodFacts, SetFacts
 from sequencer_operator.plan.names import (
     CONFIG_ANNOTATION,
@@ -32,6 +33,10 @@ _STUCK = {
     "InvalidImageName",
     "RunContainerError",
 }
+_LACKS_OBJECT: Final = "CreateContainerConfigError"
+"""The Secret or ConfigMap may come with the same apply."""
+_TROUBLE_MAX: Final = 1500
+"""Long enough for the error of a replica that names a difference, with both values and the next step."""
 
 
 def owner_of(kind: str, found: JsonObject) -> Owner:
@@ -54,7 +59,9 @@ def pod_facts(pod: JsonObject) -> PodFacts:
     metadata, status = pod["metadata"], pod.get("status", {})
     phase = status.get("phase", "Pending")
     conditions = {one["type"]: one for one in status.get("conditions") or []}
-    ready = conditions.get("Ready", {})
+    ready, own = conditions.get("Ready", {}), own_status(pod)
+    containers, exit_code = _containers(status, own), _final_exit_code(pod, own)
+    reasons = {_state(one, "waiting").get("reason") for one in containers}
     return PodFacts(
         name=metadata["name"],
         uid=metadata["uid"],
@@ -63,16 +70,18 @@ def pod_facts(pod: JsonObject) -> PodFacts:
         created_at=created_at(pod),
         is_ready=ready.get("status") == "True",
         ready_at=_time(ready.get("lastTransitionTime")) if ready.get("status") == "True" else None,
-        unready_at=None if ready.get("status") == "True" else _unready_at(status, ready),
-        has_started=phase == "Running"
-        and all(one.get("started") for one in status.get("containerStatuses") or [{}]),
+        unready_at=None if ready.get("status") == "True" else _unready_at(own, ready),
+        has_started=phase == "Running" and bool(own.get("started")),
         is_deleting="deletionTimestamp" in metadata,
-        is_finished=phase in {"Failed", "Succeeded"},
-        succeeded=phase == "Succeeded",
-        trouble=_trouble(status, phase, conditions),
-        killed=next((killed for one in _containers(status) if (killed := _killed(one))), ""),
-        image_id=next((one.get("imageID", "") for one in status.get("containerStatuses") or []), ""),
-        rejects_standby=any(map(_rejects_standby, status.get("containerStatuses") or [])),
+        is_finished=phase in {"Failed", "Succeeded"} or exit_code is not None,
+        succeeded=phase == "Succeeded" or exit_code == 0,
+        lingers=exit_code is not None
+        and any("running" in one.get("state", ()) for one in status["containerStatuses"]),
+        fails=bool(reasons & _STUCK - {_LACKS_OBJECT}),
+        trouble=_trouble(status, containers, phase, conditions),
+        killed=next((killed for one in containers if (killed := _killed(one))), ""),
+        image_id=own.get("imageID", ""),
+        rejects_standby=_rejects_standby(own),
     )
 
 
@@ -94,7 +103,7 @@ def set_facts(found: JsonObject, refused: str = "") -> SetFacts:
         uid=metadata["uid"],
         template=annotations.get(TEMPLATE_LABEL, ""),
         config=annotations.get(CONFIG_ANNOTATION, ""),
-        image=_image(found),
+        image=own_container(found.get("spec", {}).get("template", {})).get("image", ""),
         claim_size=next(map(claim_size, found.get("spec", {}).get("volumeClaimTemplates") or []), None),
         replicas=int(found.get("spec", {}).get("replicas", 0)),
         update_revision=found.get("status", {}).get("updateRevision", ""),
@@ -151,27 +160,30 @@ def taken_ports(records: list[JsonObject], *, but: tuple[str, str]) -> dict[str,
     return taken
 
 
-def _image(found: JsonObject) -> str:
-    containers = found.get("spec", {}).get("template", {}).get("spec", {}).get("containers") or [{}]
-    return str(containers[0].get("image", ""))
-
-
 def _time(text: str | None) -> datetime | None:
     return datetime.fromisoformat(text).astimezone(UTC) if text else None
 
 
-def _unready_at(status: JsonObject, ready: JsonObject) -> datetime | None:
-    first_runs = (
-        (one.get("state") or {}).get("running") or {}
-        for one in status.get("containerStatuses") or []
-        if not one.get("restartCount")
-    )
-    times = (ready.get("lastTransitionTime"), *(one.get("startedAt") for one in first_runs))
+def _state(container: JsonObject, name: str) -> JsonObject:
+    return (container.get("state") or {}).get(name) or {}
+
+
+def _unready_at(own: JsonObject, ready: JsonObject) -> datetime | None:
+    first_run = {} if own.get("restartCount") else _state(own, "running")
+    times = (ready.get("lastTransitionTime"), first_run.get("startedAt"))
     return max(filter(None, map(_time, times)), default=None)
 
 
-def _containers(status: JsonObject) -> list[JsonObject]:
-    return [*(status.get("initContainerStatuses") or []), *(status.get("containerStatuses") or [])]
+def _containers(status: JsonObject, own: JsonObject) -> list[JsonObject]:
+    """Return the statuses that explain the operator's container: its own, and those of init containers it waits for."""
+    has_begun = own and _state(own, "waiting").get("reason") != "PodInitializing"
+    return [own] if has_begun else [*(status.get("initContainerStatuses") or []), own]
+
+
+def _final_exit_code(pod: JsonObject, own: JsonObject) -> int | None:
+    """Return the exit code of a container that the kubelet does not restart; None while it may run again."""
+    code, policy = _state(own, "terminated").get("exitCode"), pod.get("spec", {}).get("restartPolicy")
+    return code if policy == "Never" or (policy == "OnFailure" and code == 0) else None
 
 
 def _killed(container: JsonObject) -> str:
@@ -188,12 +200,14 @@ def _rejects_standby(container: JsonObject) -> bool:
     return any(_NO_STANDBY.search(ended.get("message") or "") for ended in ends)
 
 
-def _trouble(status: JsonObject, phase: str, conditions: dict[str, JsonObject]) -> str:
+def _trouble(
+    status: JsonObject, containers: list[JsonObject], phase: str, conditions: dict[str, JsonObject]
+) -> str:
     if phase in {"Failed", "Succeeded"}:
         said = status.get("message") or status.get("reason") or "all containers have terminated"
         return f"its pod has terminated: {said}"
-    for container in _containers(status):
-        waiting = (container.get("state") or {}).get("waiting") or {}
+    for container in containers:
+        waiting = _state(container, "waiting")
         reason = waiting.get("reason", "")
         if reason in _STUCK:
             killed = _killed(container)
@@ -209,7 +223,7 @@ def _trouble(status: JsonObject, phase: str, conditions: dict[str, JsonObject]) 
                 "" if reason == "CrashLoopBackOff" else waiting.get("message") or ""
             )
             last = _NO_LOG_WITH_ADVICE.sub(NO_LOG, said).strip().splitlines()[-1:]
-            return f"{reason}: {last[0]}"[:300] if last else reason
+            return f"{reason}: {last[0]}"[:_TROUBLE_MAX] if last else reason
     scheduled = conditions.get("PodScheduled", {})
     if scheduled.get("status") == "False" and scheduled.get("reason") == "Unschedulable":
         return f"it cannot be scheduled: {scheduled.get('message', '').rstrip('.')}"[:300]

@@ -13,7 +13,7 @@ from sequencer_operator.kube import KubeApi
 from sequencer_operator.node_admin import NodeAdmin
 from sequencer_operator.observe.cluster import admin_endpoints, admin_token
 from sequencer_operator.observe.events import read_refused_pods
-from sequencer_operator.observe.objects import created_at
+from sequencer_operator.observe.objects import created_at, pod_facts
 from sequencer_operator.observe.references import read_references
 from sequencer_operator.observe.service_facts import read_service, verdict_path, with_log, with_verdict
 from sequencer_operator.observe.tls import tls_secret
@@ -42,6 +42,7 @@ from sequencer_operator.plan.permissions import (
     service_permissions,
 )
 from sequencer_operator.plan.service.command import METRICS_PORT
+from sequencer_operator.plan.service.drills import open_drill
 from sequencer_operator.plan.service.first_start import first_finalization_by
 from sequencer_operator.plan.service.rollback import is_rollback_open
 from sequencer_operator.plan.service.rollout import all_references
@@ -105,6 +106,9 @@ async def observe_service(
     if cluster is not None and identity is not None and facts.outdated_at is not None:
         facts = replace(facts, finalization_by=first_finalization_by(cluster, identity, facts.outdated_at))
     facts = replace(facts, references=await read_references(api, namespace, all_references(facts), secret))
+    if job := open_drill(facts):
+        drills = await api.list("Pod", namespace, labels=f"job-name={job}")
+        facts = replace(facts, drill_pod=next(map(pod_facts, drills), None))
     if spec.state.type is StateType.CLAIM and cluster is not None and identity is not None:
         replicas = (one for one in objects["Pod"] if _has_claim(one))
         lost = await read_lost_claims(api, namespace, replicas)

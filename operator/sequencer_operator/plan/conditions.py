@@ -18,7 +18,10 @@ REFERENCES_FOUND = "ReferencesFound"
 KEEPING_UP = "KeepingUp"
 DISKS_AND_CLOCK = "DisksAndClockOk"
 _BAD_WHEN_TRUE = {"QuorumLost", "DataLeft", "UpgradeBlocked"}
-_NEITHER = {"Progressing", "Paused", "DeletingData", "BackupMissing"}
+RECONCILING, STALLED = "Reconciling", "Stalled"
+_SUMMARIES = {RECONCILING, STALLED}
+"""Conditions for GitOps tools. They repeat others, so they cause neither events nor alerts, and change with `Ready`."""
+_NEITHER = {"Progressing", "Paused", "DeletingData", "BackupMissing", *_SUMMARIES}
 HOLD_S = 3.0
 _HELD_BACK = {("Ready", "True"), ("Available", "True"), ("Available", "False"), ("QuorumLost", "True")}
 NOT_ANSWERING = "NotAnswering"
@@ -55,13 +58,19 @@ def merge_conditions(
                     "type": claim.type,
                     "status": status,
                     "reason": claim.reason,
-                    "message": claim.message[:MESSAGE_MAX],
+                    "message": _shortened(claim.message),
                     "lastTransitionTime": time,
                     "observedGeneration": generation,
                 }
             )
         )
     return merged
+
+
+def _shortened(message: str) -> str:
+    """Cut the middle out of a message that is too long. It begins with the cause, and ends with the next step."""
+    half = (MESSAGE_MAX - len(" ... ")) // 2
+    return message if len(message) <= MESSAGE_MAX else f"{message[:half]} ... {message[-half:]}"
 
 
 def hold_back(
@@ -83,6 +92,9 @@ def hold_back(
         old = known.get(condition.type)
         has_changed = old is not None and old.status != condition.status
         may_pass = (condition.type, condition.status) in _HELD_BACK or condition.reason == NOT_ANSWERING
+        if old is not None and condition.type == "Ready":
+            # Invariant: `Ready` never describes an earlier generation than the status does.
+            may_pass &= old.observed_generation == condition.observed_generation
         if old is not None and has_changed and may_pass:
             found_at = since.get(condition.type, now)
             if now - found_at < timedelta(seconds=HOLD_S):
@@ -90,6 +102,9 @@ def hold_back(
                 reported.append(old)
                 continue
         reported.append(condition)
+    if "Ready" in held:
+        reported = [one for one in reported if one.type not in _SUMMARIES]
+        reported += [one for one in before if one.type in _SUMMARIES]
     return reported, held
 
 
@@ -113,7 +128,8 @@ def transitions(before: list[Condition], after: list[Condition]) -> list[Conditi
     return [
         condition
         for condition in after
-        if condition.status
+        if condition.type not in _SUMMARIES
+        and condition.status
         not in ("Unknown", known.get(condition.type, str(condition.type in _TRUE_AT_THE_START)))
     ]
 

@@ -130,11 +130,15 @@ class PodFacts:
     unready_at: datetime | None = None
     """For a pod that is not ready: when it got its kubelet, first started its container, or was last ready."""
     has_started: bool = False
-    """Its containers run, and their startup probes have succeeded."""
+    """Its container runs, and has passed the startup probe."""
     is_deleting: bool = False
     is_finished: bool = False
-    """The pod has failed or succeeded, and none of its containers runs any more."""
+    """The pod has failed or succeeded, or its container has done a job that is not repeated."""
     succeeded: bool = False
+    lingers: bool = False
+    """That container has ended, but a sidecar keeps the pod running."""
+    fails: bool = False
+    """Its image cannot be pulled, or its container crashes again and again."""
     trouble: str = ""
     """Reason why its containers do not run, as a clause such as `ImagePullBackOff: no such image`; otherwise empty."""
     is_active: bool | None = None
@@ -171,7 +175,7 @@ class SetFacts:
     config: str = ""
     """Name of the ConfigMap that the template mounts."""
     image: str = ""
-    """Image of its first container; empty if unknown."""
+    """Image of the operator's container; empty if unknown."""
     claim_size: str | None = None
     """Size in its template for volumes, which Kubernetes does not allow to change; None without one."""
     replicas: int = 0
@@ -373,6 +377,8 @@ class ClusterFacts:
     """Pods that delete a member's data, by member."""
     pulls: dict[int, PodFacts] = field(default_factory=dict)
     """Pods that pull a new image on the Kubernetes node of a member, by member."""
+    followers: frozenset[str | int] = frozenset()
+    """Names or ids in the log of the services that have a resource; only read if a service has no replica."""
     backup_pod: PodFacts | None = None
     """Pod that copies the log to object stores."""
     backup: BackupFacts | None = None
@@ -491,6 +497,8 @@ class ServiceFacts:
     """Its pods."""
     canary_pods: tuple[PodFacts, ...] = ()
     """Extra pod in which a new image of a gateway is tried."""
+    drill_pod: PodFacts | None = None
+    """Pod of the newest scheduled drill, unless its Job has succeeded."""
     lane: Lane = Lane()
     pinned_image: str = ""
     """`spec.image` with the digest that the log names, for new pods; empty to use `spec.image`."""

@@ -69,6 +69,8 @@ class LoggedService:
     """Errors of the other stopped replicas, by number; among them those that cannot reach the active epoch."""
     is_down: bool = False
     """Too few working replicas of the active version are connected to the leader."""
+    diverged: tuple[int, ...] = ()
+    """Numbers of the replicas that have differed from the log in this epoch. A restart does not remove one."""
     is_deleted: bool = False
     is_strict: bool = False
     """The current epoch is strict; never before cluster version 5."""

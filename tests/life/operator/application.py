@@ -98,7 +98,7 @@ class Application(Objects):
         is_good = pod["spec"]["containers"][0]["image"] != _BAD
         ready = {"type": "Ready", "status": str(is_good), "lastTransitionTime": self._ground.stamp()}
         state = {"running": {}} if is_good else {"waiting": {"reason": "CrashLoopBackOff"}}
-        containers = [{"started": is_good, "state": state}]
+        containers = self._ground.statuses(pod, {"started": is_good, "state": state})
         self.put(
             pod | {"status": {"phase": "Running", "conditions": [ready], "containerStatuses": containers}}
         )
@@ -124,7 +124,7 @@ class Application(Objects):
             if kind == "Pod"
             and name.startswith(_READER)
             and name not in self._ending
-            and pod.get("status", {}).get("containerStatuses", [{}])[0].get("started")
+            and pod.get("status", {}).get("containerStatuses", [{}])[-1].get("started")
         ]
 
     def _give_role(self):

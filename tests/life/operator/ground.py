@@ -14,6 +14,7 @@ from life.operator.members import CRASHING, MISSING, Process
 from life.operator.store import Store
 from sequencer_operator.observe.cluster import admin_token
 from sequencer_operator.plan.names import CLUSTER_LABEL, MEMBER_LABEL, PART_LABEL, credentials_name
+from support.operator.sidecars import PROXY
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
 _COLLECTED_AFTER = timedelta(seconds=8)
@@ -294,14 +295,22 @@ class Ground(Objects):
         name, member = whose(pod)
         members, old = self.clusters[name], pod.get("status", {})
         if container is None:
-            phase, container = old.get("phase", "Pending"), (old.get("containerStatuses") or [None])[0]
+            phase, container = old.get("phase", "Pending"), (old.get("containerStatuses") or [None])[-1]
             is_ready = False
         else:
-            phase = "Succeeded" if "terminated" in container.get("state", ()) else "Running"
+            has_ended = "terminated" in container.get("state", ()) and not self.setting.has_sidecars
+            phase = "Succeeded" if has_ended else "Running"
             is_ready = not container and member in members.well and members.works
             container = container or {"started": True, **self._runs[pod["metadata"]["uid"]]}
         conditions = [{"type": "PodScheduled", "status": "True"}, {"type": "Ready", "status": str(is_ready)}]
         self._report(pod, phase, conditions, container)
+
+    def statuses(self, pod, container):
+        """Return the statuses of all containers of a pod; that of the operator's container is the last."""
+        return [
+            *[PROXY] * self.setting.has_sidecars,
+            container | {"name": pod["spec"]["containers"][0]["name"]},
+        ]
 
     def _report(self, pod, phase, conditions, container):
         old = pod.get("status", {})
@@ -311,7 +320,7 @@ class Ground(Objects):
         status = {
             "phase": phase,
             "conditions": conditions,
-            "containerStatuses": [container] * bool(container),
+            "containerStatuses": self.statuses(pod, container) if container else [],
         }
         if status != old:
             self._update(pod, status=status)

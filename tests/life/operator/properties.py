@@ -82,6 +82,10 @@ def falsehoods(resource, before, truth):
         yield "another member leads", 0
     if not is_whole and ("Ready" in holds or status["phase"] == "Ready"):
         yield "Ready, but a member is missing, unhealthy or too many", 0
+    if "Ready" in holds and {truth.images[one] for one in truth.well} - {spec["image"]}:
+        yield "Ready, but a member runs another image", 0
+    if len(holds & {"Ready", "Reconciling", "Stalled"}) != 1:
+        yield "not exactly one of Ready, Reconciling and Stalled", 0
     if "Available" in holds and not works:
         yield "Available, but no leader has a majority", HELD_ROUNDS
     if trusted and ("Available" not in holds or "QuorumLost" in holds or status["phase"] == "QuorumLost"):

@@ -4,6 +4,7 @@ import random
 from typing import NamedTuple
 
 from life.steps import parse
+from support.operator.sidecars import has_sidecars
 
 
 class Setting(NamedTuple):
@@ -14,6 +15,7 @@ class Setting(NamedTuple):
         has_volumes: Whether members use claims and the pod network, so that they are not pinned.
         catch_up_ticks: Ticks from the start of a member until it has caught up.
         has_backup: Whether the clusters have an object store, which they share.
+        has_sidecars: Whether a service mesh adds a proxy to each pod.
     """
 
     seed: int
@@ -25,6 +27,7 @@ class Setting(NamedTuple):
     member_timeout_s: int = 600
     catch_up_ticks: int = 1
     has_backup: bool = False
+    has_sidecars: bool = False
 
 
 FAULTS = (
@@ -148,6 +151,7 @@ def plan(seed):
         member_timeout_s=dice.choice((60, 600)),
         catch_up_ticks=dice.choice((1, 1, 2)),
         has_backup=seed % 8 == 4,
+        has_sidecars=has_sidecars(seed),
     )
     words = dice.choice(
         [[]] * 7 + [["second"], ["second", "operator:killed"], ["operator:killed", "wait:one"]]

@@ -33,9 +33,16 @@ class Store:
                 self._names[record["data"]["cluster"]] = name
         for pod in ground.all("Pod"):
             labels, old = pod["metadata"]["labels"], pod.get("status", {})
-            if labels[PART_LABEL] == "search" and old.get("phase") != "Succeeded":
+            own = (old.get("containerStatuses") or [{}])[-1]
+            if labels[PART_LABEL] == "search" and "terminated" not in own.get("state", ()):
                 stored = dict.fromkeys(reversed(self._names), "") if self.is_up else _DOWN
-                if (status := search_status(stored, ground.now(), pod)) != old:
+                status = search_status(stored, ground.now(), pod)
+                if ground.setting.has_sidecars:
+                    status = {
+                        "phase": "Running",
+                        "containerStatuses": ground.statuses(pod, *status["containerStatuses"]),
+                    }
+                if status != old:
                     ground.story.tell(f"{labels[CLUSTER_LABEL]}: the search finds {stored}")
                     ground.put(pod | {"status": status})
 

@@ -60,7 +60,7 @@ def test_lines_are_selected(stage: PluginStage) -> None:
     pods = [line.split()[0] for line in stage.lines("logs", "--level", "warning")]
     assert pods == ["risk-0", "main-1-0", "websocket-0"]
     assert len(stage.lines("logs", "--service", "risk", "--since", "2h")) == 1
-    assert stage.calls()[-1] == ["logs", "risk-0", "--container=node", "--timestamps", "--since=2h"]
+    assert stage.calls()[-1] == ["logs", "risk-0", "--container=replica", "--timestamps", "--since=2h"]
     assert len(stage.lines("logs", "--service", "risk", "--service", "websocket")) == 2
 
 

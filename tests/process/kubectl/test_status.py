@@ -201,6 +201,9 @@ def test_a_lost_quorum_shows_all_advice_and_points_at_the_cause(stage: PluginSta
 def test_an_upgrade_that_went_back_needs_attention(stage: PluginStage) -> None:
     past = {"type": "Upgrade", "result": "Returned", "image": "node:2", "message": "member 3: it has ended"}
     stage.set("sequencerclusters", "main", status={"history": [past]})
+    assert to_do(stage) == {}, "the manifest is reverted"
+    stage.set("sequencerclusters", "main", spec={"image": "node:2"})
+    stage.confirm()
     assert to_do(stage) == {"Returned": "kubectl sequencer upgrade main --image IMAGE"}
     assert "- main: Upgrade to node:2 went back. Member 3: it has ended." in stage.lines("status")
 

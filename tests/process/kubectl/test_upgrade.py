@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.operator.plugin_stage import WAIT_S, PluginStage, member, plugin_stage
+from support.operator.plugin_stage import WAIT_S, PluginStage, condition, member, plugin_stage
 
 STEP = {
     "type": "Upgrade",
@@ -91,6 +91,17 @@ def test_it_fails_if_the_cluster_went_back(stage: PluginStage, history: list[dic
         code, _, error = end(process)
     assert code == 1
     assert error.startswith("Upgrade to node:2 went back. Member 3 did not start. Fix the cause")
+
+
+def test_an_image_that_cannot_run_ends_the_wait_but_not_that_for_the_next_one(stage: PluginStage) -> None:
+    failed = condition("UpgradeBlocked", "True", "ImageFailed", "It cannot run.")
+    for image in ("node:2", "node:3"):
+        with stage.started("upgrade", "--image", image) as process:
+            read(process)
+            assert read(process), "it follows the upgrade"
+            report(stage, "Restarting", operation={**STEP, "state": "Pulling"}, conditions=[failed])
+            code, _, error = end(process)
+        assert (code, error.startswith("It cannot run."), "--image IMAGE" in error) == (1, True, True)
 
 
 def test_an_older_operator_has_no_history(stage: PluginStage) -> None:

@@ -190,7 +190,11 @@ def test_an_abort_finds_the_active_code_if_the_operator_does_not_name_it(tmp_pat
         stage.add_service("till", {"version": 2}, observedGeneration=9, active={"version": 1}, canary=trial)
         command = ["sequencer", "service", "run", "bank:Till", "--name", "till", "--version", "1"]
         metadata = {"name": "till", "namespace": "trading", "labels": {"sequencer.dev/service": "till"}}
-        pod = {"spec": {"containers": [{"image": "bank:1", "command": command}]}}
+        pod = {
+            "spec": {
+                "containers": [{"name": "proxy"}, {"name": "replica", "image": "bank:1", "command": command}]
+            }
+        }
         stage.kube.put("statefulsets", {"metadata": metadata, "spec": {"template": pod}})
         stage.lines("abort", "till")
         spec = stage.kube.get(SERVICES, "till")["spec"]

@@ -564,5 +564,10 @@ def test_a_rolling_restart_raises_no_alert(tmp_path: Path) -> None:
     check(tmp_path, changes, {minute: [] for minute in range(8, 60)})
 
 
+@pytest.mark.parametrize("reason", ["Updating", "ChangeBlocked"])
+def test_a_request_that_is_not_fulfilled_is_no_failure_of_a_pod(tmp_path: Path, reason: str) -> None:
+    check(tmp_path, changed("Ready", reason, 0) | changed("Ready", reason, 0, *RISK), {40: []})
+
+
 def test_the_alert_for_a_mapping_ends_although_its_counter_stays(tmp_path: Path) -> None:
     check(tmp_path, {fix("mapping_errors_total"): f"_x10 1+0x{STEPS}"}, {40: []})

@@ -128,7 +128,9 @@ def test_the_operator_follows_a_restore_new_credentials_a_new_store_and_a_failed
                     await reconciler.look((kind, "trading", name))
             stage.kube.run_pods()
             for pod in stage.kube.all("pods"):
-                pod["status"]["containerStatuses"] = [{"name": "main", "started": True}]
+                pod["status"]["containerStatuses"] = [
+                    {"name": pod["spec"]["containers"][0]["name"], "started": True}
+                ]
             await asyncio.sleep(0.1)
 
     async def play():

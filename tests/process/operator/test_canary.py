@@ -40,6 +40,21 @@ async def begin(stage: Stage) -> None:
     await until(lambda: stage.phase("till", "statemachineservices") == "Ready", "version 1 is ready")
 
 
+def test_the_cluster_lists_a_service_whose_resource_is_deleted(tmp_path: Path) -> None:
+    async def story(stage: Stage) -> None:
+        def listed() -> list[str]:
+            status = stage.kube.get("sequencerclusters", "main").get("status", {})
+            return [one["name"] for one in status.get("orphanedServices", ())]
+
+        await stage.start()
+        await begin(stage)
+        await until(lambda: listed() == ["audit", "risk"], "only those without a resource")
+        stage.kube.remove("statemachineservices", "till")
+        await until(lambda: "till" in listed(), "the deleted one")
+
+    run(tmp_path, story)
+
+
 @pytest.mark.parametrize("write", [1, 2, 4, 6])
 def test_a_version_is_promoted_once_whenever_the_operator_dies(tmp_path: Path, write: int) -> None:
     async def story(stage: Stage) -> None:

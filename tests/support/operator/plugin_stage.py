@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from support.fakes.kubernetes_api import FakeKubernetes, merged
+from support.operator.sidecars import PROXY
 
 WAIT_S = 60.0
 CLUSTER = "5f0c2a4e-6f0e-4c58-8d5e-3f1f2f9f1a01"
@@ -151,17 +152,18 @@ class PluginStage:
         self.kube.put("statemachineservices", manifest)
 
     def add_pod(self, name: str, labels: dict[str, str], *, is_ready: bool = True) -> None:
-        """Add a pod that runs."""
+        """Add a pod that runs, with the proxy of a service mesh in front of its container."""
+        own = "node" if labels["part"] == "member" else labels["part"]
         labels = {f"sequencer.dev/{key}": value for key, value in labels.items()}
         self.kube.put(
             "pods",
             {
                 "metadata": {"name": name, "namespace": "trading", "labels": {**MANAGED, **labels}},
-                "spec": {"containers": [{"name": "node"}], "nodeName": "kube-1"},
+                "spec": {"containers": [{"name": PROXY["name"]}, {"name": own}], "nodeName": "kube-1"},
                 "status": {
                     "podIP": "127.0.0.1",
                     "conditions": [{"type": "Ready", "status": str(is_ready)}],
-                    "containerStatuses": [{"name": "node", "restartCount": 0, "state": {"running": {}}}],
+                    "containerStatuses": [PROXY, {"name": own, "restartCount": 0, "state": {"running": {}}}],
                 },
             },
         )

@@ -6,7 +6,11 @@ Checked: each deposit has one answer, and the balance is that of the rules of ea
 """
 
 import itertools
+import json
+import re
+from dataclasses import replace
 
+import msgspec
 import pytest
 from sequencer._problems import ProblemError
 from sequencer.cli.exits import ExitCode
@@ -15,8 +19,11 @@ from sequencer.service._divergence import DivergenceError
 from sequencer.state_machine import Context, handles
 from sequencer.types import FrameKind
 from sequencer.verdict.service_facts import DISPUTED_ANSWERS
+from sequencer_operator.node_answers import logged_service
 from support.machines.bank import Balance, Deposit
 from support.machines.switching_bank import FeeTill, FreeTill
+from support.operator.till import Till
+from support.operator.versions import condition
 from support.stepped.desk import advised, open_desk
 
 ODD = 13
@@ -254,3 +261,24 @@ def test_a_pending_promotion_of_the_same_version_names_the_replica_that_it_needs
         desk.start(right, 2, int(start.arguments[start.arguments.index("--replica") + 1]), standby=False)
     assert desk.deposit(1) == 1229
     assert (desk.service.health().state, answers(desk)) == ("up", (6, 6))
+
+
+@pytest.mark.parametrize(("replicas", "is_available"), [(2, "False"), (3, "True")])
+def test_the_operator_reports_a_divergence_until_its_advice_is_followed(desk, replicas, is_available):
+    def reported(name):
+        log = logged_service(json.loads(msgspec.json.encode(desk.service.status())))
+        return condition(replace(till.facts(), log=log), name)
+
+    till, right = Till().apply(2), odd_till(lambda: [-1])
+    promote(desk, right, odd_till(lambda: [-2]), *[right] * (replicas - 2))
+    desk.programs[3].is_paused = True
+    desk.deposit(ODD)
+    desk.programs[3].is_paused = False
+    desk.cluster.run_until(lambda: desk.service.status().diverged)
+    desk.cluster.run(0.3)
+    desk.stop(3)
+    desk.start(right, 2, 3, settings={"replicas": replicas})
+    assert (reported("Stalled").reason, reported("Available").status) == ("Diverged", is_available)
+    desk.run(re.search(r"service (force-promote .*) --cluster", reported("Ready").message)[1])
+    desk.deposit(1)
+    assert reported("Ready").status == "True"

@@ -90,7 +90,7 @@ def test_the_status_has_conditions_and_a_generation(kind: str) -> None:
     assert {"observedGeneration", "conditions", "phase"} <= status.keys()
     assert status["conditions"]["x-kubernetes-list-map-keys"] == ["type"]
     for path, schema in parts(schema_of(kind)["properties"]["status"]):
-        assert "default" not in schema, path
+        assert schema.get("default") == (None if path else {"observedGeneration": -1}), path
 
 
 @pytest.mark.parametrize("kind", ["SequencerCluster", "StateMachineService"])

@@ -22,7 +22,7 @@ PULL = 'failed to pull and unpack image "registry.example.com/node:1": 401 Unaut
 
 def pod(container: dict[str, Any]) -> dict[str, Any]:
     return {
-        "metadata": {"name": "main-1-0", "uid": "u"},
+        "metadata": {"name": "main-1-0", "uid": "u", "labels": {"sequencer.dev/part": "member"}},
         "status": {"phase": "Running", "containerStatuses": [{"name": "node", **container}]},
     }
 

@@ -80,6 +80,7 @@ ONCE_FAILED = {
     "the last member with the previous image is lost": history(
         "settle, upgrade, until:Comparing, wait:one, lose_node#1, settle", replaces_lost=False
     ),
+    "the pods that pull an image have sidecars": history("settle, upgrade, settle", has_sidecars=True),
     "no node is free for more members": history("settle, scale:5, settle"),
     "the record is deleted before a member joins": history("settle, scale:5, delete:record", machines=5),
     "the record is deleted while a member leaves": history(

@@ -38,7 +38,7 @@ groups:
             min by (namespace, sequencer_cluster) (sequencer_is_caught_up) == 0
             or
             max by (namespace, sequencer_cluster) (label_replace(
-              sequencer_operator_problem{kind="SequencerCluster", type="Ready"},
+              sequencer_operator_problem{kind="SequencerCluster", type="Ready", reason!~"Updating|ChangeBlocked"},
               "sequencer_cluster", "$1", "name", "(.+)"
             )) == 1
           )
@@ -293,7 +293,9 @@ groups:
       - alert: SequencerReplicaDown
         expr: |
           max by (namespace, service) (label_replace(
-            sequencer_operator_problem{kind="StateMachineService", type="Ready", reason!="Diverged"},
+            sequencer_operator_problem{
+              kind="StateMachineService", type="Ready", reason!~"Diverged|Updating|ChangeBlocked"
+            },
             "service", "$1", "name", "(.+)"
           )) == 1
           unless on (namespace, service) label_replace(

@@ -11,16 +11,19 @@ from collections.abc import Iterator, Sequence
 
 from sequencer.kubernetes._operations import describe_past, newest, seconds_since, went_back
 from sequencer.kubernetes._resources import Cluster, Condition, Member, Part, Service
+from sequencer.types import service_id
 
 _BAD_WHEN_TRUE = {"QuorumLost", "UpgradeBlocked", "DataLeft", "BackupMissing"}
-_NEITHER = {"Progressing", "Paused", "DeletingData"}
-"""Conditions that only describe a state. All that are in neither set must be true."""
+_NEITHER = {"Progressing", "Paused", "DeletingData", "Reconciling", "Stalled"}
+"""Conditions that only describe a state, or repeat others. All that are in neither set must be true."""
 _PATIENCE_S = 300.0
 """Time after which a step of a change needs attention, although nothing has failed."""
 _WITHOUT_CAUSE = {"MembersUnwell", "Restarting", "NotPlaced", "NotScaled"}
 """Reasons of a cluster's condition `Ready` that name no cause."""
 _ON_TRIAL = {"Starting", "Comparing", "NoLeader"}
 """Reasons of the condition `Canary` that usually end without a person."""
+_OBSTACLES = {"UpgradeBlocked", "Canary", "ChangesApplied"}
+"""Conditions that name the cause if `Ready` has the reason `ChangeBlocked`."""
 _COMMAND = re.compile(r"`(kubectl [^`]+)`")
 
 
@@ -53,10 +56,17 @@ def needs_attention(cluster: Cluster, services: Sequence[Service], suffix: str) 
     if any(one.reason == "Rejected" for one in found):
         # This condition already tells why the cluster went back.
         last = None
-    if last is not None and cluster.status.operation is None and went_back(last, cluster.image):
+    # Once the resource names another image, nothing is left to do.
+    if (
+        last is not None
+        and last.image == cluster.image
+        and cluster.status.operation is None
+        and went_back(last, cluster.image)
+    ):
         command = f"kubectl sequencer upgrade {cluster.name} --image IMAGE{suffix}"
         found.append(Attention("SequencerCluster", cluster.name, last.result, describe_past(last), command))
     found += _paused(cluster, services, suffix)
+    found += _orphans(cluster, suffix)
     for service in services:
         found += [
             Attention(
@@ -81,6 +91,17 @@ def _paused(cluster: Cluster, services: Sequence[Service], suffix: str) -> Itera
         yield Attention("SequencerCluster", cluster.name, "Paused", text, command)
 
 
+def _orphans(cluster: Cluster, suffix: str) -> Iterator[Attention]:
+    for one in cluster.status.orphaned_services:
+        number = "" if one.id == service_id(one.name) else f" --service-id {one.id}"
+        command = f"kubectl sequencer service delete {shlex.quote(one.name)}{number} --cluster {cluster.name}{suffix}"
+        text = (
+            f"Service {one.name} has neither a resource nor a replica, and the cluster keeps the log for it. Apply its "
+            "manifest to continue it. If it is gone for good, release the log:"
+        )
+        yield Attention("SequencerCluster", cluster.name, "OrphanedService", text, command)
+
+
 def _unusual(conditions: Sequence[Condition]) -> dict[str, Condition]:
     found = {
         one.type: one
@@ -93,6 +114,11 @@ def _unusual(conditions: Sequence[Condition]) -> dict[str, Condition]:
         for name, one in found.items()
         if one.status != "Unknown" or not ("Ready" in found or _is_recent(one.last_transition_time))
     }
+
+
+def _is_explained(found: dict[str, Condition]) -> bool:
+    """Return whether `Ready` only repeats another condition."""
+    return "Ready" in found and found["Ready"].reason == "ChangeBlocked" and bool(found.keys() & _OBSTACLES)
 
 
 def _is_recent(time: str) -> bool:
@@ -109,6 +135,7 @@ def _of_cluster(cluster: Cluster) -> Iterator[Condition]:
         "QuorumLost" in found
         or ("PlacementSatisfied" in found and reason in _WITHOUT_CAUSE)
         or (reason == "Restarting" and is_in_step)
+        or _is_explained(found)
     ):
         found.pop("Ready", None)
     if not is_replaced and (found.keys() & {"Ready", "QuorumLost", "PlacementSatisfied"}):
@@ -124,16 +151,18 @@ def _of_service(service: Service) -> Iterator[Condition]:
     if "ClusterFound" in found:
         yield found["ClusterFound"]
         return
-    if (canary := service.condition("Canary")).reason == "AwaitingApproval":
+    canary = service.condition("Canary")
+    is_on_trial = _is_on_trial(service, canary)
+    if canary.reason == "AwaitingApproval":
         found["Canary"] = canary
-    elif _is_on_trial(service, canary):
+    elif is_on_trial:
         found.pop("Canary", None)
     if (ready := found.get("Ready")) is not None:
-        if ready.reason in {"Stopped", "ReaderStopped", "ReaderOff"}:
+        if ready.reason in {"Stopped", "Diverged", "ReaderStopped", "ReaderOff"}:
             found.pop("KeepingUp", None)
         answers = found.pop("Available", None) is None
-        is_in_step = _is_recent(ready.last_transition_time) or "Canary" in found
-        if answers and ready.reason == "Updating" and is_in_step:
+        is_in_step = _is_recent(ready.last_transition_time) or "Canary" in found or is_on_trial
+        if _is_explained(found) or (answers and ready.reason == "Updating" and is_in_step):
             found.pop("Ready")
     yield from found.values()
 
@@ -142,6 +171,8 @@ def _is_on_trial(service: Service, canary: Condition) -> bool:
     """Return whether a new version makes its way without a person. The resource sets how long it is compared."""
     trial = service.status.canary
     if canary.reason not in _ON_TRIAL or (trial is not None and trial.different > 0):
+        return False
+    if service.condition("Stalled").reason == "Failed":
         return False
     return (trial is not None and canary.reason == "Comparing") or _is_recent(canary.last_transition_time)
 
@@ -206,7 +237,7 @@ def _for_service(service: Service, condition: Condition) -> str:
             active = service.status.active
             has_returned = active is not None and active.run_by is not None
             return f"kubectl edit sms {name}" if has_returned else f"kubectl sequencer rollback {name}"
-        case ("Ready", "Stopped") | ("Canary", "PromotionFailed"):
+        case ("Ready", "Stopped" | "Diverged" | "ChangeBlocked") | ("Canary", "PromotionFailed"):
             return f"kubectl describe sms {name}"
         case "Canary", _ if service.spec.kind == "Gateway":
             return f"kubectl describe sms {name}"

@@ -149,11 +149,8 @@ class _Streams:
     def follow(self, pods: Sequence[Pod]) -> None:
         """Start the missing processes for these pods."""
         for pod in pods:
-            key = (
-                pod.metadata.uid or pod.name,
-                sum(one.restart_count for one in pod.status.container_statuses),
-            )
-            states = {state for one in pod.status.container_statuses for state in one.state}
+            key = (pod.metadata.uid or pod.name, pod.container.restart_count)
+            states = pod.container.state.keys()
             process = self._processes.get(key)
             if (process is None and states & {"running", "terminated"}) or (
                 process is not None and process.poll() is not None and "running" in states
@@ -204,8 +201,7 @@ class _Streams:
 
 
 def _words(pod: Pod, since: str) -> list[str]:
-    container = [f"--container={pod.spec.containers[0].name}"] if pod.spec.containers else []
-    return ["logs", pod.name, *container, "--timestamps", f"--since={since}"]
+    return ["logs", pod.name, f"--container={pod.container.name}", "--timestamps", f"--since={since}"]
 
 
 def _copy(kubectl: Kubectl, pod: Pod, since: str, file: IO[str]) -> FailedError | None:

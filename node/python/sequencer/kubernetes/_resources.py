@@ -98,6 +98,13 @@ class Versions(Part, frozen=True):
     finalize_at: str | None = None
 
 
+class OrphanedService(Part, frozen=True):
+    """Service in the log that has neither a resource nor a replica."""
+
+    name: str
+    id: int
+
+
 class BackupState(Part, frozen=True):
     """State of the copies in object storage."""
 
@@ -166,6 +173,7 @@ class ClusterStatus(Part, frozen=True):
     backup: BackupState | None = None
     tls: TlsStatus | None = None
     conditions: list[Condition] = []
+    orphaned_services: list[OrphanedService] = []
 
 
 class Cluster(Part, frozen=True, tag_field="kind", tag="SequencerCluster"):
@@ -234,6 +242,7 @@ class Canary(Part, frozen=True):
     pause_ms: int | None = None
     lost: list[str] = []
     needs_approval: str = ""
+    warning: str = ""
 
 
 class Rollback(Part, frozen=True):
@@ -299,16 +308,9 @@ class Service(Part, frozen=True, tag_field="kind", tag="StateMachineService"):
         return (self.metadata.namespace, self.spec.cluster_ref) == (cluster.metadata.namespace, cluster.name)
 
 
-class Container(Part, frozen=True):
-    """Container of a pod."""
-
-    name: str
-
-
 class PodSpec(Part, frozen=True):
     """Desired state of a pod."""
 
-    containers: list[Container] = []
     node_name: str = ""
 
 
@@ -351,9 +353,17 @@ class Pod(Part, frozen=True):
         return self.metadata.labels.get(f"{PREFIX}/part", "")
 
     @property
+    def container(self) -> ContainerStatus:
+        """The operator's container. It is selected by name, because a service mesh may put its own first."""
+        name = "node" if self.part == "member" else self.part
+        return next(
+            (one for one in self.status.container_statuses if one.name == name), ContainerStatus(name)
+        )
+
+    @property
     def is_running(self) -> bool:
-        """Whether a container of the pod runs."""
-        return any("running" in one.state for one in self.status.container_statuses)
+        """Whether that container runs."""
+        return "running" in self.container.state
 
     @property
     def is_ready(self) -> bool:

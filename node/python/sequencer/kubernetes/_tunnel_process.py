@@ -128,7 +128,7 @@ class RelayPods:
     def _start(self, pod: Pod) -> None:
         text = Path(_relay.__file__).read_bytes()
         program = ("python3", "-I", "-S", "-c", _BOOTSTRAP.format(size=len(text)))
-        container = f"--container={pod.spec.containers[0].name}"
+        container = f"--container={pod.container.name}"
         with tempfile.TemporaryFile("w+", errors="replace") as said:
             try:
                 self._process = process = subprocess.Popen(  # noqa: S603  # the user's own kubectl

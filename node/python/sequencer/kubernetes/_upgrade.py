@@ -5,6 +5,7 @@
    the result.
 3. An older operator writes no history. There, the phase `Ready` means success.
 4. In any case, it has failed if the resource no longer names the image, or the operator has rejected that.
+5. An image that cannot be pulled or started ends the wait, although the operator keeps trying.
 """
 
 import time
@@ -90,6 +91,7 @@ def _follow(
     shown, failures, looks = "", 0, 0
     while (past := _result_of(cluster, image, known)) is None:
         _check_running(kubectl, cluster)
+        _check_image(kubectl, cluster)
         looks += 1
         if looks % _CHECK_EVERY == 0 and (absence := read_operator_absence(kubectl)):
             on_progress(f"{absence} The operation waits for one. {NO_REACTION}")
@@ -143,6 +145,16 @@ def _check_running(kubectl: Kubectl, cluster: Cluster) -> None:
             f"{cluster.name} is paused, so no member restarts. Use `kubectl sequencer resume {cluster.name}"
             f"{kubectl.suffix}` first."
         )
+
+
+def _check_image(kubectl: Kubectl, cluster: Cluster) -> None:
+    is_current = cluster.status.observed_generation >= cluster.metadata.generation
+    for one in cluster.status.conditions:
+        if is_current and (one.type, one.reason) == ("UpgradeBlocked", "ImageFailed"):
+            raise FailedError(
+                f"{one.message} The upgrade goes on as soon as that image runs. Or set another one with `kubectl "
+                f"sequencer upgrade {cluster.name} --image IMAGE{kubectl.suffix}`."
+            )
 
 
 def _check_operator(kubectl: Kubectl, cluster: Cluster) -> None:

@@ -262,7 +262,7 @@ def _check_promotable(service: Service) -> None:
     active = service.status.active
     is_current = active is not None and ready.message.startswith(f"Version {active.version} ")
     has_stopped = (
-        ready.reason == "Stopped"
+        ready.reason in {"Stopped", "Diverged"}
         and is_current
         and (verdict.reason == "Failed" or service.status.canary is None)
     )
@@ -282,7 +282,9 @@ def _active_code(kubectl: Kubectl, service: Service) -> dict[str, Any]:
     for held in kubectl.read(dict[str, Any], "statefulsets", "-l", f"{PREFIX}/service={service.name}")[
         "items"
     ]:
-        container = held["spec"]["template"]["spec"]["containers"][0]
+        container = next(
+            one for one in held["spec"]["template"]["spec"]["containers"] if one["name"] == "replica"
+        )
         command = container["command"]
         if command[command.index("--version") + 1] == str(version):
             entrypoints = command[command.index("run") + 1 : command.index("--name")]

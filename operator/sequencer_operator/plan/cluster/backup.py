@@ -21,6 +21,7 @@ from sequencer_operator.plan.cluster.stores import (
 )
 from sequencer_operator.plan.cluster.window import cluster_window, describe_window, service_windows
 from sequencer_operator.plan.conditions import Claim, write_time
+from sequencer_operator.plan.containers import own_container
 from sequencer_operator.plan.facts import BackupFacts, ClusterFacts, Identity
 from sequencer_operator.plan.member_addresses import addresses_outdated_at
 from sequencer_operator.plan.names import (
@@ -87,7 +88,7 @@ def _with_proved_image(facts: ClusterFacts, found: JsonObject | None) -> Cluster
     """Keep the image until all members have the new one. A faulty image must not end the backup that upgrades need."""
     if found is None or all(held.image in ("", facts.spec.image) for held in facts.sets.values()):
         return facts
-    image = found["spec"]["template"]["spec"]["containers"][0]["image"]
+    image = own_container(found["spec"]["template"])["image"]
     return replace(facts, spec=facts.spec.model_copy(update={"image": image}))
 
 
@@ -96,7 +97,7 @@ def has_current_archiver(facts: ClusterFacts) -> bool:
     found, pod = facts.objects.get(("StatefulSet", backup_name(facts.owner.name))), facts.backup_pod
     if found is None:
         return pod is None
-    is_new = found["spec"]["template"]["spec"]["containers"][0]["image"] == facts.spec.image
+    is_new = own_container(found["spec"]["template"])["image"] == facts.spec.image
     return is_new and (pod is None or pod.template == found["metadata"]["annotations"][TEMPLATE_LABEL])
 
 

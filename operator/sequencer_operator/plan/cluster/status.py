@@ -1,6 +1,6 @@
 """Computes the status of a cluster from the same facts as the plan."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Literal
 
 from sequencer_operator.api.cluster import ClusterDeletionPolicy, StorageType
@@ -17,6 +17,7 @@ from sequencer_operator.plan.cluster.backup import backup_claims, backup_state
 from sequencer_operator.plan.cluster.deletion import awaits_backup, deletes_data, is_overdue
 from sequencer_operator.plan.cluster.external import external_claims
 from sequencer_operator.plan.cluster.finalization import judge_versions
+from sequencer_operator.plan.cluster.gaps import cluster_gaps
 from sequencer_operator.plan.cluster.health import Health, is_failing, judge_health
 from sequencer_operator.plan.cluster.identity import addresses, found_identity, learnt, with_ports
 from sequencer_operator.plan.cluster.left_data import (
@@ -40,6 +41,7 @@ from sequencer_operator.plan.cluster.operation import (
     judge_operation,
     judge_rejection,
 )
+from sequencer_operator.plan.cluster.orphans import judge_orphans
 from sequencer_operator.plan.cluster.ports import why_no_ports
 from sequencer_operator.plan.cluster.preparation import PREPARING, why_unprepared
 from sequencer_operator.plan.cluster.restore import quorum_advice, restore_claims
@@ -51,7 +53,8 @@ from sequencer_operator.plan.facts import ClusterFacts, Identity
 from sequencer_operator.plan.names import CLUSTER_LABEL, PART_LABEL
 from sequencer_operator.plan.node_config import link_address
 from sequencer_operator.plan.performance import judge_disks_and_clock
-from sequencer_operator.plan.references import judge_references, reference_claims
+from sequencer_operator.plan.progress import Gap, with_progress
+from sequencer_operator.plan.references import find_missing, judge_references, reference_claims
 from sequencer_operator.plan.refusal import applied_claim
 
 Phase = Literal["Pending", "Forming", "Ready", "Degraded", "Restarting", "QuorumLost", "Paused", "Deleting"]
@@ -77,12 +80,16 @@ def judge_cluster(facts: ClusterFacts) -> SequencerClusterStatus:
         return _pending(facts, [Claim(one, False, "NoImage", why) for one in ("Ready", "Available")])
     identity = reshape(facts, learnt(facts, found))
     if (wait := why_not_founded(facts, identity)) is not None:
-        return _pending(facts, [Claim(one, False, *wait) for one in ("Ready", "Available")])
+        is_early = wait.reason == "SearchingBackup" or find_missing(facts.references, facts.references)
+        claims = [Claim(one, False, *wait) for one in ("Ready", "Available")]
+        return _pending(facts, claims, needs_person=not is_early)
     health = judge_health(facts, identity)
     asked, facts = facts, as_it_runs(facts)
     operation = judge_operation(facts, identity, health)
     rejected = judge_rejection(asked, identity, health, operation)
     hosts = judge_disks_and_clock(facts, identity, health.leader)
+    claims = [*_claims(facts, identity, health, operation, rejected), hosts.claim]
+    gaps = cluster_gaps(facts, identity, health, {one.type: one for one in claims})
     return SequencerClusterStatus(
         observed_generation=facts.owner.generation,
         cluster_id=identity.cluster,
@@ -107,9 +114,10 @@ def judge_cluster(facts: ClusterFacts) -> SequencerClusterStatus:
         backup=backup_state(facts),
         restore=identity.restore,
         references=judge_references(facts.status.references, facts.references, facts.read_at or facts.now),
+        orphaned_services=judge_orphans(facts),
         tls=tls_status(facts, identity),
         performance=hosts.status,
-        conditions=_merge(facts, [*_claims(facts, identity, health, operation, rejected), hosts.claim]),
+        conditions=_merge(facts, claims, gaps),
     )
 
 
@@ -122,12 +130,15 @@ def _without_place(facts: ClusterFacts, why: str) -> SequencerClusterStatus:
     return _pending(facts, claims)
 
 
-def _pending(facts: ClusterFacts, claims: list[Claim]) -> SequencerClusterStatus:
+def _pending(
+    facts: ClusterFacts, claims: list[Claim], *, needs_person: bool = True
+) -> SequencerClusterStatus:
+    """Return the status of a cluster that cannot begin. The last claim has the cause."""
     return SequencerClusterStatus(
         observed_generation=facts.owner.generation,
         phase="Deleting" if facts.owner.deleted_at else "Paused" if facts.spec.paused else "Pending",
         ready=f"0/{facts.spec.replicas}",
-        conditions=_merge(facts, claims),
+        conditions=_merge(facts, claims, [Gap(claims[-1].reason, claims[-1].message, needs_person)]),
     )
 
 
@@ -318,6 +329,8 @@ def _ready(
         doing = (
             "a member joins or leaves"
             if operation.state in _OF_MEMBERSHIP
+            else "an upgrade is being prepared: see condition Progressing"
+            if operation.state in PREPARING
             else "the members restart one after another"
         )
         return Claim("Ready", False, "Restarting", f"{count}; {doing}.")
@@ -362,6 +375,7 @@ def _backup_missing(facts: ClusterFacts) -> Iterator[Claim]:
         )
 
 
-def _merge(facts: ClusterFacts, claims: list[Claim]) -> list[Condition]:
+def _merge(facts: ClusterFacts, claims: list[Claim], gaps: Iterable[Gap]) -> list[Condition]:
     claims = [*claims, applied_claim(facts.writes, facts.status.conditions, facts.owner.namespace)]
+    claims = with_progress(facts, claims, gaps)
     return merge_conditions(facts.status.conditions, claims, facts.owner.generation, write_time(facts.now))

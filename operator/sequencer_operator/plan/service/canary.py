@@ -13,7 +13,7 @@ from itertools import zip_longest
 from typing import Final, Literal
 
 from sequencer_operator.api.service import ActiveVersion, CanaryStatus
-from sequencer_operator.plan.conditions import Claim
+from sequencer_operator.plan.conditions import MESSAGE_MAX, Claim
 from sequencer_operator.plan.facts import ServiceFacts
 from sequencer_operator.plan.log_facts import VERSION_WITH_TRANSFERS, CanaryFacts
 from sequencer_operator.plan.service.approvals import (
@@ -24,9 +24,15 @@ from sequencer_operator.plan.service.approvals import (
     why_approval,
 )
 from sequencer_operator.plan.service.halts import service_command
+from sequencer_operator.plan.service.images import LoggedImage, read_image
 from sequencer_operator.plan.service.inputs import inputs_of
 from sequencer_operator.plan.service.rollback import returning
-from sequencer_operator.plan.service.verdicts import unmet_by_pods, unmet_by_verdict, verdict_on
+from sequencer_operator.plan.service.verdicts import (
+    answering_image,
+    unmet_by_pods,
+    unmet_by_verdict,
+    verdict_on,
+)
 from sequencer_operator.plan.service.versions import is_released, requested, serving
 
 _UNMET_SHOWN: Final = 8
@@ -65,7 +71,10 @@ def judge_canary(facts: ServiceFacts) -> CanaryStatus | None:
     elif len(reports) < max(facts.spec.replicas, 1):
         phase = "Starting"
     pause_s = None if verdict is None else verdict.pause_s
+    active = serving(facts)
+    before = answering_image(active) if active is not None and not known.is_rollback else None
     found = {
+        "warning": _same_image(image_of(trial), before, log.version) or None,
         "phase": phase,
         "image_digest": image_of(trial).digest,
         "pause_ms": None if pause_s is None else -_rounded(-math.ceil(pause_s * 1000)),
@@ -73,10 +82,28 @@ def judge_canary(facts: ServiceFacts) -> CanaryStatus | None:
         "compared": _rounded(min((report.compared for report in reports), default=0)),
         "different": max((report.different for report in reports), default=0),
         "expected": _rounded(min((report.expected for report in reports), default=0)),
-        "unmet": [reason[:500] for reason in unmet[:_UNMET_SHOWN]],
+        "unmet": [reason[:MESSAGE_MAX] for reason in unmet[:_UNMET_SHOWN]],
         "difference": next((report.difference[:1000] for report in reports if report.difference), ""),
     }
     return known.model_copy(update=found)
+
+
+def _same_image(new: LoggedImage | None, old: LoggedImage | None, version: int) -> str:
+    """Return sentences if a raised version has the code of the one before; otherwise an empty string.
+
+    That prevents no switch: a new version may only change arguments, or make a service strict.
+    """
+    if (
+        new is None
+        or old is None
+        or not new.digest
+        or (new.digest, new.entrypoints) != (old.digest, old.entrypoints)
+    ):
+        return ""
+    return (
+        f"It runs the same image as version {version} ({new.digest}). If you have pushed new code as {new.image}, the "
+        "Kubernetes nodes still use their old copy: give each build its own tag."
+    )
 
 
 def _unmet(facts: ServiceFacts, trial: ServiceFacts, reports: list[CanaryFacts]) -> list[str]:
@@ -147,14 +174,18 @@ def canary_claims(facts: ServiceFacts) -> list[Claim]:
         return [Claim("Canary", True, "Switching", text)]
     if (canary := judge_canary(facts)) is not None:
         is_fine = canary.phase in {"AwaitingApproval", "Promoting"}
-        return [Claim("Canary", is_fine, canary.phase, _describe(facts, canary))]
+        text = f"{_describe(facts, canary)} {canary.warning or ''}".rstrip()
+        return [Claim("Canary", is_fine, canary.phase, text)]
     had_others = any(one.type == "Canary" for one in facts.status.conditions)
     if active is None or not (had_others or facts.others or active.epoch > 1):
         return []
     last = None if log is None else log.last_switch
     runner = "" if active.run_by is None else f", run by the replicas of version {active.run_by}"
     reason = "Returned" if runner or (last is not None and last.is_rollback) else "Promoted"
-    return [Claim("Canary", True, reason, f"Version {active.version} answers{runner}.")]
+    same = ""
+    if log is not None and last is not None and reason == "Promoted":
+        same = _same_image(read_image(log.image), read_image(last.previous_image), last.continues)
+    return [Claim("Canary", True, reason, f"Version {active.version} answers{runner}. {same}".rstrip())]
 
 
 def _describe(facts: ServiceFacts, canary: CanaryStatus) -> str:

@@ -2,6 +2,9 @@
 
 A drill is a Job that runs the image of the service: it restores a stored snapshot into a scratch volume, replays the
 stored log behind it, and fails if an output or a state differs. It neither reads from the cluster nor changes anything.
+
+Invariant: the exit code of the drill's own container decides. A sidecar keeps the Job running, so the operator ends
+such a pod by its deadline, which keeps the pod and its log. Kubernetes then calls the Job failed.
 """
 
 from collections.abc import Iterator
@@ -10,6 +13,7 @@ from typing import Final
 
 from sequencer_operator.api.cluster import Backup
 from sequencer_operator.api.common import JsonObject
+from sequencer_operator.plan.actions import Action, PatchObject, Reason
 from sequencer_operator.plan.conditions import Claim
 from sequencer_operator.plan.facts import ServiceFacts
 from sequencer_operator.plan.names import (
@@ -34,6 +38,7 @@ DRILL_S_MAX: Final = 6 * 3600
 """Time after which a drill has failed, in s. It replays only the log behind a snapshot."""
 _DEADLINE_S: Final = DRILL_S_MAX + 600
 """Time after which Kubernetes ends a drill. The next one may start at once, so the failure must be reported before."""
+_PASSED: Final = "restored the service from its backup. All outputs and states were the same."
 
 
 def drill_job(facts: ServiceFacts, backup: Backup, schedule: str) -> JsonObject:
@@ -113,15 +118,38 @@ def _container(facts: ServiceFacts, backup: Backup) -> JsonObject:
     }
 
 
+def open_drill(facts: ServiceFacts) -> str:
+    """Return the name of the newest scheduled Job, unless it has succeeded; otherwise an empty string."""
+    status = _status(facts)
+    succeeded, scheduled = _time(status, "lastSuccessfulTime"), _time(status, "lastScheduleTime")
+    if scheduled is None or (succeeded is not None and succeeded >= scheduled):
+        return ""
+    # Kubernetes names a Job after the minute of its schedule.
+    return f"{drill_name(facts.owner.name)}-{int(scheduled.timestamp()) // 60}"
+
+
+def plan_drill(facts: ServiceFacts) -> list[Action]:
+    """End the pod of a drill in which only sidecars still run, so that the next drill can start."""
+    pod, body = facts.drill_pod, {"spec": {"activeDeadlineSeconds": 1}}
+    if pod is None or not pod.lingers:
+        return []
+    return [PatchObject(kind="Pod", name=pod.name, body=body, reason=Reason.UNUSED)]
+
+
 def drill_claims(facts: ServiceFacts) -> Iterator[Claim]:
     """Judge the newest drill that has ended, or that is overdue. Without any, there is no condition."""
-    name = drill_name(facts.owner.name)
-    status = facts.objects.get(("CronJob", name), {}).get("status") or {}
+    name, status, pod = drill_name(facts.owner.name), _status(facts), facts.drill_pod
     succeeded, scheduled = _time(status, "lastSuccessfulTime"), _time(status, "lastScheduleTime")
     jobs = f"`kubectl get jobs -n {facts.owner.namespace}` lists the Job, whose name begins with {name}"
-    if scheduled is not None and (succeeded is None or succeeded < scheduled):
+    if scheduled is not None and open_drill(facts):
         drill = f"The drill of {scheduled:%Y-%m-%d %H:%M} UTC"
-        if not status.get("active"):
+        known = next((one for one in facts.status.conditions if one.type == "BackupVerified"), None)
+        passed = f"{drill} {_PASSED}"
+        # The pod may be deleted later, for example with its Kubernetes node.
+        if (pod is not None and pod.succeeded) or (known is not None and known.message == passed):
+            yield Claim("BackupVerified", True, "Same", passed)
+            return
+        if not status.get("active") or (pod is not None and pod.is_finished):
             yield Claim(
                 "BackupVerified", False, "DrillFailed", f"{drill} failed. Its log has the reason: {jobs}."
             )
@@ -133,21 +161,17 @@ def drill_claims(facts: ServiceFacts) -> Iterator[Claim]:
             )
             yield Claim("BackupVerified", False, "DrillStuck", text)
             return
-        # The CronJob does not record failures. While a drill runs, only the condition knows the result of the last one.
-        known = next((one for one in facts.status.conditions if one.type == "BackupVerified"), None)
-        if (
-            known is not None
-            and known.status == "False"
-            and (succeeded is None or succeeded <= parse_time(known.last_transition_time))
-        ):
-            yield Claim("BackupVerified", False, known.reason, known.message)
+        # The CronJob records only Jobs that succeed. While a drill runs, only the condition knows other results.
+        if known is not None and (succeeded is None or succeeded <= parse_time(known.last_transition_time)):
+            yield Claim("BackupVerified", known.status == "True", known.reason, known.message)
             return
     if succeeded is not None:
-        text = (
-            f"The drill that ended at {succeeded:%Y-%m-%d %H:%M} UTC restored the service from its backup. All outputs "
-            "and states were the same."
-        )
+        text = f"The drill that ended at {succeeded:%Y-%m-%d %H:%M} UTC {_PASSED}"
         yield Claim("BackupVerified", True, "Same", text)
+
+
+def _status(facts: ServiceFacts) -> JsonObject:
+    return facts.objects.get(("CronJob", drill_name(facts.owner.name)), {}).get("status") or {}
 
 
 def _time(status: JsonObject, key: str) -> datetime | None:

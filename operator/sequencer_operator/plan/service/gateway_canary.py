@@ -15,6 +15,7 @@ from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.service import ServiceKind, StateType
 from sequencer_operator.plan.actions import Action, ApplyObject, DeleteObject, DeletePod, Reason
 from sequencer_operator.plan.conditions import Claim
+from sequencer_operator.plan.containers import own_container
 from sequencer_operator.plan.facts import Lane, PodFacts, ServiceFacts
 from sequencer_operator.plan.names import TEMPLATE_LABEL
 from sequencer_operator.plan.service.replica_advice import with_next_step
@@ -106,7 +107,7 @@ def _has_new_code(facts: ServiceFacts) -> bool:
     is_checked = not switches or switches[-1].strip().lower() not in _OFF
     if spec.kind is not ServiceKind.GATEWAY or found is None or not spec.replicas or not is_checked:
         return False
-    container = found["spec"]["template"]["spec"]["containers"][0]
+    container = own_container(found["spec"]["template"])
     running = (container["image"], *container["command"][2 : 2 + len(spec.entrypoints)])
     return running != (spec.image, *spec.entrypoints)
 

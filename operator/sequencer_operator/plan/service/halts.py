@@ -1,4 +1,4 @@
-"""Describes a service that has stopped at a message, and the commands that get it going again."""
+"""Describes a service that has stopped at a message or has diverged, and the commands that get it going again."""
 
 from typing import Final
 
@@ -20,17 +20,32 @@ def service_command(facts: ServiceFacts, command: str, *words: str) -> str:
     return " ".join(("kubectl sequencer service", command, facts.owner.name, *words, place))
 
 
+def is_disputed(halt: Halt) -> bool:
+    """Return whether replicas have stopped because they differ from the log."""
+    return halt.error.startswith(_DISPUTED)
+
+
+def describe_divergence(facts: ServiceFacts, detail: str = "") -> str:
+    """Return which replicas differ from the log, or else `detail`, and the ways out, as sentences."""
+    log = facts.log
+    assert log is not None  # noqa: S101  # it has the divergence
+    numbers = ", ".join(map(str, log.diverged))
+    detail = detail or f": these replicas differ from the log: {numbers}"
+    runner = () if log.run_by is None else ("--run-by", str(log.run_by))
+    again = service_command(facts, "force-promote", "--version", str(log.version), *runner)
+    other = f" {_ways_with_transfer(facts, 'behind the last answer')}." if can_transfer(facts) else ""
+    return (
+        f"Version {log.version} has diverged{detail}. Keep its pods as they are.{other} If `kubectl sequencer replay` "
+        f"confirms the log, go on with `{again}`."
+    )
+
+
 def describe_halt(facts: ServiceFacts, halt: Halt) -> str:
     """Return position and error of a halt, and the ways out, as sentences."""
     log = facts.log
     assert log is not None  # noqa: S101  # it has the halt
-    if halt.error.startswith(_DISPUTED):
-        return (
-            f"Version {log.version} has diverged{halt.error[len(_DISPUTED) : _ERROR_MAX]}. Keep its pods as they are. "
-            f"{_ways_with_transfer(facts, 'behind the last answer')}. If "
-            "`kubectl sequencer replay` confirms the log, go on with "
-            f"`{service_command(facts, 'force-promote', '--version', str(log.version))}`."
-        )
+    if is_disputed(halt):
+        return describe_divergence(facts, halt.error[len(_DISPUTED) : _ERROR_MAX])
     if halt.error.startswith(_NO_SKIP) and find_advice(halt.error, facts.owner.namespace) == CODE_MISSING:
         way = CODE_MISSING.next_step.removesuffix(".")
     elif can_transfer(facts) and (log.is_transferring or not log.is_switching):

@@ -14,6 +14,7 @@ from pydantic import ValidationError
 
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.service import ExpectedDifference, OutsideGate, StateMachineServiceSpec
+from sequencer_operator.plan.containers import own_container
 from sequencer_operator.plan.facts import Lane, PreviousVersion, ServiceFacts
 from sequencer_operator.plan.names import CODE_ANNOTATION, PREVIOUS_ANNOTATION
 from sequencer_operator.plan.pod_parts import amounts, locked_down
@@ -128,14 +129,12 @@ def read_lane(found: JsonObject, service: str) -> Lane:
 
 def version_of(found: JsonObject) -> tuple[int, str, tuple[str, ...]] | None:
     """Return version, image and entrypoints of the replicas of a StatefulSet; None for a gateway."""
-    containers = found.get("spec", {}).get("template", {}).get("spec", {}).get("containers") or []
-    if not containers:
-        return None
-    command = [str(one) for one in containers[0].get("command") or ()]
+    container = own_container(found.get("spec", {}).get("template", {}))
+    command = [str(one) for one in container.get("command") or ()]
     if command[1:3] != ["service", "run"] or "--version" not in command:
         return None
     entrypoints = tuple(command[3 : command.index("--name")])
-    return int(command[command.index("--version") + 1]), str(containers[0]["image"]), entrypoints
+    return int(command[command.index("--version") + 1]), str(container["image"]), entrypoints
 
 
 def copied_versions(facts: ServiceFacts) -> tuple[PreviousVersion, ...]:

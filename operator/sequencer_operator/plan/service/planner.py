@@ -30,6 +30,7 @@ from sequencer_operator.plan.conditions import NOT_ANSWERING, Claim, merge_condi
 from sequencer_operator.plan.facts import PodFacts, ServiceFacts
 from sequencer_operator.plan.names import CODE_ANNOTATION, SERVICE_LABEL, covers, members_name
 from sequencer_operator.plan.performance import judge_pace
+from sequencer_operator.plan.progress import UPDATING, with_progress
 from sequencer_operator.plan.references import reference_claims
 from sequencer_operator.plan.refusal import applied_claim
 from sequencer_operator.plan.retries import plan_retries
@@ -39,14 +40,21 @@ from sequencer_operator.plan.service.announcement import (
     plan_announcement,
 )
 from sequencer_operator.plan.service.canary import canary_claims, judge_active, judge_canary
-from sequencer_operator.plan.service.drills import drill_claims
+from sequencer_operator.plan.service.drills import drill_claims, plan_drill
 from sequencer_operator.plan.service.first_start import awaits_finalization
+from sequencer_operator.plan.service.gaps import service_gaps
 from sequencer_operator.plan.service.gateway_canary import (
     gateway_canary_claims,
     is_unproved,
     plan_gateway_canary,
 )
-from sequencer_operator.plan.service.halts import describe_halt, find_stop, service_command
+from sequencer_operator.plan.service.halts import (
+    describe_divergence,
+    describe_halt,
+    find_stop,
+    is_disputed,
+    service_command,
+)
 from sequencer_operator.plan.service.inputs import judge_inputs
 from sequencer_operator.plan.service.objects import gateway_config, service_objects
 from sequencer_operator.plan.service.readers import plan_finalizer, plan_release, reader_outage
@@ -98,7 +106,9 @@ def plan_service(facts: ServiceFacts) -> list[Action]:
         if all(version.spec.version != one.spec.version for one in wanted):
             # These replicas keep their template until they are deleted.
             actions += _plan_set(replace(version, is_fixed=True))
-    return actions + _unused(facts, config) + plan_switches(facts) + plan_lost_volumes(facts)
+    return (
+        actions + _unused(facts, config) + plan_switches(facts) + plan_lost_volumes(facts) + plan_drill(facts)
+    )
 
 
 def _plan_set(facts: ServiceFacts) -> list[Action]:
@@ -149,7 +159,8 @@ def _is_wanted(facts: ServiceFacts, wanted: JsonObject) -> bool:
     found = facts.objects.get(("StatefulSet", facts.lane.name or facts.owner.name), {}).get("spec", {})
     keys = ("replicas", "persistentVolumeClaimRetentionPolicy")
     copies = found.get("template", {}).get("spec", {}).get("initContainers") or ()
-    if facts.log is not None and not facts.lane.previous and bool(copies) != (facts.copied is not None):
+    has_copies = any(one["name"].startswith("version-") for one in copies)
+    if facts.log is not None and not facts.lane.previous and has_copies != (facts.copied is not None):
         return False
     return (
         facts.set is not None
@@ -175,7 +186,7 @@ def _unused(facts: ServiceFacts, config: JsonObject | None) -> list[Action]:
 def judge_service(facts: ServiceFacts) -> StateMachineServiceStatus:
     """Compute the status of a service. Equal facts give an equal status.
 
-    While a new version is on trial, the status describes the replicas of the active one.
+    While a new version is on trial, phase, counts and `Available` describe the replicas of the active one.
     """
     canary, active, rollback = judge_canary(facts), judge_active(facts), judge_rollback(facts)
     claims, outage = (
@@ -184,7 +195,7 @@ def judge_service(facts: ServiceFacts) -> StateMachineServiceStatus:
     )
     inputs, pace = judge_inputs(facts, serving(facts)), judge_pace(facts)
     claims += [] if pace is None else [pace.claim]
-    facts = serving(facts) or facts
+    asked, facts = facts, serving(facts) or facts
     template = service_template_hash(facts)
     current = [pod for pod in facts.pods if not is_outdated(facts, pod, template)]
     ready = [pod for pod in facts.pods if is_well(facts, pod)]
@@ -196,6 +207,8 @@ def judge_service(facts: ServiceFacts) -> StateMachineServiceStatus:
         outage = _silence(facts)
     is_ready = is_updated and len(ready) == facts.spec.replicas and is_answering and not outage
     of_pods = _claims(facts, ready, is_ready=is_ready, is_updated=is_updated, is_answering=is_answering)
+    claims = [*(outage.get(one.type, one) for one in of_pods), *claims, *reference_claims(facts.references)]
+    claims = with_progress(asked, claims, service_gaps(asked, canary, {one.type: one for one in claims}))
     active_pod = next((pod.name for pod in acting), "")
     return StateMachineServiceStatus(
         observed_generation=facts.owner.generation,
@@ -213,10 +226,7 @@ def judge_service(facts: ServiceFacts) -> StateMachineServiceStatus:
         references=reference_records(facts),
         performance=None if pace is None else pace.status,
         conditions=merge_conditions(
-            facts.status.conditions,
-            [*(outage.get(one.type, one) for one in of_pods), *claims, *reference_claims(facts.references)],
-            facts.owner.generation,
-            write_time(facts.now),
+            facts.status.conditions, claims, facts.owner.generation, write_time(facts.now)
         ),
     )
 
@@ -225,7 +235,11 @@ def _outage(facts: ServiceFacts) -> dict[str, Claim]:
     """Return the conditions that the log makes false, by type. The pods may still look ready, or only not ready."""
     log = facts.log
     if log is not None and log.halt is not None:
-        reason, text, is_total = "Stopped", describe_halt(facts, log.halt), log.is_halted
+        reason = "Diverged" if is_disputed(log.halt) else "Stopped"
+        text, is_total = describe_halt(facts, log.halt), log.is_halted or log.is_down
+    elif log is not None and log.diverged:
+        # Only the log knows this: the pod of such a replica restarts, and is ready again.
+        reason, text, is_total = "Diverged", describe_divergence(facts), log.is_down
     elif log is not None and not log.is_switching and serving(facts) is None:
         reason, text, is_total = (
             "NoReplicas",
@@ -340,7 +354,13 @@ def _claims(
         )
     if ready and not is_answering:
         count += ", and none is active yet (the log decides which one becomes active)"
-    progress = "No change is in progress." if is_updated else "Replicas are replaced one after another."
+    progress = "Replicas are replaced one after another."
+    if is_updated:
+        progress = "No change of the replicas that answer is in progress."
+    elif facts.spec.paused:
+        progress = "The change waits: see condition Paused."
+    elif facts.set is None:
+        progress = "No replica exists yet: see condition Ready."
     if not is_updated and facts.writes.is_refused:
         progress = "The change waits: see condition ChangesApplied."
     if not is_updated and lacks_content(facts):
@@ -348,7 +368,7 @@ def _claims(
         progress = "The change waits: see condition ReferencesFound."
     elif not is_updated and facts.set is not None and not troubles and not facts.awaits_permissions:
         # Only this reason tells the plugin that nobody needs to act.
-        reason = "Updating"
+        reason = UPDATING
     text = f"{count}{rest}."
     return [
         applied_claim(facts.writes, facts.status.conditions, facts.owner.namespace),

@@ -51,11 +51,12 @@ def approve(
     approved = f"Version {done.canary.version} of {name} ({done.canary.id}) is approved"
     if done.is_promoted:
         print_text(f"{approved}. {_answering(done.service)}")
-        return
-    print_text(
-        f"{approved}, and not promoted yet. Watch it with `kubectl sequencer canary {name} --watch{kubectl.suffix}`."
-    )
-    _show_unmet(done.service)
+    else:
+        watch = f"kubectl sequencer canary {name} --watch{kubectl.suffix}"
+        print_text(f"{approved}, and not promoted yet. Watch it with `{watch}`.")
+        _show_unmet(done.service)
+    if done.canary.warning:
+        print_text(done.canary.warning)
 
 
 def abort(
@@ -133,7 +134,7 @@ def _show(kubectl: Kubectl, service: Service) -> None:
         print_text(f"This status is old. {outdated}")
     trial, request = service.status.canary, service.status.rollback
     ready, verdict = service.condition("Ready"), service.condition("Canary")
-    if ready.reason in {"Stopped", "NoReplicas"}:
+    if ready.reason in {"Stopped", "Diverged", "NoReplicas"}:
         print_text(f"{service.name}: {ready.message}")
     elif service.status.active is not None:
         print_text(_answering(service))
@@ -164,6 +165,8 @@ def _show(kubectl: Kubectl, service: Service) -> None:
         print_text(f"First difference: {trial.difference}")
     if trial.image_digest:
         print_text(f"Image: {service.spec.image} ({trial.image_digest})")
+    if trial.warning:
+        print_text(trial.warning)
     if trial.pause_ms is not None:
         print_text(f"The switch pauses the service for about {trial.pause_ms:,} ms.")
     if trial.lost:
