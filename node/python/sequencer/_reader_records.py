@@ -25,6 +25,8 @@ class OrderKind(StrEnum):
     """It shall read the log again from the position on."""
     DELETE = "delete"
     """The cluster forgets the reader, and releases its hold."""
+    RETIRE = "retire"
+    """It keeps its cursor, but holds no log until an instance reports again. This needs cluster version 5."""
 
 
 def reader_group(name: str) -> int:

@@ -145,11 +145,14 @@ class Application(Objects):
             log.services |= set(order.body["services"])
             log.readers = {name: LoggedReader(name=name) for name in order.body["readers"]} | log.readers
             return
-        assert (order.path, order.body) == (f"/v1/readers/{_READER}/orders", {"kind": "delete"})
-        require(self._policy == "Delete", "a retained reader keeps its cursor", "it is deleted")
+        assert order.path == f"/v1/readers/{_READER}/orders"
+        kind = {"Delete": "delete", "Retain": "retire"}[self._policy]
+        require(order.body == {"kind": kind}, "a retained reader keeps its cursor", f"{order.body}")
+        assert kind == "delete" or log.version >= 5
         pods = [name for kind, name in self.stored if kind == "Pod" and name.startswith(_READER)]
         is_safe = self._is_retired and not pods
         require(is_safe or self._is_overdue(), "a reader is deleted after its pods", f"{pods} still exist")
+        # For this model, a reader is its hold.
         log.readers.pop(_READER, None)
 
     def _is_overdue(self):
@@ -165,6 +168,7 @@ class Application(Objects):
         """Note whether the operator has a reason to leave the hold of a deleted reader."""
         if kind == SERVICE and body["metadata"].get("finalizers") == []:
             has_record = ("ConfigMap", "main-members") in self._ground.stored
+            self._may_hold |= self._policy == "Retain" and self._ground.clusters["main"].version < 5
             self._may_hold |= not has_record or (
                 self._is_overdue() and not self._ground.clusters["main"].works
             )
@@ -187,7 +191,7 @@ class Application(Objects):
         if self._is_retired:
             require(found is None, "every request ends", "the resource of the reader still exists")
             require(
-                self._may_hold or self._policy == "Retain" or _READER not in log.readers,
+                self._may_hold or _READER not in log.readers,
                 "a deleted reader holds no log",
                 "it is in the log",
             )

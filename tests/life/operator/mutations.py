@@ -56,7 +56,7 @@ MUTATIONS = {
         4, "lose namespace", ("search:_would_begin_empty", "", "return False")
     ),
     "retained-reader-loses-its-cursor": _mutation(
-        34, "retire", ("readers:plan_release", "if is_retained or", "if"), of="service"
+        34, "retire", ("readers:plan_release", "if is_retained else", "if False else"), of="service"
     ),
     # Faults that it never had show that the properties of safety can break.
     "restart-ignores-other-members": _mutation(

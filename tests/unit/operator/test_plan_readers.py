@@ -168,8 +168,11 @@ DELETIONS = {
     "the cluster has no readers": (replace(deleted(), cluster_version=2), ["gone"]),
     "it is paused": (replace(deleted(paused=True), **LIVING), ["gone"]),
     "its pods are orphaned": (replace(deleted(finalizers=["orphan"]), **LIVING), ["gone"]),
-    "its cursor is retained": (deleted(deletionPolicy="Retain"), ["gone"]),
-    "its offsets are retained": (deleted(deletionPolicy="Retain", publish=[7]), ["gone"]),
+    "its cursor is retained": (
+        replace(deleted(deletionPolicy="Retain"), cluster_version=5),
+        [{"kind": "retire"}, "gone"],
+    ),
+    "its hold cannot be released": (replace(deleted(deletionPolicy="Retain"), cluster_version=4), ["gone"]),
     "its offsets shall go": (deleted(publish=[7]), [DELETE, "gone"]),
 }
 

@@ -33,7 +33,7 @@ class ReaderHealth(Struct, frozen=True, kw_only=True):
 
     Attributes:
         name: Name of the reader.
-        state: `ok`, `unknown`, or the kind of its verdict.
+        state: `ok`, `unknown`, `retired`, or the kind of its verdict.
         why_unknown: Which evidence is missing, as a sentence.
         behind_s: Least age of the oldest message that it has not finished; 0 for none, and None if it is unknown.
         verdict: What is wrong, and what to do; None if nothing is known to be wrong.
@@ -65,11 +65,14 @@ def _judge(reader: ReaderStatus, retention: Retention, led_s: float) -> ReaderHe
         state = OK if verdict is None else verdict.kind
         return ReaderHealth(name=name, state=state, behind_s=behind_s, verdict=verdict, status=reader)
 
+    if reader.is_retired:
+        return ReaderHealth(name=name, state="retired", status=reader)
     if reader.is_off:
         return found(_verdict(VerdictKind.READER_OFF, name, *why_off(retention), is_critical=False))
     if not reader.holder_name:
         since_ns = max(reader.vacant_ns, 0 if reader.reported_ns else reader.ordered_ns)
-        if reader.instances or min(led_s, (reader.now_ns - since_ns) / 1e9) < _CHANGE_S:
+        is_changing = min(led_s, (reader.now_ns - since_ns) / 1e9) < _CHANGE_S
+        if reader.instances or (is_changing and reader.state != "stopped"):
             return unknown("No instance has taken the role yet.")
         return found(_absent(reader))
     silent_s = (reader.now_ns - reader.reported_ns) / 1e9

@@ -12,6 +12,9 @@ class ReaderStatus(Struct, frozen=True, kw_only=True):
     group: Annotated[int, Meta(description="Id of its role group.")]
     cursor: Annotated[int, Meta(description="It needs no log before this position.")]
     reads_archive: Annotated[bool, Meta(description="Whether its instances also read archived log.")] = False
+    is_retired: Annotated[bool, Meta(description="Whether it only keeps its cursor, and holds no log.")] = (
+        False
+    )
     is_source: Annotated[bool, Meta(description="Whether it publishes commands from the outside.")] = False
     state: Annotated[
         str, Meta(description="`running`, `retrying` or `stopped`, according to its newest report.")

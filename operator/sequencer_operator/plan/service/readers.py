@@ -1,14 +1,14 @@
-"""What only readers need: their conditions, and the deletion of their cursor with the resource.
+"""What only readers need: their conditions, and the release of their hold on the log when the resource is deleted.
 
-The pods of a reader are those of a gateway: one is active, and is replaced last. With the policy `Delete`, a
-finalizer keeps a deleted resource:
+The pods of a reader are those of a gateway: one is active, and is replaced last. A finalizer keeps a
+deleted resource:
 
 1. Its pods end. An instance that still ran would store its cursor again.
-2. The leader deletes the reader, with its cursor and its hold.
+2. The leader releases its hold. With the policy `Delete`, it also removes the cursor.
 3. The finalizer is removed, in the same round: the answer of the leader proves the commit, and its status does not.
 
-Invariant: the cursor stays if the cluster is deleted too, if the resource is paused, or if its pods are orphaned. The
-same manifests then continue where they were. After `DELETION_MAX` the resource goes whatever is missing; the leader
+Invariant: cursor and hold stay if the cluster is deleted too, if the resource is paused, or if its pods are orphaned.
+The same manifests then continue where they were. After `DELETION_MAX` the resource goes whatever is missing; the leader
 then reports a reader without an instance.
 
 Invariant: only the policy `Delete` removes a cursor. Without it, the same manifest would leave out the messages since
@@ -30,6 +30,7 @@ from sequencer_operator.plan.permissions import reader_name
 from sequencer_operator.plan.service.announcement import finalization_advice
 
 DELETION_MAX: Final = timedelta(minutes=5)
+_VERSION_WITH_RETIREMENT: Final = 5
 _OUTAGES: Final = {"reader_stopped", "reader_off"}
 """Verdicts under which a reader does no work, although its pods are ready."""
 
@@ -47,8 +48,7 @@ def plan_release(facts: ServiceFacts) -> list[Action]:
     if deleted_at is None or READER_FINALIZER not in facts.owner.finalizers:
         return []
     done = SetFinalizer(name=READER_FINALIZER, is_present=False, reason=Reason.DELETED)
-    is_retained = facts.spec.deletion_policy is not DeletionPolicy.DELETE or facts.spec.paused
-    if is_retained or facts.identity is None or facts.is_cluster_deleted or _is_orphaned(facts):
+    if facts.spec.paused or facts.identity is None or facts.is_cluster_deleted or _is_orphaned(facts):
         return [done]
     if held is not None and held.replicas:
         # Without their StatefulSet, the pods would no longer be among the facts.
@@ -60,10 +60,12 @@ def plan_release(facts: ServiceFacts) -> list[Action]:
         return [abandoned] if is_overdue else []
     if facts.pods and not is_overdue:
         return []
-    if facts.cluster_version < VERSION_WITH_READERS or facts.is_log_closed:
+    is_retained = facts.spec.deletion_policy is not DeletionPolicy.DELETE
+    kind, needed = ("retire", _VERSION_WITH_RETIREMENT) if is_retained else ("delete", VERSION_WITH_READERS)
+    if facts.cluster_version < needed or facts.is_log_closed:
         return [done]
     path = f"/v1/readers/{reader_name(facts.owner.name, facts.spec)}/orders"
-    return [LogOrder(leader=facts.leader, path=path, body={"kind": "delete"}, reason=Reason.DELETED), done]
+    return [LogOrder(leader=facts.leader, path=path, body={"kind": kind}, reason=Reason.DELETED), done]
 
 
 def _is_orphaned(facts: ServiceFacts) -> bool:

@@ -4,14 +4,14 @@
 //! 2. It must know the newest `rewind`, so that a report that was on its way cannot undo the order.
 //! 3. Every admitted report is a new frame, whose position is the fencing token of the instance. Reports and orders are admitted on a full disk too,
 //!    because they release log.
-//! 4. A reader is deleted only while no instance is active.
+//! 4. A reader is deleted or retired only while no instance is active.
 //!
 //! Invariant: after an instance has lost the role, or after a `rewind` that it has not seen, it moves no cursor.
 
 use sequencer_wire::mutations::{self, Bug};
 use sequencer_wire::{
-    OrderKind, Position, READER_DATA_BYTES_MAX, READER_NAME_BYTES_MAX, ReaderCursor, ReaderOrder, Record,
-    group_id,
+    ClusterVersion, OrderKind, Position, READER_DATA_BYTES_MAX, READER_NAME_BYTES_MAX, ReaderCursor,
+    ReaderOrder, Record, group_id,
 };
 
 use super::Ruling;
@@ -47,12 +47,16 @@ impl Core {
 
     /// The answer to a repeated `expect` names the cursor.
     pub(super) fn admit_order(&mut self, group: u32, order: &ReaderOrder<'_>, now: Now) -> Ruling {
+        let current = self.ledger.version();
         match (order.kind, self.find_reader(group, order.name.0)?) {
             (OrderKind::Expect, Some(known)) => return Ok(Outcome::AlreadyAdmitted { last: known.cursor.0 }),
             (OrderKind::Expect, None) => self.check_new_reader()?,
-            (OrderKind::Delete, None) => return Ok(Outcome::AlreadyAdmitted { last: 0 }),
+            (OrderKind::Retire, _) if current < ClusterVersion::STRICT => {
+                return Err(Refusal::NotFinalized { needs: ClusterVersion::STRICT.0.into(), current });
+            }
+            (OrderKind::Delete | OrderKind::Retire, None) => return Ok(Outcome::AlreadyAdmitted { last: 0 }),
             (_, None) => return Err(Refusal::UnknownReader { group }),
-            (OrderKind::Delete, Some(_)) => {
+            (OrderKind::Delete | OrderKind::Retire, Some(_)) => {
                 if let Some(session) = self.ledger.group(group).and_then(|role| role.holder) {
                     return Err(Refusal::ReaderActive { session });
                 }

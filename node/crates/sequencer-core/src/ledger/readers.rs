@@ -24,6 +24,8 @@ pub struct ReaderEntry {
     pub data: Arc<[u8]>,
     /// Whether its instances also read archived log.
     pub reads_archive: bool,
+    /// Whether the order `retire` has come after its newest report.
+    pub is_retired: bool,
     /// State according to the newest report, as are the next four fields.
     pub state: ReaderState,
     /// Reason why the reader retries or has stopped.
@@ -56,6 +58,7 @@ impl ReaderEntry {
             cursor,
             data: Arc::default(),
             reads_archive: false,
+            is_retired: false,
             state: ReaderState::Running,
             problem: Arc::default(),
             problem_at: Position(0),
@@ -82,10 +85,10 @@ impl Ledger {
         self.readers.iter().map(|(group, reader)| (*group, reader))
     }
 
-    /// First position that a reader needs on the members; `None` if it finds in a store whatever is trimmed.
+    /// First position that a reader needs on the members; `None` if it is retired, or finds in a store whatever is trimmed.
     pub fn held_by_reader(&self, reader: &ReaderEntry) -> Option<Position> {
         let is_archived = reader.reads_archive && self.retention.archive_end().is_some();
-        let is_released = is_archived || mutations::is_active(Bug::TrimAboveReader);
+        let is_released = is_archived || reader.is_retired || mutations::is_active(Bug::TrimAboveReader);
         (!is_released).then_some(reader.cursor.max(self.retention.floor))
     }
 
@@ -96,6 +99,7 @@ impl Ledger {
             (report.state, report.problem.0.into(), report.problem_at);
         (reader.waiting_ns, reader.reported_ns) = (report.waiting_ns, time_ns);
         (reader.obeyed, reader.reads_archive) = (report.obeyed, report.reads_archive == 1);
+        reader.is_retired = false;
     }
 
     pub(super) fn apply_order(&mut self, group: u32, order: &ReaderOrder<'_>, at: Position, time_ns: u64) {
@@ -111,10 +115,11 @@ impl Ledger {
                 (reader.cursor, reader.data) = (order.position, Arc::default());
                 (reader.rewind, reader.rewind_to) = (at, order.position);
             }
-            OrderKind::Delete => {
-                self.readers.remove(&group);
-                self.set_part(at, super::part_key(sequencer_wire::PartKind::Reader, group), None);
-            }
+            OrderKind::Retire => reader.is_retired = true,
+            OrderKind::Delete => drop(self.readers.remove(&group)),
+        }
+        if matches!(order.kind, OrderKind::Retire | OrderKind::Delete) {
+            self.set_part(at, super::part_key(sequencer_wire::PartKind::Reader, group), None);
         }
     }
 

@@ -159,6 +159,14 @@ fn a_reader_holds_the_log_from_its_cursor_unless_a_store_does_or_it_is_deleted()
     assert_eq!(desk.node.core.trim_limit(), (at[2], holder));
 
     assert_eq!(kind(order(&mut desk, OrderKind::Delete, Position(0))), "reader_active");
+    assert_eq!(kind(order(&mut desk, OrderKind::Retire, Position(0))), "reader_active");
+    stop(&mut desk);
+    place(order(&mut desk, OrderKind::Retire, Position(0)));
+    assert_eq!((desk.node.core.oldest_hold(), entry(&desk).cursor), (None, at[1]));
+    assert_eq!(followed(&desk).ledger.digest(), desk.node.core.ledger().digest());
+    start(&mut desk, "report/a");
+    place(advance(&mut desk, at[2]));
+    assert_eq!(desk.node.core.trim_limit(), (at[2], holder));
     stop(&mut desk);
     place(order(&mut desk, OrderKind::Delete, Position(0)));
     assert_eq!(desk.node.core.oldest_hold(), None);

@@ -54,6 +54,7 @@ fn describe(core: &Core, group: u32, reader: &ReaderEntry) -> Value {
         "group": group,
         "cursor": reader.cursor,
         "reads_archive": reader.reads_archive,
+        "is_retired": reader.is_retired,
         "is_source": reader.data.starts_with(SOURCE),
         "state": reader.state.name(),
         "problem": &*reader.problem,

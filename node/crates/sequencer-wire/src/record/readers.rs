@@ -74,6 +74,8 @@ choice! {
         Rewind = 3 "rewind",
         /// The cluster forgets the reader, and releases its hold.
         Delete = 4 "delete",
+        /// The reader keeps its cursor, but holds no log until an instance reports again. This needs cluster version 5.
+        Retire = 5 "retire",
     }
 }
 

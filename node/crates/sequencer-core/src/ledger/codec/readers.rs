@@ -12,7 +12,7 @@ pub(super) fn put_readers(writer: &mut Writer<'_>, ledger: &Ledger) {
         writer.bytes(entry.name.as_bytes());
         writer.u64(entry.cursor.0);
         writer.bytes(&entry.data);
-        writer.u8(entry.reads_archive.into());
+        writer.u8(u8::from(entry.reads_archive) | u8::from(entry.is_retired) << 1);
         writer.u8(entry.state as u8);
         writer.bytes(entry.problem.as_bytes());
         writer.u64(entry.problem_at.0);
@@ -31,11 +31,14 @@ pub(super) fn put_readers(writer: &mut Writer<'_>, ledger: &Ledger) {
 pub(super) fn take_readers(reader: &mut Reader<'_>, ledger: &mut Ledger) -> Option<()> {
     for _ in 0..reader.count(82).filter(|count| *count <= READERS_MAX)? {
         let group = reader.u32()?;
+        let (name, cursor) = (reader.text()?.into(), Position(reader.u64()?));
+        let (data, flags) = (reader.bytes()?.into(), reader.u8()?);
         let entry = ReaderEntry {
-            name: reader.text()?.into(),
-            cursor: Position(reader.u64()?),
-            data: reader.bytes()?.into(),
-            reads_archive: reader.u8()? == 1,
+            name,
+            cursor,
+            data,
+            reads_archive: flags & 1 != 0,
+            is_retired: flags & 2 != 0,
             state: ReaderState::try_from(reader.u8()?).ok()?,
             problem: reader.text()?.into(),
             problem_at: Position(reader.u64()?),

@@ -11,6 +11,7 @@ struct Reader {
     cursor: Position,
     rewind: Position,
     reads_archive: bool,
+    is_retired: bool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -37,6 +38,7 @@ impl Readers {
             return broken("a cursor lies within the log");
         }
         (reader.cursor, reader.reads_archive) = (report.cursor, report.reads_archive == 1);
+        reader.is_retired = false;
         Ok(())
     }
 
@@ -50,6 +52,7 @@ impl Readers {
             (OrderKind::Delete, Some(_)) if !is_held => {
                 self.0.remove(&group);
             }
+            (OrderKind::Retire, Some(reader)) if !is_held => reader.is_retired = true,
             (OrderKind::Skip | OrderKind::Retry, Some(_)) => {}
             (_, reader) => {
                 let details =
@@ -62,7 +65,11 @@ impl Readers {
 
     /// Checks a new trim floor. While there is an archive, it has whatever a reader of archived log needs.
     pub(super) fn on_floor(&self, frame: &Frame<'_>, floor: Position, is_archived: bool) -> Verdict {
-        match self.0.values().find(|it| it.cursor < floor && !(it.reads_archive && is_archived)) {
+        match self
+            .0
+            .values()
+            .find(|it| it.cursor < floor && !it.is_retired && !(it.reads_archive && is_archived))
+        {
             Some(reader) => Err((
                 "a trim removes nothing that a reader needs",
                 format!("to {floor} at {}, {reader:?}", frame.at),
