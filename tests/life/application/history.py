@@ -1,7 +1,7 @@
 """The steps of a history: what the client, the developers, the administrator and bad luck do."""
 
 from life.application.images import RARE, edit
-from life.application.oracle import AUDIT, CHANGED_RULE, NEVER, PAID, READER, SHOP, WALLETS
+from life.application.oracle import AUDIT, CHANGED_RULE, NEVER, READER, SHOP, WALLETS
 from life.application.player import Player
 from life.story import require
 
@@ -92,7 +92,7 @@ class History(Player):
             is_raised = program in made.touches and how != "forgotten"
             if program == WALLETS and self.head.fee and (is_raised or not self._would_show_a_rule()):
                 self.books.excuses.add(CHANGED_RULE)
-            is_done = self._promote(program, before) if is_raised else self._roll(program)
+            is_done = self.promote(program, self.head, before) if is_raised else self._roll(program)
             self.counts[
                 f"{'promotions' if is_raised else 'rolling restarts'}{' that fail' * (not is_done)}"
             ] += 1
@@ -105,23 +105,6 @@ class History(Player):
         """Return whether the replicas of wallets check their code, against a log with a debit of their version."""
         self.read()
         return self.ground.setting.checks_code and self.books.has_debit and self.active(WALLETS) == 1
-
-    def _promote(self, service, before):
-        site, active = self.site, self.active(service)
-        version = 1 + max(number for name, number in site.images if name == service)
-        image = self.head.continuing(service, active, site.images[service, active][-1])
-        is_other = service == WALLETS and image.form != before.form
-        expected = ["--expect", "Paid=intended", "--expect", f"{PAID}=intended"] * is_other
-        site.deploy(service, version, image, *expected)
-        # The canary compares only the messages behind its first export.
-        self.ground.run(0.1)
-        words = ["service", "canary", "promote", service, "--version", version, "--min-messages", 1]
-        if self.order(list(map(str, words)), lambda: self.customer.pay("publish", 7)):
-            site.remove(service, active)
-            return True
-        if site.run("service", "canary", "abort", service, "--version", version).code == 0:
-            site.remove(service, version)
-        return False
 
     def _roll(self, service):
         """Restart one replica after the other with the newest image, for as long as they become ready."""

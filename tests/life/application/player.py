@@ -1,6 +1,8 @@
 """Plays the steps of one history, feeds the oracle, and follows the advice of the status."""
 
 import random
+import re
+import shlex
 from collections import Counter
 from dataclasses import replace
 
@@ -8,7 +10,7 @@ import msgspec
 from life import shell
 from life.application.customer import Customer
 from life.application.images import Image, edit
-from life.application.oracle import NEVER, PAY, READER, SERVICES, SHOP, Books, Entry
+from life.application.oracle import NEVER, PAID, PAY, READER, SERVICES, SHOP, WALLETS, Books, Entry
 from life.application.site import Site, Unit
 from life.player import CONSENTS
 from life.story import Violation, require
@@ -25,6 +27,8 @@ _HALTS = ("halted", "diverged", "reader_stopped")
 _ROUNDS_MAX = 8
 """Rounds of advice in a row that may fail to move a cent."""
 _CONSENTS = tuple(one for one in CONSENTS if one != "--may-lose")
+_FIRST = re.compile(r"Deploy (?:service|reader) (\w+) first")
+_CONFLICT = re.compile(r"--accept-conflict ('[^']+')")
 
 
 def dice_of(seed):
@@ -143,7 +147,7 @@ class Player:
                 )
             # Replicas are also down for a moment after a restart, and while their check waits for a running one.
             start_s = PATIENCE_S if self.ground.setting.checks_code else 1
-            reported = (*_HALTS, *["down"] * (self.books.is_faulty and pause_s > start_s))
+            reported = (*_HALTS, *["down", "reader_absent"] * (self.books.is_faulty and pause_s > start_s))
             if all(state in reported for state in states.values()):
                 return {name: status[name] for name in waiting}
         if waiting:
@@ -186,6 +190,10 @@ class Player:
             # It also fails if the reader obeys, and stops at the next message.
             self.site.run(*self._own_words(skips[0]))
             self.books.skip_row(health["status"]["problem_at"])
+        elif "may not take the role yet" in health["verdict"]["text"]:
+            self.site.start_reader(self.correct())
+            if not self.ground.run(1.0, lambda: READER not in self._waiting()) and attempt:
+                self.site.run("schema", "forget", READER)
         else:
             require("corrected code" in advice, "advice works", advice)
             self.site.start_reader(self.correct())
@@ -206,7 +214,8 @@ class Player:
             self._follow(name, health["version"], self._own_words(words), attempt)
         # A supervisor restarts the replicas that have ended, and the administrator tries the images of their version.
         for unit in self.site.of(name, self.active(name)):
-            if not unit.process.is_running:
+            if not unit.process.is_running or unit.process.host.contract.trouble:
+                unit.process.kill()
                 unit.image = self._image_of(name, unit.version, attempt)
                 self.site.start(unit)
 
@@ -221,7 +230,7 @@ class Player:
         self.counts[f"advice: {' '.join(words[1 : 2 + (words[1] == 'canary')])}"] += 1
         if "MODULE:CLASS" not in words:
             is_excused = "--may-lose" in words and len(self.site.images[service, active]) > 1
-            if self.order(words) and is_excused:
+            if self.order(words, is_repair=True) and is_excused:
                 self.books.allow_jump(service)
             return
         version, number = (int(shell.option(words, flag)) for flag in ("--version", "--replica"))
@@ -236,8 +245,11 @@ class Player:
         for more in range(1, self.site.count(service) if "start" in words else 0):
             self.site.install(Unit(service, version, 100 * version + more, image, words))
 
-    def order(self, words, between=lambda: None):
-        """Give an order, and repeat it as its refusals advise; return whether it has succeeded."""
+    def order(self, words, between=lambda: None, *, is_repair=False):
+        """Give an order, and repeat it as its refusals advise; return whether it has succeeded.
+
+        A repair also deploys the programs that must go first, and accepts the conflicts that remain.
+        """
         waits = ["--wait", "4"] * bool({"promote", "rollback", "take-over"} & set(words))
         for pause_s in (0.05, 0.1, 1.1, 1.1):
             between()
@@ -245,10 +257,49 @@ class Player:
             result = self.run_skip(words) if words[1] == "skip" else self.site.run(*words, *waits)
             if not result.is_refused:
                 return result.code == 0
+            said = " ".join(result.text.split())
+            if is_repair and pause_s < 0.1:
+                for program in dict.fromkeys(_FIRST.findall(said)):
+                    self._go_first(program)
+            elif is_repair:
+                words = [
+                    *words,
+                    *(
+                        word
+                        for one in _CONFLICT.findall(said)
+                        for word in ("--accept-conflict", *shlex.split(one))
+                    ),
+                ]
             quoted = map(self._own_words, shell.quoted_commands(result.text))
             # A refused skip names the command with the consent that it needs.
             words = next((one for one in quoted if words[1] == "skip" and one[:3] == words[:3]), words)
             words = [*words, *(one for one in _CONSENTS if one in result.text and one not in words)]
+        return False
+
+    def _go_first(self, program):
+        self.counts["advice: deploy first"] += 1
+        if program == READER:
+            self.site.start_reader(self.correct())
+            self.ground.run(0.1)
+        else:
+            self.promote(program, self.correct(), self.head)
+
+    def promote(self, service, head, before):
+        """Promote an image as the next version of a service; return whether that has succeeded."""
+        site, active = self.site, self.active(service)
+        version = 1 + max(number for name, number in site.images if name == service)
+        image = head.continuing(service, active, site.images[service, active][-1])
+        is_other = service == WALLETS and image.form != before.form
+        expected = ["--expect", "Paid=intended", "--expect", f"{PAID}=intended"] * is_other
+        site.deploy(service, version, image, *expected)
+        # The canary compares only the messages behind its first export.
+        self.ground.run(0.1)
+        words = ["service", "canary", "promote", service, "--version", version, "--min-messages", 1]
+        if self.order(list(map(str, words)), lambda: self.customer.pay("publish", 7)):
+            site.remove(service, active)
+            return True
+        if site.run("service", "canary", "abort", service, "--version", version).code == 0:
+            site.remove(service, version)
         return False
 
     def run_skip(self, words):

@@ -150,6 +150,9 @@ class Connection:
     def _facts(self):
         return self
 
+    async def lookup(self, topic, key):
+        """Answer as a leader without a catalogue: the readers of these histories keep their code."""
+
     async def reader(self, name):
         """Look up the reader."""
         cluster = self.cluster

@@ -106,7 +106,8 @@ class Canary:
         Args:
             gates: The conditions; the operator for Kubernetes has the same ones.
             may_lose: Whether to accept that the version drops attributes or timers; or the names of those that it may
-                drop, from `Verdict.lost`.
+                drop, from `Verdict.lost`. A conflict with another program is accepted only by its name, which the
+                advice has.
             reinstate: Whether to accept a version that was aborted or rolled back.
             code: `Verdict.code` of the replicas that the caller has approved; empty for those that run now.
             at: First position that the version answers; 0 for the next one. Only for replicas with `--previous` or

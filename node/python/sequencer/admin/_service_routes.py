@@ -1,6 +1,6 @@
 """Asks the leader's admin endpoint for the view of a service and for verdicts, and sends it changes of versions."""
 
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 from urllib.parse import urlencode
 
 import msgspec
@@ -17,6 +17,8 @@ from sequencer.node.service_view import ServiceView
 from sequencer.verdict import Terms, Verdict
 
 _T = TypeVar("_T", bound=ServiceView | Verdict)
+_STALE_S: Final = 5.0
+"""Longest wait for replicas that have yet to check the newest catalogue."""
 
 
 class ServiceRoutes:
@@ -59,7 +61,11 @@ class ServiceRoutes:
     def verdict(self, terms: Terms, gates: Gates) -> Verdict:
         """Return the leader's verdict on a switch; the errors are those of `view`."""
         query = {name: _as_text(value) for one in (terms, gates) for name, value in as_fields(one).items()}
-        return self._get(f"/verdict?{urlencode(query, doseq=True)}", Verdict)
+        path, clock = f"/verdict?{urlencode(query, doseq=True)}", self._admin.environment.clock
+        until_s = clock.monotonic() + _STALE_S
+        while (verdict := self._get(path, Verdict)).is_stale and clock.monotonic() < until_s:
+            clock.sleep(0.1)
+        return verdict
 
     def post(self, action: str, **body: object) -> tuple[Appended, dict[str, Any]]:
         """Send a change, and return the leader's reply with all its facts.

@@ -87,6 +87,11 @@ class VerdictSwitch:
         try:
             appended, facts = self._routes.post("switch", **body, epoch=approved.epoch, code=approved.code)
         except RefusedError as error:
+            if error.kind == "catalogue_changed" or error.body.get("facts", {}).get("is_stale"):
+                # Another program has come first, so the replicas must check its new messages.
+                judged = self._routes.verdict(terms, request.gates)
+                if (judged.epoch, judged.code) == (approved.epoch, approved.code):
+                    return self.make(msgspec.structs.replace(judged, may_rehearse=False), request)
             if error.kind != "not_ready_to_switch":
                 raise
             refused = msgspec.structs.replace(verdict, unmet=tuple(error.body["facts"]["unmet"]))

@@ -32,6 +32,7 @@ class Conflict(Struct, frozen=True, kw_only=True):
         reason: Why the reader fails, as a clause.
         is_newer: Whether the reader knows only lower versions.
         is_assumed: Whether `other` has no declaration, so that it may well be ready.
+        is_switching: Whether it has had one, and so is about to declare its next version.
     """
 
     schema: int
@@ -44,6 +45,7 @@ class Conflict(Struct, frozen=True, kw_only=True):
     reason: str
     is_newer: bool = False
     is_assumed: bool = False
+    is_switching: bool = False
 
     @property
     def text(self) -> str:
@@ -57,8 +59,10 @@ class Conflict(Struct, frozen=True, kw_only=True):
         """Who must go first, as a sentence."""
         if self.other == CLIENTS:
             return f"Keep reading {self.message} as the active code does."
+        if self.is_switching:
+            return f"Wait until {self.other} has switched, and has declared its messages."
         if self.is_assumed:
-            return f"The catalogue does not know the code of {self.other}. If that is switching, wait for it."
+            return f"Make sure that the code of {self.other} is ready for this: it declares no messages."
         if self.other == self.reader:
             return f"Deploy {self.reader} first, with code that reads the new {self.message}."
         return f"Deploy {self.sender} first, with code that sends {self.message} in a form that both read."
@@ -74,7 +78,27 @@ def conflicts(candidate: Part, catalogue: Catalogue) -> list[Conflict]:
     deployed = deployed_as(candidate, catalogue)
     known = set(map(_identity, _breaks(deployed, deployed, catalogue)))
     found = {_identity(one): one for one in _breaks(candidate, deployed, catalogue)}
-    return [one for key, one in found.items() if key not in known]
+    switching = {str(one) for one in catalogue.parts}.intersection(catalogue.unknown)
+    return [
+        msgspec.structs.replace(one, is_switching=one.other in switching)
+        for key, one in found.items()
+        if key not in known
+    ]
+
+
+def is_unchanged(candidate: Part, catalogue: Catalogue) -> bool:
+    """Return whether a candidate only reads and sends what its program does today, whatever the others become."""
+    deployed = deployed_as(candidate, catalogue)
+
+    def forms(part: Part, uses: Use) -> set[tuple[int, int, str]]:
+        return {(one.schema, one.version, one.form.to_text()) for one in part.current(uses)}
+
+    is_read_alike = forms(candidate, READS) == forms(deployed, READS)
+    return (
+        str(candidate) not in catalogue.unknown
+        and is_read_alike
+        and forms(candidate, WRITES) <= forms(deployed, WRITES)
+    )
 
 
 def deployed_as(candidate: Part, catalogue: Catalogue) -> Part:

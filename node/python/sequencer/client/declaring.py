@@ -1,15 +1,59 @@
-"""Sends the declaration of a reader or gateway to the catalogue."""
+"""Compares the messages of a reader or gateway with the catalogue, and sends its declaration there."""
 
 import asyncio
 import logging
-from typing import Final
+from collections.abc import Awaitable, Callable
+from typing import Any, Final
 
-from sequencer.catalogue.values import Part, declaration_body
+from sequencer.catalogue.contract import conflicts, deployed_as
+from sequencer.catalogue.values import Part, declaration_body, read_pages
 from sequencer.client._client import Client
-from sequencer.errors import SequencerError
+from sequencer.errors import RejectedError, SequencerError
 
 _LOG = logging.getLogger(__name__)
 _AGAIN_S: Final = 10.0
+_CHECK_EVERY_S: Final = 1.0
+
+
+async def contract_trouble(client: Client, part: Part) -> str:
+    """Return why changed code may not replace the code in the catalogue now, and the next step; empty if it may.
+
+    A new program replaces nothing that works, so it passes. So does each one to which the leader refuses the catalogue.
+    """
+    pages: list[dict[str, Any]] = []
+    while not pages or pages[-1]["next"] is not None:
+        try:
+            async with asyncio.timeout(_AGAIN_S):
+                page = await client._facts().lookup("catalogue", str(pages[-1]["next"] if pages else 0))
+        except TimeoutError:
+            why = client._facts().describe()
+            return f"This code of {part} cannot be checked yet: the cluster does not answer ({why})."
+        except RejectedError:
+            page = None
+        if page is None:
+            return ""
+        pages.append(page)
+    catalogue = read_pages(pages)
+    if not deployed_as(part, catalogue).entries:
+        return ""
+    # Nobody could tell such a program that a service without a declaration is ready.
+    found = [one for one in conflicts(part, catalogue) if one.is_switching or not one.is_assumed]
+    if not found:
+        return ""
+    return (
+        f"This code of {part} may not take the role yet, because {found[0].text}. {found[0].advice} "
+        f"To let it start nevertheless, run `sequencer schema forget {part.name}`."
+    )
+
+
+async def wait_for_contract(client: Client, part: Part, tell: Callable[[str], Awaitable[None]]) -> None:
+    """Return once `contract_trouble` finds none. `tell` gets the trouble after each check."""
+    told = ""
+    while trouble := await contract_trouble(client, part):
+        if trouble != told:
+            _LOG.warning("%s", told := trouble)
+        await tell(trouble)
+        await asyncio.sleep(_CHECK_EVERY_S)
 
 
 async def declare(client: Client, part: Part, *, group: int, role_epoch: int) -> None:

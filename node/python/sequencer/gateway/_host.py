@@ -28,7 +28,7 @@ from sequencer.catalogue.declaring import edge_part
 from sequencer.client import Batch, Client
 from sequencer.client._restores import restore_in
 from sequencer.client.continuity import ContinuousSubscription
-from sequencer.client.declaring import declare
+from sequencer.client.declaring import contract_trouble, declare, wait_for_contract
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import StartError, SubscriptionEndedError
 from sequencer.gateway._canary import Canary
@@ -403,8 +403,12 @@ class GatewayHost:
 
     async def _prove(self) -> None:
         await self._canary.prove(lambda: self._client.open_session(self.settings.canary_session))
+        await wait_for_contract(self._client, self._part, self._wait_for)
         if self.state is GatewayState.CANARY:
             self.member.stand_in_line()
+
+    async def _wait_for(self, text: str) -> None:
+        self._waits_for = text
 
     async def _follow_until_halt(self, reference: Reference | None) -> None:
         try:
@@ -423,10 +427,15 @@ class GatewayHost:
         self._is_live = True
         self.spawn(self._snapshots.keep_stored(self._can_read))
         _LOG.info("caught up with the log", extra={"facts": {"position": self.position}})
-        if self._canary.is_admitted:
+        trouble = (
+            await contract_trouble(self._client, self._part)
+            if self._canary.is_admitted
+            else self._canary.waits_for
+        )
+        if not trouble:
             self.member.stand_in_line()
         else:
-            self._waits_for = self._canary.waits_for
+            self._waits_for = trouble
             self.member.wait_for_proof()
             self._proving = self.spawn(self._prove())
         async with contextlib.aclosing(self._subscribe(self.position, self._anchor, live=True)) as batches:
@@ -446,7 +455,7 @@ class GatewayHost:
             self._lifeline.tell(*self.member.session)
             if self._is_live:
                 self._save_if_due()
-            if self.state is GatewayState.CANARY:
+            if self.state is GatewayState.CANARY and not self._canary.is_admitted:
                 # Probes read this text in another thread.
                 self._waits_for = self._canary.waits_for
             self.gateway.on_tick()

@@ -1,7 +1,7 @@
 """The routes with which the command line and the operator change the version of a service.
 
 Invariant: a switch enters the log only if the verdict allows it at that moment, for the epoch and the code that the
-caller has approved. The leader checks the epoch again when it appends the record.
+caller has approved. The leader checks the epoch and the catalogue again when it appends the record.
 """
 
 from typing import Final
@@ -92,7 +92,9 @@ def switch_service(surface: Surface, service_id: ServiceId, data: ServiceSwitch)
         raise _refusal("code_changed", text, code=verdict.code)
     if not verdict.is_ready:
         text = f"Version {data.version} is not ready: {'; '.join(verdict.unmet)}."
-        raise _refusal("not_ready_to_switch", text, unmet=verdict.unmet, lost=verdict.lost)
+        raise _refusal(
+            "not_ready_to_switch", text, unmet=verdict.unmet, lost=verdict.lost, is_stale=verdict.is_stale
+        )
     record = plan_switch(
         verdict,
         data,
@@ -101,7 +103,7 @@ def switch_service(surface: Surface, service_id: ServiceId, data: ServiceSwitch)
         previous_image=data.previous_image,
         timeout_s=data.timeout_s,
     )
-    done = _append(surface, service_id, record, data.lease)
+    done = _append(surface, service_id, record, data.lease, catalogue_at=verdict.catalogue_at)
     facts = {name: getattr(verdict, name) for name in ("version", "run_by", "kind", "method")}
     return Done(outcome=done.outcome, facts=done.facts | facts | {"epoch": record.epoch})
 
@@ -201,12 +203,14 @@ def _without_canary(offer: OfferReport) -> OfferReport:
     return msgspec.structs.replace(offer, data=data)
 
 
-def _append(surface: Surface, service_id: int, record: Record, lease: Lease | None) -> Done:
+def _append(
+    surface: Surface, service_id: int, record: Record, lease: Lease | None, *, catalogue_at: int | None = None
+) -> Done:
     try:
         command = record_command(service_id, record)
     except ValueError as error:
         raise _refusal("malformed", f"The request does not fit into a record: {error}.") from error
-    return run_command(surface, command | {"lease": lease})
+    return run_command(surface, command | {"lease": lease, "catalogue_at": catalogue_at})
 
 
 def _refusal(kind: str, message: str, **facts: object) -> RefusedError:

@@ -100,6 +100,9 @@ class ServiceView(ServiceStatus, frozen=True, kw_only=True):
     last_skipped: Annotated[
         int | None, Meta(description="Highest position of an input that a strict epoch skips; null for none.")
     ] = None
+    catalogue_at: Annotated[
+        int, Meta(description="Position of the newest declaration or switch of any program.")
+    ] = 0
     history: Annotated[
         tuple[SwitchEntry, ...],
         Meta(description="The last 128 switches since cluster version 3, oldest first, with a pending one."),

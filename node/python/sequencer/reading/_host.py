@@ -13,7 +13,7 @@ from sequencer._reader_records import READERS_CLUSTER_VERSION, reader_group
 from sequencer.catalogue.declaring import edge_part
 from sequencer.client import Client, Session
 from sequencer.client._facts import ReaderFacts
-from sequencer.client.declaring import declare
+from sequencer.client.declaring import declare, wait_for_contract
 from sequencer.environment import SYSTEM
 from sequencer.errors import (
     ConfigError,
@@ -46,6 +46,7 @@ class ReaderHost:
 
     Attributes:
         state: `starting`, `unfinalized`, `off`, `warm` or `active`.
+        waits_for: Why its code may not take the role yet; empty if it may.
         turn: The current turn; None while the instance is not active.
         counts: Event counters by name.
 
@@ -66,8 +67,9 @@ class ReaderHost:
             stores=settings.stores,
             tls=settings.tls,
         )
+        self._part = edge_part("reader", settings.name, type(reader), handlers_of(type(reader)))
         self._session: Session | None = None
-        self.state = "starting"
+        self.state, self.waits_for = "starting", ""
         self.turn: Turn | None = None
         self.counts: Counter[str] = Counter()
 
@@ -102,6 +104,8 @@ class ReaderHost:
             await self._client.close()
 
     async def _serve(self) -> None:
+        await wait_for_contract(self._client, self._part, self._report_wait)
+        self.waits_for = ""
         while True:
             try:
                 session = await self._open_session()
@@ -120,8 +124,30 @@ class ReaderHost:
                 _LOG.warning("the cluster does not answer", extra={"facts": {"why": str(error)}})
             await asyncio.sleep(POLL_S)
 
+    async def _report_wait(self, trouble: str) -> None:
+        """If no instance runs, put into the log why this one waits. It gives the role up again at once."""
+        self.waits_for = trouble
+        with contextlib.suppress(TimeoutError, TurnOver, RetryableError):
+            async with asyncio.timeout(self.settings.timeout_s):
+                facts = await self._client._facts().reader(self.settings.name)
+                if facts.holder or facts.is_off or not facts.is_known or facts.state == "stopped":
+                    return
+                session = await self._open_session()
+                while not (facts := await self._client._facts().reader(self.settings.name)).holder:  # noqa: ASYNC110  # only the leader knows
+                    await asyncio.sleep(POLL_S)
+                if facts.holder == session.id:
+                    await self._new_turn(session, facts).report_stop(trouble)
+        if (opened := self._session) is not None:
+            self._session = None
+            with contextlib.suppress(TimeoutError, SequencerError):
+                async with asyncio.timeout(self.settings.timeout_s):
+                    await opened.close()
+
+    def _new_turn(self, session: Session, facts: ReaderFacts) -> Turn:
+        return Turn(self.settings, self._client, session, facts, start=self.reader.start, counts=self.counts)
+
     async def _take_turn(self, session: Session, facts: ReaderFacts) -> None:
-        turn = Turn(self.settings, self._client, session, facts, start=self.reader.start, counts=self.counts)
+        turn = self._new_turn(session, facts)
         turn.token = await turn.store()
         if session.end is not None:
             return
@@ -129,9 +155,10 @@ class ReaderHost:
         self.state, self.turn = "active", turn
         self.counts["promotions"] += 1
         _LOG.info("active", extra={"facts": {"token": turn.token, "position": turn.cursor}})
-        part = edge_part("reader", self.settings.name, type(self.reader), handlers_of(type(self.reader)))
-        group = reader_group(part.name)
-        declaring = asyncio.create_task(declare(self._client, part, group=group, role_epoch=facts.role_epoch))
+        group = reader_group(self._part.name)
+        declaring = asyncio.create_task(
+            declare(self._client, self._part, group=group, role_epoch=facts.role_epoch)
+        )
         try:
             await _until_one_ends(turn.keep(), turn.work(self.reader, self._call, self._attempt))
         finally:

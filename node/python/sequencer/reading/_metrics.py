@@ -4,7 +4,7 @@
 | --- | --- |
 | `/healthz` | while the event loop runs; restart an instance that fails this probe |
 | `/startedz`, `/readyz` | once the instance could take the role; also at a poisoned message, for the next rollout |
-| `/role` | always: whether this instance is the active one, as JSON |
+| `/role` | always: whether this instance is the active one, and for which conflict it waits, as JSON |
 """
 
 import asyncio
@@ -71,7 +71,9 @@ def serve_metrics(host: ReaderHost, address: str) -> None:
         return ProbeAnswer(host.state not in ("starting", "unfinalized"), host.state)
 
     def role(_: str) -> bytes:
-        return msgspec.json.encode({"is_active": host.turn is not None, "state": host.state})
+        return msgspec.json.encode(
+            {"is_active": host.turn is not None, "state": host.state, "waits_for": host.waits_for}
+        )
 
     beat()
     probes = {

@@ -167,6 +167,11 @@ class Turn:
         while self.facts.ordered == ordered and self._now() < until_s:  # noqa: ASYNC110  # `keep` polls the leader
             await asyncio.sleep(POLL_S)
 
+    async def report_stop(self, problem: str) -> None:
+        """Store that the instance cannot begin."""
+        self.state, self.problem, self.problem_at = "stopped", _cut(problem), Position(0)
+        await self.store()
+
     async def keep(self) -> None:
         """Keep `facts` fresh and store the progress, until the turn is over."""
         while True:

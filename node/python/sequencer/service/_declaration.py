@@ -12,6 +12,7 @@ from sequencer import _native
 from sequencer._switch_records import Whereabouts
 from sequencer.catalogue.declaring import entries_of, service_part
 from sequencer.catalogue.values import Use, declaration_body
+from sequencer.service._contract_checks import ContractChecks
 from sequencer.service._handler_check import HandlerCheck
 from sequencer.service._record_sender import busy_pause_s, read_answer
 from sequencer.service._settings import ServiceSettings
@@ -26,7 +27,11 @@ _OF_OLD_LEADERS: Final = frozenset({"reserved_kind", "not_permitted", "malformed
 
 
 class Declaration:
-    """The declaration of one replica. Times are in seconds of a monotonic clock."""
+    """The declaration of one replica. Times are in seconds of a monotonic clock.
+
+    Attributes:
+        contract: Whether its code could become active beside the other programs.
+    """
 
     def __init__(
         self, native: _native.Client, settings: ServiceSettings, machines: Machines, previous: Previous
@@ -45,6 +50,7 @@ class Declaration:
         self._repeats = 0
         self._is_refused = False
         self._check = HandlerCheck(settings, self._parts)
+        self.contract = ContractChecks(native, self._parts)
 
     def check(self, frames: bytes, at: Position, found: Whereabouts | None) -> None:
         """Compare the code with the declarations in the log, until this replica has sent its own."""
@@ -75,6 +81,7 @@ class Declaration:
 
     def on_answer(self, tag: int, answer: bytes | None, now_s: float) -> None:
         """Process an answer; None if it was lost. No refusal stops the service."""
+        self.contract.on_answer(tag, answer, now_s)
         if tag != self._tag:
             return
         reply = {"is_retryable": True} if answer is None else read_answer(answer)

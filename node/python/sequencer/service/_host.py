@@ -91,6 +91,7 @@ class Host(ReplicaView):
     Attributes:
         identity: Digests of the replica's code and environment.
         reads: Newest schema version that the state machines can read, by schema id.
+        contract: Whether its code could become active beside the other programs.
         snapshots: Snapshots on disk and in object stores.
         requests: Requests to the leader.
         reader: Source of the log.
@@ -138,6 +139,7 @@ class Host(ReplicaView):
         self.reads = handled_schemas(machines)
         self.records = RecordSender(native, settings)
         self._declaration = Declaration(native, settings, machines, keeper.previous)
+        self.contract = self._declaration.contract
         archived = archived or ArchivedLog(
             [LogArchive(one, cluster=settings.cluster) for one in keeper.stores], silent_last
         )
@@ -305,19 +307,22 @@ class Host(ReplicaView):
         mode = self.mode
         self._declare(now_s)
         self._send(mode, now_s)
+        is_permitted = self._check_contract(now_s)
         if follower.stage.has_state and reader.is_confirmed:
             self._reports.turn(
                 self.kernel,
                 mode,
                 follower.stage,
                 now_s,
-                has_read_all=reader.has_read_all,
+                has_read_all=reader.has_read_all and (is_permitted or mode is not Mode.CHECKING),
                 may_stay=self._recovery.may_stay,
             )
         elif reader.has_read_all and mode is not Mode.WAITING:
             self._reports.stand_by(self.epoch, self.position)
         if self.snapshots.code.is_new and reader.has_read_all:
-            self._acceptance.turn(mode, now_s, has_caught_up=self._has_caught_up, term=self.term)
+            self._acceptance.turn(
+                mode, now_s, has_caught_up=self._has_caught_up and is_permitted, term=self.term
+            )
             mode = self.mode
         self._readiness.turn(self._observe(mode), now_s)
         is_current = reader.has_read_all and self.term > 0
@@ -566,6 +571,15 @@ class Host(ReplicaView):
         is_running = self.reader.has_read_all and self.mode is Mode.RUNNING and self.term > 0
         if is_running and isinstance(kernel, Kernel) and kernel.is_registered and kernel.is_in_charge:
             self._declaration.turn(kernel, now_s)
+
+    def _check_contract(self, now_s: float) -> bool:
+        """Return False while the code of the active version must wait for other programs, if it has changed."""
+        kernel = self.kernel
+        is_active = isinstance(kernel, Kernel) and kernel.is_registered and kernel.is_in_charge
+        active = kernel.acting.version if isinstance(kernel, Kernel) and is_active else None
+        if self.reader.has_read_all and self.term > 0:
+            self.contract.turn(now_s, checked=None if self.snapshots.code.is_new else active)
+        return active is None or self.contract.permits(active)
 
     def _report_markers(self) -> None:
         """Report the digests at markers as soon as the mode allows it; uploads and canaries wait for them."""

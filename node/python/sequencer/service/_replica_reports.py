@@ -51,6 +51,7 @@ class ReplicaReports:
             host.kernel.stopped,
             host.snapshots.saved,
             host.snapshots.failed_at,
+            host.contract.found,
         )
         if now_s < self._due_s and news == self._news and canary is self._canary:
             return
@@ -97,6 +98,7 @@ class ReplicaReports:
             saved_at=host.snapshots.saved,
             unsaved_at=host.snapshots.failed_at,
             save_failure=host.snapshots.failures.why[:_TEXT_MAX],
+            contracts=host.contract.found,
         )
 
     def _p99_us(self, now_s: float) -> float | None:

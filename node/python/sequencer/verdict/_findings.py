@@ -33,8 +33,13 @@ def has_compared_enough(case: Case, gates: Gates) -> bool:
     )
 
 
-def judge_schemas(case: Case) -> tuple[list[Obstacle], list[str]]:
-    """Return the messages that the next version would skip although the cluster admits them: obstacles, and losses."""
+def judge_schemas(case: Case, *, has_contract: bool) -> tuple[list[Obstacle], list[str]]:
+    """Return the messages that the next version would skip although the cluster admits them: obstacles, and losses.
+
+    Args:
+        has_contract: Whether the replicas know what other services send today. Otherwise the highest version that was
+            ever registered counts.
+    """
     obstacles: list[Obstacle] = []
     lost: list[str] = []
     if case.run_by is not None:
@@ -48,15 +53,15 @@ def judge_schemas(case: Case) -> tuple[list[Obstacle], list[str]]:
             continue
         name, newest = schema.name or f"schema {schema.id}", min(schema.version, owner.version)
         if schema.id not in reads:
-            # Other promotions compare the answers. At a halt, nobody has answered the messages that wait.
-            if case.is_rollback or case.is_halted:
-                lost.append(f"{'future' if case.is_rollback else 'waiting'}{_MESSAGES}{name}")
+            # A comparison of answers does not show this for a rare message.
+            is_waiting = case.is_halted and not case.is_rollback
+            lost.append(f"{'waiting' if is_waiting else 'future'}{_MESSAGES}{name}")
         elif reads[schema.id] >= newest or (case.is_rollback and not owner.emitter):
             # A rollback lowers the schemas of clients.
             continue
         elif owner.emitter == view.id:
             lost.append(f"future messages of type {name} in schema version {newest}")
-        else:
+        elif not (has_contract and owner.emitter):
             text = (
                 f"the cluster admits {name} in schema version {newest}, but version {case.version} reads it only up "
                 f"to {reads[schema.id]}, so it would skip acknowledged messages"
@@ -78,7 +83,7 @@ def judge_losses(case: Case, lost: Sequence[str], terms: Terms) -> Iterator[Obst
     """Yield the losses that the caller has not accepted."""
     if "*" not in terms.may_lose and (names := ", ".join(one for one in lost if one not in terms.may_lose)):
         advice = "Convert attributes in a method marked with `@migrates`, or accept the loss with --may-lose."
-        if f"waiting{_MESSAGES}" in names:
+        if _MESSAGES in names:
             advice = (
                 "Keep the handlers of these messages in a higher version, or accept the loss with --may-lose."
             )

@@ -4,7 +4,7 @@
 2. Every replica of the version must have sent a recent report from the current epoch, all with the same code.
 3. The replicas of both versions must have a method in common.
 4. The rehearsal must have succeeded on all replicas, with equal digests, and lose only what the caller accepts.
-5. The version must read all messages that the cluster admits.
+5. The version must read all messages that the cluster admits, and the active programs must read what it sends.
 6. A promotion must pass the gates. A rollback does not, and neither does the successor of a halted version: their
    purpose is to answer differently.
 
@@ -15,6 +15,7 @@ from sequencer._switch_records import SwitchKind, SwitchMethod
 from sequencer.canary._report import Gates
 from sequencer.node.service_view import ServiceView
 from sequencer.verdict._case import Case, judge_log, read_case
+from sequencer.verdict._contract import Contract, judge_contract
 from sequencer.verdict._findings import (
     has_compared_enough,
     judge_comparison,
@@ -35,6 +36,7 @@ def judge(view: ServiceView, terms: Terms, gates: Gates) -> Verdict:
     is_withdrawn = any(one.version == case.version for one in view.withdrawn)
     obstacles = list(judge_log(case, terms))
     is_possible, rehearsed, may_rehearse = not obstacles, Rehearsed(), False
+    contract = Contract()
     if is_possible:
         if is_withdrawn and not terms.reinstate:
             advice = (
@@ -50,9 +52,12 @@ def judge(view: ServiceView, terms: Terms, gates: Gates) -> Verdict:
         has_rounds = method is not SwitchMethod.FRAME_RECOMPUTED
         may_rehearse = has_rounds and not obstacles and (not is_compared or has_compared_enough(case, gates))
         rehearsed = _judge_rehearsal(case, method, terms)
-        schema_obstacles, lost_messages = judge_schemas(case)
-        rehearsed = rehearsed._replace(lost=[*rehearsed.lost, *lost_messages, *lost_skips(case)])
-        obstacles += [*rehearsed.obstacles, *schema_obstacles, *judge_losses(case, rehearsed.lost, terms)]
+        contract = judge_contract(case, terms, gates)
+        schema_obstacles, lost_messages = judge_schemas(case, has_contract=contract.is_checked)
+        lost = [*rehearsed.lost, *lost_messages, *contract.lost, *lost_skips(case)]
+        rehearsed = rehearsed._replace(lost=lost)
+        obstacles += [*rehearsed.obstacles, *schema_obstacles, *contract.obstacles]
+        obstacles += judge_losses(case, lost, terms)
         if is_compared or not has_rounds:
             obstacles += judge_comparison(case, terms, gates, known={one.text for one in obstacles})
         elif not (case.is_rollback or is_forced):
@@ -78,6 +83,8 @@ def judge(view: ServiceView, terms: Terms, gates: Gates) -> Verdict:
         rehearsed_at=rehearsed.at,
         pause_s=rehearsed.pause_s,
         reports=tuple(case.reports),
+        catalogue_at=contract.catalogue_at,
+        is_stale=contract.is_stale,
     )
 
 

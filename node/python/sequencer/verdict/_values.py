@@ -10,6 +10,7 @@ from msgspec import Meta
 
 from sequencer._switch_records import SwitchKind, SwitchMethod
 from sequencer.canary._report import CanaryReport
+from sequencer.catalogue.contract import Conflict
 
 _VERSION_MAX: Final = 2**31 - 1
 
@@ -45,6 +46,24 @@ class UnhandledInputs(msgspec.Struct, frozen=True, kw_only=True):
     time_s: float = 0.0
 
 
+class ContractCheck(msgspec.Struct, frozen=True, kw_only=True):
+    """Whether the code of a version could become active beside the other programs.
+
+    Attributes:
+        catalogue_at: Position of the catalogue that was checked.
+        is_unchanged: Whether the code has the messages of the active version. The result then holds until the next
+            switch of its own service.
+        conflicts: The first messages that it could not read, or that others could not read from it.
+        more: Number of further conflicts.
+    """
+
+    version: int
+    catalogue_at: int
+    is_unchanged: bool = False
+    conflicts: tuple[Conflict, ...] = ()
+    more: int = 0
+
+
 class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
     """What one replica tells the leader about itself, once per second and after news.
 
@@ -75,6 +94,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
             0.4.0, which does not report it.
         unsaved_at: Position of a later snapshot that has failed; 0 for none.
         save_failure: Why it cannot save that snapshot, or another file of its state directory; empty if it can.
+        contracts: Checks of its versions that are not active; None if it cannot make any, like code in Rust.
     """
 
     version: int
@@ -101,6 +121,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
     saved_at: int | None = None
     unsaved_at: int = 0
     save_failure: str = ""
+    contracts: tuple[ContractCheck, ...] | None = None
 
 
 class Terms(msgspec.Struct, frozen=True, kw_only=True):
@@ -152,6 +173,8 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
         rehearsed_at: Position of the request for the newest rehearsal that all replicas share; None for none.
         pause_s: Time for which nobody would answer, according to that rehearsal; None without one.
         reports: Reports of the replicas that would answer, by number.
+        catalogue_at: Position of the catalogue for which the verdict holds; None if it holds for any.
+        is_stale: Whether a replica has yet to check that catalogue, which takes about a second.
     """
 
     version: int
@@ -173,6 +196,8 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     rehearsed_at: int | None = None
     pause_s: float | None = None
     reports: tuple[ReplicaReport, ...] = ()
+    catalogue_at: int | None = None
+    is_stale: bool = False
 
 
 class Obstacle(NamedTuple):

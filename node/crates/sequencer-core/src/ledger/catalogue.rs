@@ -142,6 +142,20 @@ impl Ledger {
         (part.epoch == state.current.epoch).then_some(part)
     }
 
+    /// Position of the newest declaration or switch. A check of the contract holds only as long as this stays.
+    pub fn catalogue_position(&self) -> Position {
+        let switches = self.services().filter_map(|(_, state)| state.versions.history.last()).map(|it| it.at);
+        self.catalogue.values().map(|part| part.at).chain(switches).max().unwrap_or(Position::START)
+    }
+
+    /// Services whose next messages no declaration describes.
+    fn unknown_services(&self) -> impl Iterator<Item = u32> {
+        self.services().filter_map(|(id, state)| {
+            let is_known = self.current_part(id).is_some() && state.announced().next().is_none();
+            (!is_known && !state.is_deleted()).then_some(id)
+        })
+    }
+
     /// Answers a lookup with the parts from the key `from` on. `only_inputs` selects the messages of clients, as the running services handle them.
     pub fn catalogue_page(&self, only_inputs: bool, from: u64) -> CataloguePage<'_> {
         let is_wanted = |id| !only_inputs || matches!(self.schemas.get(id), Some((SchemaOwner::Class(_), _)));
@@ -184,6 +198,8 @@ impl Ledger {
             cluster_version: self.version.0,
             schemas: schemas.collect(),
             services: services.collect(),
+            unknown: self.unknown_services().filter(|_| !only_inputs).collect(),
+            position: self.catalogue_position(),
             parts,
             next,
         }
@@ -196,6 +212,8 @@ pub struct CataloguePage<'a> {
     cluster_version: u8,
     schemas: Vec<(u16, u16, Option<u32>)>,
     services: Vec<(u32, &'a str)>,
+    unknown: Vec<u32>,
+    position: Position,
     parts: Vec<PartView<'a>>,
     next: Option<u64>,
 }

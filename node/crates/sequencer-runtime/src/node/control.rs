@@ -67,7 +67,7 @@ enum Do {
     Checkpoint {},
     ServiceDelete { id: u32 },
     ServicePromote { id: u32, version: u32, run_by: Option<u32>, epoch: u32, at: u64 },
-    ServiceRecord { id: u32, body: String },
+    ServiceRecord { id: u32, body: String, catalogue_at: Option<u64> },
     ServiceSkip { id: u32, position: u64, timer: Option<u64> },
     ServiceView { id: u32 },
     TakeSamples {},
@@ -153,7 +153,14 @@ pub(crate) fn carry_out<D: Disk, N: Listener>(
             let (service, at, seen) = (*id, Position(*at), *epoch);
             replica.request(&Request::Continue { service, version, at, seen }, now)
         }
-        Do::ServiceRecord { id, body } => match parse_hex(body) {
+        // Invariant: of two switches that were checked against the same catalogue, only the first enters the log.
+        Do::ServiceRecord { catalogue_at: Some(checked), .. }
+            if replica.core().admits() && replica.core().ledger().catalogue_position().0 != *checked =>
+        {
+            tell(refused("catalogue_changed", "another program has changed since this switch was judged"));
+            return Ok(());
+        }
+        Do::ServiceRecord { id, body, .. } => match parse_hex(body) {
             Some(envelope) => {
                 replica.request(&Request::Record { service: *id, replica: 0, envelope: &envelope }, now)
             }

@@ -99,6 +99,7 @@ pub(crate) fn view(core: &Core, id: u32, shares: &Shares, queries: &Queries, now
     view["registered_at"] = json!(state.verified);
     view["restored_at"] = json!(versions.restored_at);
     view["last_skipped"] = json!(versions.final_skips.iter().map(|(position, _)| position).max());
+    view["catalogue_at"] = json!(core.ledger().catalogue_position());
     view["history"] = versions.history.iter().map(|entry| describe(entry)).collect();
     view["objections"] = json!(versions.objections);
     view["withdrawn"] = json!(versions.withdrawn);

@@ -22,6 +22,7 @@ from sequencer.cli.output import (
 from sequencer.cli.service.canary_text import describe_mismatch, print_findings
 from sequencer.cli.service.options import (
     AtOption,
+    ConflictOption,
     LoseOption,
     NameArgument,
     ReplicaOptions,
@@ -172,6 +173,7 @@ def status(
     *,
     name: NameArgument,
     may_lose: LoseOption = False,
+    conflicts: ConflictOption = None,
     reinstate: ReinstateOption = False,
     options: CanaryOptions,
     conditions: GateOptions,
@@ -182,7 +184,7 @@ def status(
     Example: sequencer service canary status ledger --min-messages 1000
     """
     found = options.canary(name, changes=False).status(
-        conditions.gates(), may_lose=may_lose, reinstate=reinstate
+        conditions.gates(), may_lose=_consents(may_lose, conflicts), reinstate=reinstate
     )
     verdict = found.verdict
     if output is Output.JSON:
@@ -198,6 +200,7 @@ def status(
     if found.unmet:
         return
     flags = " --may-lose" * may_lose + " --reinstate" * reinstate + options.flags()
+    flags += "".join(f" --accept-conflict {shlex.quote(one)}" for one in conflicts or ())
     if verdict is not None and verdict.kind == "rollback":
         flags += replace(options, version=None).replica_flags()
         print_text(
@@ -252,6 +255,7 @@ def promote(
     *,
     name: NameArgument,
     may_lose: LoseOption = False,
+    conflicts: ConflictOption = None,
     reinstate: ReinstateOption = False,
     code: Annotated[
         str,
@@ -280,7 +284,7 @@ def promote(
     with _printing_switch(name, output, is_waiting=wait > 0) as on_progress:
         options.canary(name, changes=True).promote(
             conditions.gates(),
-            may_lose=may_lose,
+            may_lose=_consents(may_lose, conflicts),
             reinstate=reinstate,
             code=code,
             timeout_s=timeout,
@@ -306,6 +310,7 @@ def rollback(
         ),
     ] = None,
     may_lose: LoseOption = False,
+    conflicts: ConflictOption = None,
     reinstate: ReinstateOption = False,
     other_code: Annotated[
         bool,
@@ -329,7 +334,7 @@ def rollback(
         options.canary(name, changes=True).rollback(
             to=to,
             other_code=other_code,
-            may_lose=may_lose,
+            may_lose=_consents(may_lose, conflicts),
             reinstate=reinstate,
             timeout_s=timeout,
             at=at,
@@ -383,3 +388,7 @@ def _printing_switch(name: str, output: Output, *, is_waiting: bool) -> Iterator
         if output is Output.JSON:
             print_json({"unmet": error.unmet})
         raise
+
+
+def _consents(may_lose: bool, conflicts: list[str] | None) -> bool | list[str]:
+    return [*["*"] * may_lose, *conflicts] if conflicts else may_lose

@@ -59,6 +59,15 @@ LoseOption = Annotated[
         "--may-lose", help="Accept that the next version drops attributes, timers or types of messages."
     ),
 ]
+ConflictOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--accept-conflict",
+        metavar="NAME",
+        help="Switch although one program may halt at a message of another; a refusal has the name. Repeatable.",
+        show_default=False,
+    ),
+]
 PreviousOption = Annotated[
     list[str] | None,
     typer.Option(

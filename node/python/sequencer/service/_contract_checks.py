@@ -1,0 +1,112 @@
+"""Compares the code of a replica with the catalogue, as long as some of it could become active.
+
+Once a second, the replica asks the leader for the catalogue without its declarations. It fetches these only if that
+answer has changed. A replica whose only code is active and checked asks nothing.
+"""
+
+import logging
+import math
+from collections.abc import Collection, Mapping
+from typing import Any, Final
+
+from sequencer import _native
+from sequencer.catalogue.contract import conflicts, is_unchanged
+from sequencer.catalogue.values import CATALOGUE_CLUSTER_VERSION, Catalogue, Part, read_pages
+from sequencer.client._facts import lookup_request
+from sequencer.service._record_sender import read_answer
+from sequencer.types import FrameKind
+from sequencer.verdict._values import ContractCheck
+
+_LOG = logging.getLogger(__name__)
+_EVERY_S: Final = 1.0
+_AGAIN_S: Final = 0.1
+_BEHIND_ALL_PARTS: Final = 2**64 - 1
+_LISTED_MAX: Final = 32
+"""Number of conflicts in a report, whose size is limited."""
+_OTHER_WAY: Final = "Or promote it as a higher version, for which you can accept the conflict."
+
+
+class ContractChecks:
+    """The checks of one replica. `parts` are its own declarations, by the version of the code.
+
+    Attributes:
+        found: The newest checks; None if there is no catalogue, or the code declares nothing.
+        trouble: Why changed code of the active version waits, with the next step; empty if it does not.
+    """
+
+    def __init__(self, native: _native.Client, parts: Mapping[int, Part]) -> None:
+        self._native, self._parts = native, parts
+        self.found: tuple[ContractCheck, ...] | None = () if parts else None
+        self.trouble = ""
+        self._versions: Collection[int] = ()
+        self._head: dict[str, Any] | None = None
+        self._pages: list[dict[str, Any]] | None = None
+        """The pages so far; None while only the head is asked for."""
+        self._tag: int | None = None
+        self._due_s = -math.inf
+
+    def turn(self, now_s: float, *, checked: int | None) -> None:
+        """Keep the checks up to date. `checked` is the version that is active and needs none."""
+        versions = self._parts.keys() - {checked}
+        if versions != self._versions:
+            self._versions, self._head, self._due_s = versions, None, -math.inf
+            self.found = () if self._parts else None
+        if versions and self._tag is None and now_s >= self._due_s:
+            self._pages = [] if self._head is None else None
+            self._ask(0 if self._head is None else _BEHIND_ALL_PARTS)
+
+    def permits(self, version: int) -> bool:
+        """Return whether the code of a version is known to add no conflict, or cannot be checked; log why not."""
+        if self.found is None or version not in self._versions:
+            return self.found is None or version not in self._parts
+        check = next((one for one in self.found if one.version == version), None)
+        trouble = ""
+        if check is not None and check.conflicts:
+            first = check.conflicts[0]
+            trouble = f"This code may not answer yet, because {first.text}. {first.advice} {_OTHER_WAY}"
+        if trouble not in ("", self.trouble):
+            _LOG.warning("%s", trouble)
+        self.trouble = trouble
+        return check is not None and not trouble
+
+    def on_answer(self, tag: int, answer: bytes | None, now_s: float) -> None:
+        """Process an answer; None if it was lost."""
+        if tag != self._tag:
+            return
+        page = {"is_retryable": True} if answer is None else read_answer(answer)
+        self._tag, self._due_s = None, now_s + (_AGAIN_S if page.get("is_retryable") else _EVERY_S)
+        if page.get("is_retryable"):
+            self._head = None
+        elif page.get("outcome") != "found" or page["cluster_version"] < CATALOGUE_CLUSTER_VERSION:
+            self.found = None
+        elif self._pages is None:
+            if _head_of(page) != self._head:
+                self._pages = []
+                self._ask(0)
+        else:
+            self._pages.append(page)
+            if page["next"] is not None:
+                self._ask(page["next"])
+            else:
+                self._head = _head_of(self._pages[0])
+                self._check(read_pages(self._pages))
+
+    def _ask(self, start: int) -> None:
+        self._tag = self._native.command(FrameKind.CLUSTER_VERSION, lookup_request("catalogue", str(start)))
+
+    def _check(self, catalogue: Catalogue) -> None:
+        def check(version: int) -> ContractCheck:
+            found = conflicts(self._parts[version], catalogue)
+            return ContractCheck(
+                version=version,
+                catalogue_at=catalogue.position,
+                is_unchanged=is_unchanged(self._parts[version], catalogue),
+                conflicts=tuple(found[:_LISTED_MAX]),
+                more=len(found[_LISTED_MAX:]),
+            )
+
+        self.found = tuple(map(check, sorted(self._versions)))
+
+
+def _head_of(page: Mapping[str, Any]) -> dict[str, Any]:
+    return {key: value for key, value in page.items() if key not in ("parts", "next")}

@@ -1,0 +1,268 @@
+"""Nobody becomes active who would send what an active program cannot read, or who could not read what is sent.
+
+Each story runs the application of `life.application` on the stepped cluster. Its oracle checks afterwards that each
+cent is booked, without a halt or a notice.
+"""
+
+import asyncio
+import json
+import random
+
+import pytest
+from life import search
+from life.application.history import History
+from life.application.images import Image
+from life.application.oracle import AUDIT, PAID, READER, SHOP, WALLETS
+from life.application.site import connect, module_of
+from life.application.steps import Setting, Step
+from sequencer._switch_records import Withdrawal
+from sequencer.admin import Admin
+from sequencer.gateway import Gateway, GatewaySettings, GatewayState
+from sequencer.gateway._host import GatewayHost
+from sequencer.gateway._snapshots import GatewaySnapshots
+from sequencer.node.admin_surface import RefusedError, send_command
+from sequencer.node.service_view import record_command
+from sequencer.types import service_id
+from support.stepped.loop import SteppedLoop
+
+FIRST, MEMBER, VERSIONED = Image(), Image(kinds=3), Image(form="versioned")
+
+
+class Scene(History):
+    @property
+    def admin(self):
+        return Admin(self.ground.cluster.connection, environment=self.ground.cluster.environment)
+
+    def start(self, service, version, image, *options):
+        self.site.deploy(service, version, image, *options)
+        assert self.ground.run(
+            5.0, lambda: all(one.process.is_ready for one in self.site.of(service, version))
+        )
+        self.customer.pay("call", 7)
+        self.ground.run(0.2)
+
+    def switch(self, verb, service, *options):
+        gates = ("--min-messages", 0, "--readers-know") if verb == "promote" else ()
+        return self.site.run("service", "canary", verb, service, *gates, *options)
+
+    def succeeds(self, *words):
+        result = self.switch(*words)
+        assert result.code == 0, result.text
+
+    def refusal(self, *words):
+        result = self.switch(*words)
+        assert result.is_refused, result.text
+        return " ".join(result.text.split())
+
+    def replace_reader(self, image):
+        self.site.stop_reader()
+        self.site.start_reader(image)
+        self.ground.run(1.0)
+
+    def pay_newest(self, image):
+        self.customer.image = image
+        self.customer.pay("chain", 11, kind=image.kinds - 1)
+        assert not self.troubles()
+
+    def restart_all(self, service, image):
+        for unit in self.site.of(service):
+            unit.process.stop()
+            unit.image = image
+            self.site.start(unit)
+
+    def is_ready(self, service, within_s):
+        return self.ground.run(within_s, lambda: all(one.process.is_ready for one in self.site.of(service)))
+
+
+def play(story, seed=1, **setting):
+    def told(scene, *_):
+        scene.pay_newest(FIRST)
+        story(scene)
+
+    make = type("Told", (Scene,), {"told": told})
+    outcome = search.play_steps(Setting(seed, **setting), [Step("told")], tells=True, make=make)
+    assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
+
+
+def test_a_new_enum_member_reaches_its_readers_first_and_leaves_them_last():
+    def story(scene):
+        scene.start(WALLETS, 2, MEMBER)
+        said = scene.refusal("promote", WALLETS, "--may-lose")
+        assert "service shop would not read Paid" in said and "reader statement would not read Paid" in said
+        for service in (SHOP, AUDIT):
+            scene.start(service, 2, MEMBER)
+            scene.succeeds("promote", service)
+        assert "service shop" not in scene.refusal("promote", WALLETS)
+        scene.replace_reader(MEMBER)
+        scene.succeeds("promote", WALLETS)
+        scene.pay_newest(MEMBER)
+
+        assert "Deploy service wallets first" in scene.refusal("rollback", SHOP, "--may-lose")
+        assert "would not read Pay as clients may send it" in scene.refusal("rollback", WALLETS)
+        scene.customer.image = FIRST
+        scene.succeeds("rollback", WALLETS, "--may-lose")
+        scene.succeeds("rollback", SHOP)
+
+    play(story)
+
+
+def test_a_consumer_returns_to_an_older_message_once_its_sender_has():
+    def story(scene):
+        scene.replace_reader(VERSIONED)
+        scene.start(SHOP, 2, VERSIONED)
+        scene.succeeds("promote", SHOP)
+        scene.start(WALLETS, 2, VERSIONED, "--expect", "Paid=intended", "--expect", f"{PAID}=intended")
+        scene.succeeds("promote", WALLETS)
+        scene.pay_newest(FIRST)
+        assert "knows only version 1" in scene.refusal("rollback", SHOP)
+        scene.succeeds("rollback", WALLETS)
+        scene.succeeds("rollback", SHOP)
+
+    play(story)
+
+
+def test_a_consent_names_the_message_and_both_programs():
+    def story(scene):
+        scene.replace_reader(Image(paid_memo=30))
+        scene.start(WALLETS, 2, Image(paid_memo=30))
+        consent = "Paid from service wallets to service shop"
+        assert consent in scene.refusal("promote", WALLETS)
+        scene.succeeds("promote", WALLETS, "--accept-conflict", consent)
+
+    play(story)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_of_two_conflicting_deployments_exactly_one_passes(seed):
+    dice, wide = random.Random(seed), Image(paid_memo=30)  # noqa: S311  # a test must be repeatable
+
+    def story(scene):
+        scene.replace_reader(wide)
+        scene.start(SHOP, 2, wide)
+        scene.succeeds("promote", SHOP)
+        # Each of them would pass alone.
+        rivals = [(SHOP, 3, Image(build=1)), (WALLETS, 2, wide)]
+        dice.shuffle(rivals)
+        for rival in rivals:
+            scene.start(*rival)
+        for service, *_ in rivals:
+            status = scene.site.run("service", "canary", "status", service, "--min-messages", 0, "-o", "json")
+            assert json.loads(status.text)["is_ready"], status.text
+        # The first switch stays pending, so that its version declares nothing.
+        (first, version, _), (second, *_) = rivals
+        units = scene.site.of(first, version)
+        units[0].process.freeze()
+        epoch = scene.ground.service_status(first).newest_epoch
+        body = {"version": version, "epoch": epoch, "gates": {"min_messages": 0}, "timeout_s": 60}
+        scene.admin.change("POST", f"/v1/services/{service_id(first)}/switch", body)
+        if seed % 2:
+            scene.ground.restart_node()
+            scene.ground.run(3.0)
+        assert f"Wait until service {first} has switched" in scene.refusal("promote", second)
+        units[0].process.freeze(is_frozen=False)
+        assert scene.ground.run(5.0, lambda: scene.active(first) == version)
+        scene.ground.run(0.5)
+        assert f"Deploy service {first} first" in scene.refusal("promote", second)
+
+    play(story, seed)
+
+
+def test_the_leader_refuses_a_record_that_was_judged_with_an_older_catalogue():
+    def story(scene):
+        before = scene.admin.schemas.catalogue().position
+        scene.replace_reader(MEMBER)
+        command = record_command(service_id(SHOP), Withdrawal(version=9))
+        with pytest.raises(RefusedError) as refused:
+            send_command(scene.ground.cluster.surface, command | {"catalogue_at": before})
+        assert refused.value.refusal.kind == "catalogue_changed"
+        now = scene.admin.schemas.catalogue().position
+        send_command(scene.ground.cluster.surface, command | {"catalogue_at": now})
+
+    play(story)
+
+
+def test_changed_code_under_the_same_version_takes_over_in_the_order_of_the_refusals():
+    def story(scene):
+        scene.restart_all(WALLETS, MEMBER)
+        assert not scene.is_ready(WALLETS, 3.0)
+        for service in (SHOP, AUDIT):
+            scene.restart_all(service, MEMBER)
+            assert scene.is_ready(service, 5.0)
+        assert not scene.is_ready(WALLETS, 3.0)
+        scene.replace_reader(MEMBER)
+        assert scene.is_ready(WALLETS, 5.0)
+        scene.pay_newest(MEMBER)
+
+        scene.restart_all(SHOP, FIRST)
+        assert not scene.is_ready(SHOP, 3.0)
+        scene.restart_all(SHOP, MEMBER)
+        assert scene.is_ready(SHOP, 5.0)
+
+    play(story, checks_code=True)
+
+
+def test_a_reverted_reader_takes_no_role_before_its_sender_has_gone_back():
+    def story(scene):
+        scene.replace_reader(Image(paid_memo=30))
+        scene.start(SHOP, 2, Image(paid_memo=30))
+        scene.succeeds("promote", SHOP)
+        scene.start(WALLETS, 2, Image(paid_memo=30))
+        scene.succeeds("promote", WALLETS)
+        scene.pay_newest(FIRST)
+        scene.replace_reader(FIRST)
+        rows = len(scene.site.table.rows)
+        scene.customer.pay("call", 5)
+        assert not scene.ground.run(3.0, lambda: len(scene.site.table.rows) > rows)
+        assert "Deploy service wallets first" in scene.site.status()[READER]["verdict"]["text"]
+        scene.succeeds("rollback", WALLETS)
+        assert scene.ground.run(3.0, lambda: len(scene.site.table.rows) > rows)
+        scene.ground.run(3.0)
+        assert scene.site.status()[READER]["state"] == "ok"
+
+    play(story)
+
+
+def test_a_gateway_whose_code_reads_less_stays_out_of_its_group():
+    def start(scene, name, image):
+        gateway = type("Window", (Gateway,), {"messages": (module_of(image).Paid,), "needs_history": False})()
+        found, loop = scene.ground.cluster.connection, SteppedLoop(scene.ground.cluster.program(name))
+        scene.ground.at_exit(loop.kill)
+        settings = GatewaySettings(
+            cluster=found.cluster, addresses=found.addresses, group="windows", name=name
+        )
+        hosts = []
+
+        async def run():
+            snapshots = GatewaySnapshots(settings, gateway, None)
+            hosts.append(GatewayHost(settings, gateway, snapshots, connect(scene.ground, loop)))
+            await hosts[0].run(asyncio.Event())
+
+        task = loop.create_task(run())
+        scene.ground.run(0.5)
+        assert not task.done(), task.result()
+        return hosts[0]
+
+    def story(scene):
+        start(scene, "east", FIRST)
+        narrow = start(scene, "west", Image(kinds=1))
+        assert narrow.state is GatewayState.CANARY and "Deploy service wallets first" in narrow.waits_for
+        scene.replace_reader(MEMBER)
+        scene.start(SHOP, 2, MEMBER)
+        scene.succeeds("promote", SHOP)
+        scene.start(WALLETS, 2, MEMBER)
+        assert "gateway windows would not read Paid" in scene.refusal("promote", WALLETS)
+        assert scene.site.run("schema", "forget", "windows").code == 0
+        assert scene.ground.run(3.0, lambda: narrow.state is not GatewayState.CANARY)
+
+    play(story)
+
+
+def test_a_promotion_that_drops_a_handler_needs_consent():
+    class Deaf(Image):
+        source = FIRST.source.replace("    @handles(Settled)\n", "")
+
+    def story(scene):
+        scene.start(WALLETS, 2, Deaf(build=2))
+        assert "future messages of type Settled" in scene.refusal("promote", WALLETS, "--max-differences", 9)
+
+    play(story)
