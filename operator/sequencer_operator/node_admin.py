@@ -236,10 +236,10 @@ class NodeAdmin:
             return None
 
     async def read_role(self, address: str) -> tuple[bool | None, str, str]:
-        """Ask a gateway for the fields `is_active`, `waits_for` and `port_trouble` of `PodFacts`.
+        """Ask a pod for the fields `is_active`, `waits_for` and `port_trouble` of `PodFacts`.
 
         Args:
-            address: Endpoint of the gateway's metrics, as host:port.
+            address: Endpoint of its metrics, as host:port.
         """
         found = await self._get(f"{address}/role", {}) or {}
         is_active = found.get("is_active")

@@ -119,7 +119,9 @@ async def observe_service(
             *(_with_roles(admin, one, addresses) for one in (facts.pods, facts.canary_pods))
         )
         facts = replace(facts, pods=pods, canary_pods=extra)
-    elif spec.kind is ServiceKind.READER:
+    else:
+        facts = replace(facts, pods=await _with_waits(admin, facts.pods, addresses))
+    if spec.kind is ServiceKind.READER:
         facts = _with_holder(facts)
     own = service_identity(name)
     if cluster is not None and identity is not None and (tls := pod_tls(cluster.spec.tls, identity)):
@@ -251,6 +253,19 @@ async def _with_roles(
             return pod
         is_active, waits_for, port_trouble = await admin.read_role(addresses[pod.name])
         return replace(pod, is_active=is_active, waits_for=waits_for, port_trouble=port_trouble)
+
+    return tuple(await asyncio.gather(*map(look, pods)))
+
+
+async def _with_waits(
+    admin: NodeAdmin, pods: tuple[PodFacts, ...], addresses: dict[str, str]
+) -> tuple[PodFacts, ...]:
+    """Ask the pods that run, but are not ready, whether their code waits for another program."""
+
+    async def look(pod: PodFacts) -> PodFacts:
+        if pod.is_ready or pod.trouble or pod.is_deleting or not addresses[pod.name]:
+            return pod
+        return replace(pod, waits_for=(await admin.read_role(addresses[pod.name]))[1])
 
     return tuple(await asyncio.gather(*map(look, pods)))
 

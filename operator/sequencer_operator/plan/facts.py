@@ -144,7 +144,7 @@ class PodFacts:
     is_active: bool | None = None
     """Whether it is the active gateway or reader; None if it does not say so, as gateways of the first release."""
     waits_for: str = ""
-    """What a new version of a gateway still needs before it may get the role, in its own words; otherwise empty."""
+    """What its new code still needs before it may answer or get the role, in its own words; otherwise empty."""
     port_trouble: str = ""
     """Why clients cannot reach a gateway at the port of its resource, in its own words; otherwise empty."""
     killed: str = ""

@@ -26,6 +26,8 @@ class Gap(NamedTuple):
     message: str
     needs_person: bool = True
     """Whether it stays until somebody acts. An object or a node that may be on its way does not need a person."""
+    is_cause: bool = False
+    """Whether it is the reason why pods are not ready."""
 
 
 def with_progress(
@@ -48,6 +50,8 @@ def with_progress(
         obstacle = Gap("Paused", f"{said} The operator makes no changes while spec.paused is true.")
     if ready.holds:
         ready = Claim("Ready", False, BLOCKED if obstacle else UPDATING, (obstacle or found[0]).message)
+    elif (cause := next((one for one in found if one.is_cause), None)) is not None:
+        ready = Claim("Ready", False, cause.reason, cause.message)
     if obstacle is not None and facts.status.observed_generation == facts.owner.generation:
         progress = Claim(STALLED, True, obstacle.reason, obstacle.message)
     else:

@@ -102,6 +102,15 @@ def test_an_image_that_does_not_exist_fails_the_release_and_its_correction_does_
     assert seen(of(till)) == (DONE, {"Ready", "Available"})
 
 
+def test_code_that_waits_for_another_program_says_so_and_is_in_progress():
+    facts = Till().settle().facts()
+    waiting = replace(facts.pods[-1], is_ready=False, waits_for="Deploy service shop first.")
+    status = judge_service(replace(facts, pods=(*facts.pods[:-1], waiting)))
+    ready = said(status, "Ready")
+    assert (seen(status)[0], ready.reason) == (BUSY, "Conflict")
+    assert ready.message == f"{waiting.name}: {waiting.waits_for}"
+
+
 def test_a_canary_is_ready_only_once_it_passes():
     till = Till()
     till.verdict = {"unmet": ("it has compared too few messages",)}

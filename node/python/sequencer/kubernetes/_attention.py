@@ -185,6 +185,8 @@ def _for_cluster(cluster: Cluster, condition: Condition) -> str:
             return f"kubectl describe seq {name}"
         case "QuorumLost", "DataLost" if cluster.spec.backup is not None:
             return f"kubectl sequencer backup status --cluster {name}"
+        case _, "BackupFound":
+            return f"kubectl edit seq {name}"
         case (("Ready" | "QuorumLost" | "Available"), reason):
             sick = [member for member in cluster.status.members if not member.healthy]
             # A member that answers only suffers from the others.

@@ -41,6 +41,10 @@ def service_gaps(
     # A change may be the way out of a halt. One that cannot end is reported as a failing pod, or as a gap of its own.
     if not ready.holds and (_cannot_start(active) or (ready.reason in _HALTS and not is_changing)):
         yield Gap(ready.reason, ready.message)
+    for pod in _current(active) if facts.spec.kind is not ServiceKind.GATEWAY else ():
+        if pod.waits_for:
+            # The other program may be part of the same release.
+            yield Gap("Conflict", f"{pod.name}: {pod.waits_for}", needs_person=False, is_cause=True)
     if of_version is not None:
         yield of_version
 
