@@ -159,7 +159,7 @@ MUTATIONS = {
     ),
     # The service stops, and stays down.
     "pending-timer-is-dropped-silently": _mutation(
-        5,
+        15,
         "(renamed|new) timer",
         (f"{_MACHINE}._transfer:_continue_timers", "timer.name != START", "False"),
     ),
