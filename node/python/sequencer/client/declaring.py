@@ -15,25 +15,30 @@ _AGAIN_S: Final = 10.0
 _CHECK_EVERY_S: Final = 1.0
 
 
+async def catalogue_pages(client: Client) -> list[dict[str, Any]]:
+    """Return the leader's answers with the whole catalogue; none from a release without one."""
+    pages: list[dict[str, Any]] = []
+    while not pages or pages[-1]["next"] is not None:
+        page = await client._facts().lookup("catalogue", str(pages[-1]["next"] if pages else 0))
+        if page is None:
+            return []
+        pages.append(page)
+    return pages
+
+
 async def contract_trouble(client: Client, part: Part) -> str:
     """Return why changed code may not replace the code in the catalogue now, and the next step; empty if it may.
 
     A new program replaces nothing that works, so it passes. So does each one to which the leader refuses the catalogue.
     """
-    pages: list[dict[str, Any]] = []
-    while not pages or pages[-1]["next"] is not None:
-        try:
-            async with asyncio.timeout(_AGAIN_S):
-                page = await client._facts().lookup("catalogue", str(pages[-1]["next"] if pages else 0))
-        except TimeoutError:
-            why = client._facts().describe()
-            return f"This code of {part} cannot be checked yet: the cluster does not answer ({why})."
-        except RejectedError:
-            page = None
-        if page is None:
-            return ""
-        pages.append(page)
-    catalogue = read_pages(pages)
+    try:
+        async with asyncio.timeout(_AGAIN_S):
+            catalogue = read_pages(await catalogue_pages(client))
+    except TimeoutError:
+        why = client._facts().describe()
+        return f"This code of {part} cannot be checked yet: the cluster does not answer ({why})."
+    except RejectedError:
+        return ""
     if not deployed_as(part, catalogue).entries:
         return ""
     # Nobody could tell such a program that a service without a declaration is ready.

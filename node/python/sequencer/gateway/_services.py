@@ -10,6 +10,7 @@ from typing import Any, NamedTuple, Protocol
 
 from sequencer.catalogue.values import Use
 from sequencer.client import Client
+from sequencer.client.declaring import catalogue_pages
 from sequencer.types import service_id
 
 
@@ -84,13 +85,8 @@ class LeaderServices:
 
     async def traffic(self) -> dict[int, Traffic]:
         """Read the catalogue, without its forms: parsing them would delay the gateway's clients."""
-        pages: list[dict[str, Any]] = []
-        while not pages or pages[-1]["next"] is not None:
-            page = await self._client._facts().lookup("catalogue", str(pages[-1]["next"] if pages else 0))
-            if page is None:
-                return {}
-            pages.append(page)
-        return traffic_in(pages)
+        pages = await catalogue_pages(self._client)
+        return traffic_in(pages) if pages else {}
 
     async def has_halted(self, service: int) -> bool:
         """Ask the leader."""
