@@ -43,6 +43,7 @@ class Sent(Struct, frozen=True):
 
 class Cash(StateMachine):
     cents: int
+    refunded_cents: int = 0
     def __init__(self):
         self.cents = 0
     @handles(Pay)
@@ -215,7 +216,8 @@ def test_an_output_that_is_chosen_at_run_time_is_checked(project):
     [
         ([("# paid", "\n    fee: int = 0")], ["needs_version"], []),
         ([("self.cents = 0", "self.cents = self.fees = 0")], ["needs_version"], []),
-        ([("cents: int", "cents: int | None")], [], ["state_untried"]),
+        ([(" cents: int", " cents: int | None")], [], ["state_untried"]),
+        ([("refunded_cents: int = 0", "returned_cents: int = 0")], [], ["state_untried"]),
         (
             [("self.cents = 0", "self.cents = self.fees = 0"), ("# paid", "\n    fee: int = 0"), RAISED],
             [],

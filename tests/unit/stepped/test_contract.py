@@ -253,6 +253,8 @@ def test_a_gateway_whose_code_reads_less_stays_out_of_its_group():
         assert "gateway windows would not read Paid" in scene.refusal("promote", WALLETS)
         assert scene.site.run("schema", "forget", "windows").code == 0
         assert scene.ground.run(3.0, lambda: narrow.state is not GatewayState.CANARY)
+        scene.ground.run(4.0)
+        scene.succeeds("promote", WALLETS)
 
     play(story)
 

@@ -64,7 +64,11 @@ class Conflict(Struct, frozen=True, kw_only=True):
         if self.is_assumed:
             return f"Make sure that the code of {self.other} is ready for this: it declares no messages."
         if self.other == self.reader:
-            return f"Deploy {self.reader} first, with code that reads the new {self.message}."
+            kind, _, name = self.reader.partition(" ")
+            gone = (
+                "" if kind == "service" else f" If it is gone for good, run `sequencer schema forget {name}`."
+            )
+            return f"Deploy {self.reader} first, with code that reads the new {self.message}.{gone}"
         return f"Deploy {self.sender} first, with code that sends {self.message} in a form that both read."
 
     @property

@@ -108,6 +108,8 @@ def _print_plan(found: "Plan") -> None:
         _print_problems("No revert without loss", found.revert.problems, "yellow")
     elif found.revert is not None:
         _print_course("Order of a revert", found.revert, programs, is_revert=True)
+        if any(turn.waits for turn in found.revert.turns):
+            print_text("  Revert each consumer only after it has passed the last message in a new form.")
     _print_problems(f"Cannot take over ({', '.join(found.release.stuck)})", found.release.problems, "red")
     _print_problems("Breaks", found.breaks, "red")
     _print_problems("Could not be checked", found.unchecked, "red")

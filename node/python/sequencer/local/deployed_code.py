@@ -9,7 +9,7 @@ import sys
 import tempfile
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -18,9 +18,13 @@ from sequencer.errors import ConfigError, FailedError, SequencerError
 from sequencer.local.manifests import load_list
 from sequencer.service.machine_loader import Machines, load_machines, python_machines
 from sequencer.state_machine import BadInputPolicy, Kernel
+from sequencer.state_machine._outline import describe
 
 if TYPE_CHECKING:
     from sequencer.replay import ServiceReplay
+
+IF_ASSIGNED: Final = " (if assigned)"
+"""End of the name of an attribute that a new state machine does not have yet."""
 
 
 class Backup(msgspec.Struct, frozen=True):
@@ -63,7 +67,14 @@ def state_types(machines: Machines) -> dict[str, str]:
     """Return the structure of each attribute and timer, by name; nothing for Rust. Raises as `Kernel`."""
     if not (classes := python_machines(machines)):
         return {}
-    return {name: one.type for name, one in Kernel(classes, service=1, version=1).attribute_facts().items()}
+    kernel = Kernel(classes, service=1, version=1)
+    types = {name: one.type for name, one in kernel.attribute_facts().items()}
+    # A class attribute becomes state only when a handler assigns it.
+    codecs = kernel._machines.codecs
+    declared = {
+        f"{one.cls._spec.name}.{name}": describe(one.shape(name)) for one in codecs for name in one.types
+    }
+    return types | {f"{name}{IF_ASSIGNED}": text for name, text in declared.items() if name not in types}
 
 
 def ask_deployed(

@@ -17,7 +17,7 @@ from sequencer.canary._rehearsal import rehearse_transfer
 from sequencer.catalogue.changes import Change, changes
 from sequencer.catalogue.values import Part, Use
 from sequencer.errors import SequencerError
-from sequencer.local.deployed_code import Backup, DeployedService, state_types
+from sequencer.local.deployed_code import IF_ASSIGNED, Backup, DeployedService, state_types
 from sequencer.service.machine_loader import load_machines, python_machines
 from sequencer.state_machine import Kernel
 from sequencer.state_machine._errors import UnfitSnapshotError
@@ -82,7 +82,10 @@ def plan_service(
 
 def _keep_version(found: ServicePlan, parts: tuple[Part, Part], backup: Backup | None) -> None:
     # A digest covers the names of all attributes, but only the pending timers.
-    attributes = [one.name for one in found.state or () if one.sign != "~" and ".timers(" not in one.name]
+    certain = [
+        one for one in found.state or () if ".timers(" not in one.name and not one.name.endswith(IF_ASSIGNED)
+    ]
+    attributes = [one.name for one in certain if one.sign != "~"]
     if outputs := ", ".join(_rewritten_outputs(*parts)):
         found.needs_version(f"it writes {outputs} in another form")
     elif attributes:

@@ -1,7 +1,8 @@
 """Compares the code of a replica with the catalogue, as long as some of it could become active.
 
 Once a second, the replica asks the leader for the catalogue without its declarations. It fetches these only if that
-answer has changed. A replica whose only code is active and checked asks nothing.
+answer has changed, or from time to time while it has a conflict. A replica whose only code is active and checked asks
+nothing.
 """
 
 import logging
@@ -19,6 +20,7 @@ from sequencer.verdict._values import ContractCheck
 
 _LOG = logging.getLogger(__name__)
 _EVERY_S: Final = 1.0
+_WHOLE_EVERY_S: Final = 3.0
 _AGAIN_S: Final = 0.1
 _BEHIND_ALL_PARTS: Final = 2**64 - 1
 _LISTED_MAX: Final = 32
@@ -43,7 +45,7 @@ class ContractChecks:
         self._pages: list[dict[str, Any]] | None = None
         """The pages so far; None while only the head is asked for."""
         self._tag: int | None = None
-        self._due_s = -math.inf
+        self._due_s = self._whole_s = -math.inf
 
     def turn(self, now_s: float, *, checked: int | None) -> None:
         """Keep the checks up to date. `checked` is the version that is active and needs none."""
@@ -52,6 +54,9 @@ class ContractChecks:
             self._versions, self._head, self._due_s = versions, None, -math.inf
             self.found = () if self._parts else None
         if versions and self._tag is None and now_s >= self._due_s:
+            if now_s >= self._whole_s and any(one.conflicts for one in self.found or ()):
+                # The head does not show that a program was removed from the catalogue.
+                self._head, self._whole_s = None, now_s + _WHOLE_EVERY_S
             self._pages = [] if self._head is None else None
             self._ask(0 if self._head is None else _BEHIND_ALL_PARTS)
 
