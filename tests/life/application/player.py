@@ -190,7 +190,7 @@ class Player:
             # It also fails if the reader obeys, and stops at the next message.
             self.site.run(*self._own_words(skips[0]))
             self.books.skip_row(health["status"]["problem_at"])
-        elif "may not take the role yet" in health["verdict"]["text"]:
+        elif health["state"] == "reader_absent" or "may not take the role yet" in health["verdict"]["text"]:
             self.site.start_reader(self.correct())
             if not self.ground.run(1.0, lambda: READER not in self._waiting()) and attempt:
                 self.site.run("schema", "forget", READER)
