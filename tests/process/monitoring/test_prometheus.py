@@ -27,7 +27,7 @@ from support.processes.services import ReplicaProcess
 DASHBOARDS = sorted((ALERTS.parent / "dashboards").glob("*.json"))
 PLACE = {"namespace": "trading", "sequencer_cluster": "main"}
 VARIABLES = {"$namespace": "trading", "$cluster": "main", "$__rate_interval": "10s"}
-ANY_REASON = re.compile(r',\s*reason\S?=\S?"[^"]*"')
+ANY_REASON = re.compile(r',\s*reason(?:=|!=|=~|!~)"[^"]*"')
 SELECTOR = re.compile(r"\bsequencer_\w+(?:\{[^}]*\})?")
 
 

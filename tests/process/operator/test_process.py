@@ -10,6 +10,7 @@ import signal
 from pathlib import Path
 
 import pytest
+from sequencer_operator.kube.lease import DURATION_S
 from support.operator.bank_code import REPORT
 from support.operator.stage import LEASE_S, WAIT_S, Stage, free_port, run, until
 
@@ -237,7 +238,8 @@ def test_fifty_clusters_in_little_memory(tmp_path: Path) -> None:
             # All but the first are paused, because their ports are already in use; the operator handles them all the
             # same.
             stage.add_cluster(f"c{number}", paused=number > 0)
-        operator = await stage.start()
+        # On a busy host, the first rounds take longer than the short Lease of the other tests.
+        operator = await stage.start(lease_s=DURATION_S)
         await until(
             lambda: all(stage.phase(f"c{number}") in {"Paused", "Forming"} for number in range(50)),
             "all were looked at",

@@ -238,14 +238,14 @@ class Stage:
             self.kube.run_pods()
             await asyncio.sleep(0.05)
 
-    async def start(self, listen: str = "") -> Operator:
+    async def start(self, listen: str = "", *, lease_s: float = LEASE_S) -> Operator:
         """Start an operator that listens on `listen`, or on a free port."""
         address = listen or f"127.0.0.1:{free_port()}"
         log = self.directory / f"operator-{len(self.started)}.log"
         with log.open("wb") as file:
             process = await asyncio.create_subprocess_exec(
                 *(sys.executable, "-m", "sequencer_operator", "run", "--namespace", "sequencer-system"),
-                *("--listen", address, "--lease-seconds", str(LEASE_S)),
+                *("--listen", address, "--lease-seconds", str(lease_s)),
                 stderr=file,
                 env={**os.environ, "KUBECONFIG": str(self.directory / "kubeconfig"), "NO_PROXY": "*"},
             )
