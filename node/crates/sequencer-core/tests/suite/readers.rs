@@ -159,6 +159,8 @@ fn a_reader_holds_the_log_from_its_cursor_unless_a_store_does_or_it_is_deleted()
     assert_eq!(desk.node.core.trim_limit(), (at[2], holder));
 
     assert_eq!(kind(order(&mut desk, OrderKind::Delete, Position(0))), "reader_active");
+    assert_eq!(kind(order(&mut desk, OrderKind::Retire, Position(0))), "not_finalized");
+    place(desk.get(Request::Finalize(ClusterVersion::STRICT)));
     assert_eq!(kind(order(&mut desk, OrderKind::Retire, Position(0))), "reader_active");
     stop(&mut desk);
     place(order(&mut desk, OrderKind::Retire, Position(0)));
