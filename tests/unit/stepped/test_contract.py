@@ -268,3 +268,19 @@ def test_a_promotion_that_drops_a_handler_needs_consent():
         assert "future messages of type Settled" in scene.refusal("promote", WALLETS, "--max-differences", 9)
 
     play(story)
+
+
+def test_a_reader_whose_check_gets_no_answer_reports_no_stop():
+    def story(scene):
+        scene.site.stop_reader()
+        scene.ground.cluster.pause_node()
+        scene.site.start_reader(FIRST)
+        scene.ground.run(10.5)
+        scene.ground.cluster.pause_node(is_paused=False)
+        states = set()
+        for _ in range(20):
+            scene.ground.run(0.1)
+            states |= {one.state for one in scene.ground.cluster.status().readers}
+        assert states == {"running"}
+
+    play(story)

@@ -13,6 +13,7 @@ from sequencer.errors import RejectedError, SequencerError
 _LOG = logging.getLogger(__name__)
 _AGAIN_S: Final = 10.0
 _CHECK_EVERY_S: Final = 1.0
+NO_ANSWER: Final = "This code cannot be checked yet, because the cluster does not answer"
 
 
 async def catalogue_pages(client: Client) -> list[dict[str, Any]]:
@@ -35,8 +36,7 @@ async def contract_trouble(client: Client, part: Part) -> str:
         async with asyncio.timeout(_AGAIN_S):
             catalogue = read_pages(await catalogue_pages(client))
     except TimeoutError:
-        why = client._facts().describe()
-        return f"This code of {part} cannot be checked yet: the cluster does not answer ({why})."
+        return f"{NO_ANSWER} ({client._facts().describe()})."
     except RejectedError:
         return ""
     if not deployed_as(part, catalogue).entries:

@@ -13,7 +13,7 @@ from sequencer._reader_records import READERS_CLUSTER_VERSION, reader_group
 from sequencer.catalogue.declaring import edge_part
 from sequencer.client import Client, Session
 from sequencer.client._facts import ReaderFacts
-from sequencer.client.declaring import declare, wait_for_contract
+from sequencer.client.declaring import NO_ANSWER, declare, wait_for_contract
 from sequencer.environment import SYSTEM
 from sequencer.errors import (
     ConfigError,
@@ -127,6 +127,8 @@ class ReaderHost:
     async def _report_wait(self, trouble: str) -> None:
         """If no instance runs, put into the log why this one waits. It gives the role up again at once."""
         self.waits_for = trouble
+        if trouble.startswith(NO_ANSWER):
+            return
         with contextlib.suppress(TimeoutError, TurnOver, RetryableError):
             async with asyncio.timeout(self.settings.timeout_s):
                 facts = await self._client._facts().reader(self.settings.name)
