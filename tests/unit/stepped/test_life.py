@@ -278,3 +278,8 @@ def test_the_oracle_imports_nothing_of_the_product():
             one for one in ast.parse(path.read_text()).body if isinstance(one, ast.Import | ast.ImportFrom)
         ]
         assert not any("sequencer" in ast.unparse(one) for one in imports)
+
+
+def test_a_replay_agrees_after_a_rollback_between_two_versions_that_halt_at_one_message():
+    outcome = search.play(9587151000163)
+    assert not outcome.broken, f"{outcome.story}\n{outcome.text}"

@@ -249,7 +249,11 @@ class Run:
         kernel, self._is_held = self.kernel, True
         self._take_outbox()
         last = None if self._last is None else self._last.last
-        following = self._scope.epochs.at(kernel.position)
+        # Versions that halt at the same input begin their epochs at one position, so only the export tells them apart.
+        epochs = self._scope.epochs
+        following = next((one for one in epochs.all if one.source == last), None) or epochs.at(
+            kernel.position
+        )
         if last is None or following is None or not last.record.digest or last.at < self._scope.compare_from:
             return
         try:
