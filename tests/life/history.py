@@ -389,6 +389,8 @@ class History(Player):
 
     def _follow(self, words):
         self.counts["advised commands"] += 1
+        # The operator may have switched since the last look, which changes the version that a rollback means.
+        self._check()
         versions = [one.version for one in (self.canary, *self.properties.line[-2:-1]) if one is not None]
         self.properties.wishes.update(versions)
         for _ in range(3):

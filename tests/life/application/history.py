@@ -104,7 +104,10 @@ class History(Player):
     def _would_show_a_rule(self):
         """Return whether the replicas of wallets check their code, against a log with a debit of their version."""
         self.read()
-        return self.ground.setting.checks_code and self.books.has_debit and self.active(WALLETS) == 1
+        setting = self.ground.setting
+        # A check that begins at a stored snapshot compares no debit in front of it.
+        is_checked = setting.checks_code and not setting.has_store
+        return is_checked and self.books.has_debit and self.active(WALLETS) == 1
 
     def _roll(self, service):
         """Restart one replica after the other with the newest image, for as long as they become ready."""
