@@ -26,6 +26,7 @@ _PAUSES_S = (0.1, 1.3, 3.0, 8.0)
 _HALTS = ("halted", "diverged", "reader_stopped")
 _ROUNDS_MAX = 8
 """Rounds of advice in a row that may fail to move a cent."""
+_REPAIRS_MAX = 150
 _CONSENTS = tuple(one for one in CONSENTS if one != "--may-lose")
 _FIRST = re.compile(r"Deploy (?:service|reader) (\w+) first")
 _CONFLICT = re.compile(r"--accept-conflict ('[^']+')")
@@ -165,6 +166,8 @@ class Player:
         while troubles := self.troubles():
             idle, before = (idle + 1 if before == self.books.duties else 0), dict(self.books.duties)
             require(idle < _ROUNDS_MAX, "advice works", f"{dict(self._waiting())} still wait: {troubles}")
+            # A promotion makes payments of its own, which look like progress.
+            require(tries.total() < _REPAIRS_MAX, "advice works", f"the repairs do not end: {troubles}")
             for name, health in troubles.items():
                 self.counts[f"halts: {health['state']}"] += 1
                 if name == READER:
