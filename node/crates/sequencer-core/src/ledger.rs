@@ -20,6 +20,7 @@ mod codec;
 mod groups;
 mod journal;
 mod readers;
+mod recent_outputs;
 mod records;
 mod retention;
 mod schemas;
@@ -37,6 +38,8 @@ pub(crate) use self::codec::{decode_snapshot, encode_snapshot};
 pub use self::groups::{GROUP_SESSIONS_MAX, Group};
 use self::journal::{Before, Journal};
 pub use self::readers::{READER_SKIPS_MAX, READERS_MAX, ReaderEntry};
+use self::recent_outputs::RecentOutputs;
+pub(crate) use self::recent_outputs::output_digest;
 pub(crate) use self::retention::bounded;
 pub use self::retention::{Holder, PINS_MAX, Pin, Retention};
 pub use self::schemas::SCHEMA_ID_MAX;
@@ -61,6 +64,7 @@ pub struct Ledger {
     pub(crate) schemas: Schemas,
     pub(crate) catalogue: catalogue::Catalogue,
     pub(crate) retention: Retention,
+    pub(crate) recent_outputs: RecentOutputs,
     /// `None` until the first membership frame: the voters are those of the configuration.
     members: Option<Box<Membership>>,
     /// End of the frame that holds the list.
@@ -90,6 +94,7 @@ impl Ledger {
             schemas: Schemas::default(),
             catalogue: BTreeMap::new(),
             retention: Retention::default(),
+            recent_outputs: RecentOutputs::default(),
             members: None,
             members_end: Position::START,
             members_version: 0,
@@ -114,7 +119,9 @@ impl Ledger {
                 Ok(())
             }
             FrameKind::Output => {
-                self.record_output(source_id, source_sequence, frame.fields.schema_id, cause, frame.at);
+                let FrameFields { schema_id, schema_version, .. } = frame.fields;
+                let digest = output_digest(cause, schema_id, schema_version, frame.payload);
+                self.record_output(source_id, source_sequence, schema_id, cause, frame.at, digest);
                 Ok(())
             }
             _ => self.apply_control(frame.at, frame.end(), &frame.fields, &frame.body()?),
@@ -135,8 +142,17 @@ impl Ledger {
     }
 
     #[inline]
-    pub(crate) fn record_output(&mut self, service: u32, k: u64, schema: u16, cause: Position, at: Position) {
+    pub(crate) fn record_output(
+        &mut self,
+        service: u32,
+        k: u64,
+        schema: u16,
+        cause: Position,
+        at: Position,
+        digest: u64,
+    ) {
         let Some(state) = self.services.get_mut(&service) else { return self.note_oddity() };
+        self.recent_outputs.note(service, state.current.epoch, k, digest);
         if k != state.last_k + 1 {
             // Only a bug leads here. Undoing it requires the whole service.
             let service_before = Box::new(state.clone());

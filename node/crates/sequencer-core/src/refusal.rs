@@ -112,6 +112,8 @@ pub enum Refusal {
     EpochNotOpen { service: u32, found: u32, current: u32 },
     #[error("service {service} sent output {found} of epoch {epoch}, but {expected} is next")]
     OutputGap { service: u32, epoch: u32, found: u64, expected: u64 },
+    #[error("the log has another output {k} in epoch {epoch} of service {service}; read it, and compare")]
+    OutputDiffers { service: u32, epoch: u32, k: u64 },
     #[error(
         "the cause {cause} is outside of epoch {epoch} of service {service}, which answers causes from {from} {}",
         until.map_or_else(|| "on".into(), |until| format!("to {until}"))
@@ -318,6 +320,7 @@ impl Refusal {
                 | Self::NotCommitted { .. }
                 | Self::BasisReplaced { .. }
                 | Self::SkipUnknown { .. }
+                | Self::OutputDiffers { .. }
                 | Self::SwitchPending { .. }
                 | Self::TrimHeld { .. }
                 | Self::ChangePending { .. }

@@ -10,7 +10,7 @@ use super::{Head, Ruling};
 use crate::core::Core;
 use crate::event::Now;
 use crate::leadership::VOTES_AHEAD_MAX;
-use crate::ledger::ServiceState;
+use crate::ledger::{ServiceState, output_digest};
 use crate::refusal::Refusal;
 use crate::reply::Outcome;
 use crate::request::{Output, OutputEnd, Progress};
@@ -53,7 +53,9 @@ impl Core {
     ) -> Ruling {
         let service = output.service;
         let state = self.ledger.services.get(&service).ok_or(Refusal::UnknownService { service })?;
+        let digest = output_digest(output.cause, output.schema_id, output.schema_version, output.payload);
         if let Some(repeat) = check_order(state, service, output.epoch, output.k)? {
+            self.check_repeat(output, digest)?;
             return Ok(repeat);
         }
         // A version that was passed over may still end its epoch without an output.
@@ -88,11 +90,23 @@ impl Core {
             }
         }
         let (at, timestamp_ns) = self.append(&head, payload, now);
-        self.ledger.record_output(service, k, output.schema_id, output.cause, at);
+        self.ledger.record_output(service, k, output.schema_id, output.cause, at, digest);
         if needed > 1 {
             self.admit_kept(service, now);
         }
         Ok(Outcome::Admitted { at, timestamp_ns })
+    }
+
+    /// Invariant: a replica that has lost the race for an output with another result adds nothing behind it.
+    ///
+    /// It would give an input a second answer before it reads the first one. A refusal drops all that it sends until it begins again, with the same output.
+    #[inline]
+    fn check_repeat(&self, output: &Output<'_>, digest: u64) -> Result<(), Refusal> {
+        let Output { service, epoch, k, .. } = *output;
+        match self.ledger.recent_outputs.digest(service, epoch, k) {
+            Some(logged) if logged != digest => Err(Refusal::OutputDiffers { service, epoch, k }),
+            _ => Ok(()),
+        }
     }
 
     /// Invariant: no input has outputs of one schema from two services, however often the schema changes its owner.
@@ -131,7 +145,9 @@ impl Core {
                 }
             } else {
                 let (at, _) = self.append(&kept.head, &kept.payload, now);
-                self.ledger.record_output(service, k, kept.head.schema_id, cause, at);
+                let Head { schema_id, schema_version, .. } = kept.head;
+                let digest = output_digest(cause, schema_id, schema_version, &kept.payload);
+                self.ledger.record_output(service, k, schema_id, cause, at, digest);
             }
         }
     }

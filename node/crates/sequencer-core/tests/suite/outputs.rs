@@ -43,6 +43,23 @@ fn outputs_are_admitted_in_order_from_whoever_is_first() {
 }
 
 #[test]
+fn a_repeat_with_another_result_is_refused() {
+    let (mut desk, input) = serving(1);
+    let later = desk.send(1, 1, 2);
+    let first = Output { payload: b"skipped", ..output(7, 1, 1, input) };
+    at(desk.get(Request::Output(first)));
+    for other in [
+        Output { payload: b"booked", ..first },
+        Output { cause: later, ..first },
+        Output { schema_id: first.schema_id + 1, ..first },
+        Output { schema_version: first.schema_version + 1, ..first },
+    ] {
+        let refusal = Refusal::OutputDiffers { service: 7, epoch: 1, k: 1 };
+        assert_eq!(desk.get(Request::Output(Output { replica: 2, ..other })), Err(refusal));
+    }
+}
+
+#[test]
 fn where_replicas_must_agree_a_different_one_does_not_count_and_early_ones_wait() {
     let (mut desk, input) = serving(2);
     let from = |k, replica, payload: &'static [u8]| {
