@@ -84,8 +84,9 @@ def stage(tmp_path, capsys):
 def test_a_person_finds_a_stopped_reader_and_repairs_rebuilds_and_deletes_it(stage, monkeypatch):
     assert "knows no reader" in stage.say("reader", "list")
     assert "knows no reader journal" in stage.say("reader", "retry", "journal", code=1)
-    for number in (2, 3):
-        (stage.state / f"broken-{number}").touch()
+    (stage.state / "broken-2").touch()
+    # The reader reports its state while it handles the message behind the skip.
+    (stage.state / "broken-3").write_text("1")
     _, second, third, fourth = stage.publish(1, 2, 3, 4)
 
     with stage.reading():

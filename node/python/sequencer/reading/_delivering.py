@@ -133,7 +133,8 @@ class Deliverer:
             async with turn.busy:
                 checkpoint = await self._deliver(turn, checkpoint, inputs, anchor)
                 turn.advance(checkpoint.position, checkpoint.to_text().encode())
-                if inputs:
+                # Only an effect shows that the trouble is over: the message behind a skipped one may fail too.
+                if any(one[AT] not in turn.facts.skips for one in inputs):
                     turn.recover()
             turn.counts["messages"] += len(inputs)
             backlog.drop(len(inputs))
