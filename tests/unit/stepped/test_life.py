@@ -18,6 +18,9 @@ def history(words, **setting):
 HALTING = "deploy:halting, promote:insist"
 HALTED = f"{HALTING}, traffic:poison"
 ONCE_FAILED = {
+    "a first replica does not read the registration of its schemas, which is trimmed": history(
+        "traffic", seed=12302209300017, replicas=2, agree=2, is_replayed=True, start="announced"
+    ),
     "a canary with --previous directly behind a switch in process": history(
         "deploy:fee, promote:insist, deploy:equal, promote:insist", previous=1
     ),

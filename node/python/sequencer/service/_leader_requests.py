@@ -86,6 +86,8 @@ class LeaderRequests:
         self._progress: dict[int, Position] = {}
         self._not_before_s: dict[tuple[_Request, int], float] = {}
         self.schemas = schemas
+        self._wanted: dict[int, SchemaOwner] = {}
+        """Newest request for the registration of each schema."""
         self._registered_at: int | None = None
         self._page: dict[str, Any] | None = None
         self.is_reported = self.is_report_new = False
@@ -273,6 +275,9 @@ class LeaderRequests:
         elif refusal is None:
             if asked is _Request.REPORT:
                 self.is_reported, self.is_report_new = True, reply.get("outcome") == "admitted"
+            if asked is _Request.SCHEMA and reply.get("outcome") != "admitted":
+                # No frame will follow, and a trim may have taken the first one.
+                self.schemas.setdefault(which, self._wanted[which])
             # The registration appears in the log in a moment, unless it was lost with its leader.
             self._not_before_s[key] = now_s + _ASK_AGAIN_S
         elif reply.get("is_retryable") or (asked is _Request.SCHEMA and refusal in _SWITCHING):
@@ -301,6 +306,8 @@ class LeaderRequests:
     def _register_schema(
         self, schema_id: int, version: int, kind: OwnerKind, owner: int, now_s: float, epoch: int = 0
     ) -> None:
+        if now_s >= self._not_before_s.get((_Request.SCHEMA, schema_id), 0.0):
+            self._wanted[schema_id] = SchemaOwner(version, kind, owner)
         body = schema_body(schema_id=schema_id, version=version, owner_kind=kind, owner=owner)
         self._ask(
             (_Request.SCHEMA, schema_id),
