@@ -29,6 +29,7 @@ _ROUNDS_MAX = 8
 _REPAIRS_MAX = 150
 _CONSENTS = tuple(one for one in CONSENTS if one != "--may-lose")
 _FIRST = re.compile(r"Deploy (?:service|reader) (\w+) first")
+_MIGRATE = "Convert attributes in a method marked with `@migrates`"
 _CONFLICT = re.compile(r"--accept-conflict ('[^']+')")
 
 
@@ -214,10 +215,15 @@ class Player:
         if attempt >= 2 and attempt % 2 == 0:
             ways = [way for way in ways if "promote" in way[-1]] or ways
         for words in dice.choice(ways):
-            self._follow(name, health["version"], self._own_words(words), attempt)
+            self._follow(
+                name, health["version"], self._own_words(words), attempt, "without --check-code" in text
+            )
+        waiting = [
+            n for one in health["warnings"] if one["code"] == "code_waits" for n in one["facts"]["replicas"]
+        ]
         # A supervisor restarts the replicas that have ended, and the administrator tries the images of their version.
         for unit in self.site.of(name, self.active(name)):
-            if not unit.process.is_running or unit.process.host.contract.trouble:
+            if not unit.process.is_running or unit.number in waiting:
                 unit.process.kill()
                 unit.image = self._image_of(name, unit.version, attempt)
                 self.site.start(unit)
@@ -229,7 +235,7 @@ class Player:
             images = list(dict.fromkeys([*images, replace(images[-1], form="both")]))
         return images[attempt % len(images)]
 
-    def _follow(self, service, active, words, attempt):
+    def _follow(self, service, active, words, attempt, is_trusted):
         self.counts[f"advice: {' '.join(words[1 : 2 + (words[1] == 'canary')])}"] += 1
         if "MODULE:CLASS" not in words:
             is_excused = "--may-lose" in words and len(self.site.images[service, active]) > 1
@@ -243,7 +249,7 @@ class Player:
             self.site.remove(service, version)
             image = self.correct().continuing(service, active, self.site.images[service, active][-1])
         words = shell.without(words[1:], "--name", "--version", "--replica")
-        self.site.install(Unit(service, version, number, image, words))
+        self.site.install(Unit(service, version, number, image, words, is_trusted=is_trusted))
         # The status names one replica, and a version needs all of them.
         for more in range(1, self.site.count(service) if "start" in words else 0):
             self.site.install(Unit(service, version, 100 * version + more, image, words))
@@ -261,6 +267,8 @@ class Player:
             if not result.is_refused:
                 return result.code == 0
             said = " ".join(result.text.split())
+            if is_repair and "promote" in words and _MIGRATE in said:
+                self._add_migration(words[3], int(shell.option(words, "--version")))
             if is_repair and pause_s < 0.1:
                 for program in dict.fromkeys(_FIRST.findall(said)):
                     self._go_first(program)
@@ -278,6 +286,14 @@ class Player:
             words = next((one for one in quoted if words[1] == "skip" and one[:3] == words[:3]), words)
             words = [*words, *(one for one in _CONSENTS if one in result.text and one not in words)]
         return False
+
+    def _add_migration(self, service, version):
+        """Several images have run as the active version, and the developer has taken the wrong one for its state."""
+        for unit in self.site.of(service, version):
+            if not unit.image.migration[0]:
+                unit.process.kill()
+                unit.image = replace(unit.image, migration=(service, self.active(service)))
+                self.site.start(unit)
 
     def _go_first(self, program):
         self.counts["advice: deploy first"] += 1

@@ -46,6 +46,7 @@ class Unit:
     image: Image
     words: list
     process: Any = None
+    is_trusted: bool = False
 
     @property
     def name(self):
@@ -124,7 +125,7 @@ class Site:
         words += ["--replicas", self.count(unit.service)] * ("--replicas" not in words)
         words += ["--tick", 1, "--state", self.state(unit)]
         words += ["--client-schema", PAY] * (unit.service != SHOP)
-        words += ["--check-code"] * self._setting.checks_code
+        words += ["--check-code"] * (self._setting.checks_code and not unit.is_trusted)
         words += ["--store", ground.store] * bool(ground.store)
         words = ["sequencer", "service", *map(str, words), *ground.flags]
         unit.process = ground.start_in(module_of(unit.image), machine, unit.name, words, [unit.image.digest])

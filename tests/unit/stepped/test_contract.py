@@ -185,6 +185,11 @@ def test_changed_code_under_the_same_version_takes_over_in_the_order_of_the_refu
     def story(scene):
         scene.restart_all(WALLETS, MEMBER)
         assert not scene.is_ready(WALLETS, 3.0)
+        said = " ".join(scene.site.run("status").text.split())
+        assert (
+            "may not answer yet (10), because" in said and " first, with code that reads the new Paid" in said
+        )
+        assert scene.site.status()[WALLETS]["state"] == "down"
         for service in (SHOP, AUDIT):
             scene.restart_all(service, MEMBER)
             assert scene.is_ready(service, 5.0)

@@ -24,6 +24,26 @@ def test_a_changed_rule_does_not_answer_from_an_empty_disk_behind_a_stored_snaps
     assert not outcome.counts[f"excused: {oracle.CHANGED_RULE}"]
 
 
+def test_two_builds_of_one_version_give_a_message_one_answer():
+    steps = parse(
+        "pay:burst#1631, restart_node#64110, release:invalid output+forgotten#11958, pay:rare#14954, "
+        "release:wider bound+forgotten#1637, upgrade_client, pay:long#40612"
+    )
+    outcome = search.play_steps(Setting(900716, replicas=2), steps)
+    assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
+
+
+def test_code_that_breaks_the_contract_does_not_pass_its_check_at_a_halt():
+    steps = parse(
+        "pay#47393, jump, pay:long#56477, release:member+forgotten#7902, upgrade_client, pay:newest#48626, "
+        "repair#32557, lose_disk:wallets#64231"
+    )
+    setting = Setting(900333, replicas=2, checks_code=True, first_edit="narrower output")
+    outcome = search.play_steps(setting._replace(frames_per_event=(None, 1, 3)), steps)
+    assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
+    assert "Keep reading Pay" not in outcome.story
+
+
 def books_after(*outputs, excuse="", sent=(("cents", 100),)):
     books = Books()
     books.payments[1], books.excuses, books.is_faulty = Payment(1, 100), {excuse}, True

@@ -31,7 +31,7 @@ from sequencer.verdict.service_facts import (
     step,
     trusted_replicas,
 )
-from sequencer.verdict.unhandled import find_warnings, halted_timer
+from sequencer.verdict.unhandled import find_waiting_code, find_warnings, halted_timer
 
 State = Literal["up", "switching", "halted", "diverged", "down", "unknown"]
 _HANGS_S: Final = 10.0
@@ -212,6 +212,8 @@ def _find_trouble(
                 f"with one batch of inputs: {silent}. The verdict in `sequencer status` says which."
             )
         case = "Unless it names a handler, start one" if silent else "Start one"
+        if not silent and find_waiting_code(service) is not None:
+            case = "To accept the conflict below, start one without --check-code"
         if (
             (start := service.start)
             and start.has_history

@@ -84,11 +84,12 @@ class CodeAcceptance:
         if kernel.position == self._follower.extent.cut_at and (found := kernel.measure()) is not None:
             self._own[found.applied] = found
 
-    def turn(self, mode: Mode, now_s: float, *, has_caught_up: bool, term: int) -> None:
+    def turn(self, mode: Mode, now_s: float, *, has_caught_up: bool, is_permitted: bool, term: int) -> None:
         """Take the next step for a replica that has read the whole log, and accept its code if none is left.
 
         Args:
             has_caught_up: Whether nothing but the check keeps the replica from being ready.
+            is_permitted: Whether the code keeps the contract. Halted code needs that too: it answers behind a skip.
 
         Raises:
             DivergenceError: The state differs from a digest in the log.
@@ -99,7 +100,7 @@ class CodeAcceptance:
         if needs_proof and not (snapshots.is_of_own_build or follower.extent.is_enough(follower.origin)):
             follower.restart(Restart(follower.extent.widen(follower.origin)))
             return
-        if not self._has_reproduced(mode, has_caught_up=has_caught_up):
+        if not (is_permitted and self._has_reproduced(mode, has_caught_up=has_caught_up)):
             return
         if needs_proof:
             self._note_marker(now_s)

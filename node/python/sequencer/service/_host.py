@@ -321,7 +321,7 @@ class Host(ReplicaView):
             self._reports.stand_by(self.epoch, self.position)
         if self.snapshots.code.is_new and reader.has_read_all:
             self._acceptance.turn(
-                mode, now_s, has_caught_up=self._has_caught_up and is_permitted, term=self.term
+                mode, now_s, has_caught_up=self._has_caught_up, is_permitted=is_permitted, term=self.term
             )
             mode = self.mode
         self._readiness.turn(self._observe(mode), now_s)
@@ -590,7 +590,9 @@ class Host(ReplicaView):
     def _report(self, mode: Mode, now_s: float) -> None:
         """Keep the offer, the report of a stop, and the report for verdicts up to date."""
         kernel, has_read_all = self.kernel, self.reader.has_read_all
-        self._reports.offer(kernel, mode, has_read_all=has_read_all, metrics_port=self.metrics_port)
+        # Code that waits for another program shows itself in the status.
+        is_settled = has_read_all and (mode is not Mode.CHECKING or bool(self.contract.trouble))
+        self._reports.offer(kernel, is_settled=is_settled, metrics_port=self.metrics_port)
         if kernel.stopped is not None and has_read_all:
             self._follower.stops.report(kernel, kernel.stopped)
         if (offered := self._reports.offered) is not None:

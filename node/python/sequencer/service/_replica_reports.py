@@ -66,7 +66,7 @@ class ReplicaReports:
             # Without its findings, a canary passes no verdict.
             problem = f"the report of its canary has {len(data)} bytes, more than the leader takes"
             data = msgspec.json.encode(msgspec.structs.replace(report, canary=None, problem=problem))
-        self._native.report(data, is_standby=host.is_standby)
+        self._native.report(data, is_standby=host.is_standby or mode is Mode.CHECKING)
 
     def _make(self, mode: Mode, canary: CanaryReport | None, now_s: float) -> ReplicaReport:
         host, halt = self._host, self._host.halt

@@ -59,14 +59,13 @@ class StatusReports:
         """Note that the replica has applied an input that is neither a tick nor progress."""
         self._idle_since_s = now_s
 
-    def offer(
-        self, kernel: Kernel | NativeKernel, mode: Mode, *, has_read_all: bool, metrics_port: int
-    ) -> None:
+    def offer(self, kernel: Kernel | NativeKernel, *, is_settled: bool, metrics_port: int) -> None:
         """Offer the leader to answer queries, in the name of the version in the log.
 
-        The leader counts a replica with an offer as working. So the first offer waits until the replica has caught up.
+        The leader counts a replica with an offer as working, unless its report says that it stands by. So the first
+        offer waits until the replica has caught up, and knows which of both it does.
         """
-        if self.offered is None and (mode is Mode.CHECKING or not has_read_all):
+        if self.offered is None and not is_settled:
             return
         number = self._settings.version
         if isinstance(kernel, Kernel) and not kernel.is_observer:

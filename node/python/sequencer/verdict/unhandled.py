@@ -77,8 +77,28 @@ def find_warnings(service: ServiceStatus) -> list[Problem]:
         _describe(service, "inputs_dropped", (one.dropped for one in (*active, *earlier))),
         _describe(service, "inputs_unhandled", (one.unhandled for one in active)),
         _describe_lenient(service),
+        find_waiting_code(service),
     ]
     return [one for one in found if one is not None]
+
+
+def find_waiting_code(service: ServiceStatus) -> Problem | None:
+    """Return why replicas with changed code of the active version may not answer; None if none waits."""
+    waiting = {
+        one.replica: check.conflicts[0]
+        for one in _reports(service)
+        if one.version == runner_of(service) and one.mode in ("checking", "check_stopped")
+        for check in one.contracts or ()
+        if check.version == service.version and check.conflicts
+    }
+    if not waiting:
+        return None
+    first, numbers = waiting[min(waiting)], sorted(waiting)
+    text = (
+        f"Service {service.name} has replicas with changed code that may not answer yet "
+        f"({', '.join(map(str, numbers))}), because {first.text}."
+    )
+    return Problem("code_waits", text, {"service": service.name, "replicas": numbers}, (Step(first.advice),))
 
 
 def _reports(service: ServiceStatus) -> list[ReplicaReport]:
