@@ -271,6 +271,17 @@ def test_the_backup_shows_what_the_code_does_to_results_and_state(project, store
     assert files == {one: one.stat().st_mtime_ns for top in (store, "..") for one in Path(top).rglob("*")}
 
 
+def test_the_variable_for_the_stores_names_a_backup_too(project, store, monkeypatch):
+    project.write(TILL, TILL_LIST)
+    Path("catalogue.json").write_text(
+        project.run("schema", "list", "--stored", "--store", store, "-o", "json")[1].out
+    )
+    project.edit(("pass", "fee = 1"))
+    assert project.plan()["ok"]
+    monkeypatch.setenv("SEQUENCER_STORE", str(store))
+    assert codes(project.plan()["breaks"]) == ["needs_version"]
+
+
 @pytest.mark.parametrize(
     ("words", "code", "says"),
     [

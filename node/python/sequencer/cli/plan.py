@@ -69,7 +69,7 @@ def plan(
     if not catalogue.parts:
         raise FailedError(f"Nothing can be planned, because the catalogue is empty. {catalogue.why_empty()}")
     backup, versions = None, {}
-    if stored or options.store:
+    if stored or options.selection.settings.stores:
         from sequencer.backup import BackupStores, only_cluster
 
         urls, cluster = stored_selection(options)
