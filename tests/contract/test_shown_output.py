@@ -11,8 +11,9 @@ from support.shown_output import PAGES, ROOT, blocks, difference, needs_guide
 
 BLOCKS = [block for page in PAGES for block in blocks(page)]
 ILLUSTRATIONS = {
-    "docs/guides/canary-on-kubernetes.md": 2,
+    "docs/guides/canary.md": 1,
     "docs/guides/kubectl.md": 2,
+    "docs/guides/roll-back.md": 1,
 }
 """Number of blocks in each page that no test compares. All of them need Kubernetes."""
 COMMAND = re.compile(r"(sequencer|kubectl|helm|docker|make|python3?|pip|export|curl|openssl)\b|#|--| ")

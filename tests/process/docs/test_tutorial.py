@@ -93,7 +93,7 @@ def test_a_replica_and_a_cluster_are_restored_as_it_is_printed(directory: Path) 
 
 def test_a_new_version_proves_itself_as_it_is_printed(directory: Path) -> None:
     with Guide("docs/guides/canary.md") as guide:
-        printed = guide.run("Try it", directory)
+        printed = guide.run("Without Kubernetes", directory)
     answers = [line for line in printed.splitlines() if line.startswith("Balance")]
     # Version 2 charges its fee for one deposit only, and the way back keeps the balance.
     expected = [f"Balance(account='ann', cents={cents})" for cents in (500, 600, 700, 799, 899)]

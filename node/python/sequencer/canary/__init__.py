@@ -2,7 +2,7 @@
 
 The trial runs in rounds. Each one converts the state that the active version has at a marker, runs the new code from
 there, and compares its outputs with those in the log. At the next marker, it compares the state and the answers to
-sampled queries. `docs/guides/canary-checks.md` describes what is compared.
+sampled queries. `docs/reference/versions.md` describes what is compared.
 
 The trial is pure, except for the clock that its caller passes. `sequencer.service` feeds it, and `sequencer.verdict`
 judges its reports.
