@@ -163,11 +163,16 @@ impl Ledger {
         }
         state.last_k = k;
         let last_cause = std::mem::replace(&mut state.last_cause, cause);
+        let last_digest = state.last_digest;
+        if self.version >= ClusterVersion::STRICT {
+            state.last_digest = digest;
+        }
         let (answered_by, answered_to) = self.schemas.answered(schema);
         if self.version >= ClusterVersion::STORES {
             self.schemas.set_answered(schema, (service, cause));
         }
-        self.journal.push(at, Before::Output { service, last_cause, schema, answered_by, answered_to });
+        self.journal
+            .push(at, Before::Output { service, last_cause, last_digest, schema, answered_by, answered_to });
     }
 
     #[cold]
@@ -253,6 +258,7 @@ impl Ledger {
                     switches: Vec::new(),
                     last_k: 0,
                     last_cause: Position::START,
+                    last_digest: 0,
                     progress: ServiceProgress::default(),
                     reports: Vec::new(),
                     skips: Vec::new(),

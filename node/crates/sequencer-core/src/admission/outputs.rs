@@ -55,7 +55,7 @@ impl Core {
         let state = self.ledger.services.get(&service).ok_or(Refusal::UnknownService { service })?;
         let digest = output_digest(output.cause, output.schema_id, output.schema_version, output.payload);
         if let Some(repeat) = check_order(state, service, output.epoch, output.k)? {
-            self.check_repeat(output, digest)?;
+            self.check_repeat(state, output, digest)?;
             return Ok(repeat);
         }
         // A version that was passed over may still end its epoch without an output.
@@ -101,9 +101,10 @@ impl Core {
     ///
     /// It would give an input a second answer before it reads the first one. A refusal drops all that it sends until it begins again, with the same output.
     #[inline]
-    fn check_repeat(&self, output: &Output<'_>, digest: u64) -> Result<(), Refusal> {
+    fn check_repeat(&self, state: &ServiceState, output: &Output<'_>, digest: u64) -> Result<(), Refusal> {
         let Output { service, epoch, k, .. } = *output;
-        match self.ledger.recent_outputs.digest(service, epoch, k) {
+        let last = (k == state.last_k && state.last_digest != 0).then_some(state.last_digest);
+        match last.or_else(|| self.ledger.recent_outputs.digest(service, epoch, k)) {
             Some(logged) if logged != digest => Err(Refusal::OutputDiffers { service, epoch, k }),
             _ => Ok(()),
         }

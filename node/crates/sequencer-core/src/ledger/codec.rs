@@ -383,6 +383,7 @@ fn take_service(reader: &mut Reader<'_>) -> Option<ServiceState> {
         switches,
         last_k,
         last_cause,
+        last_digest: 0,
         progress,
         reports,
         skips,

@@ -26,8 +26,15 @@ pub(crate) enum Before {
     Message { session: u32, replaced: Position },
     /// The whole session; `None` if it did not exist.
     Session { id: u32, next_id: u32, session: Option<Box<Session>> },
-    /// The cause of the service's previous output, and the sender and cause of the schema's.
-    Output { service: u32, last_cause: Position, schema: u16, answered_by: u32, answered_to: Position },
+    /// Cause and digest of the service's previous output, and the sender and cause of the schema's.
+    Output {
+        service: u32,
+        last_cause: Position,
+        last_digest: u64,
+        schema: u16,
+        answered_by: u32,
+        answered_to: Position,
+    },
     /// The whole service; `None` if it did not exist.
     Service { id: u32, service: Option<Box<ServiceState>> },
     /// The whole role group; `None` if it did not exist.

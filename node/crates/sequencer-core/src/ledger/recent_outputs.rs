@@ -1,6 +1,6 @@
 //! Digests of the newest outputs of each service, with which a leader compares their repeats.
 //!
-//! No snapshot has them, and nothing undoes them: an output that takes the place of a removed one overwrites its digest.
+//! A snapshot has only the last one, in the state of its service. Nothing undoes these: an output that takes the place of a removed one overwrites its digest.
 
 use std::collections::BTreeMap;
 use std::fmt;

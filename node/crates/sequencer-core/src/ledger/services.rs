@@ -63,6 +63,8 @@ pub struct ServiceState {
     pub last_k: u64,
     /// Cause of that output.
     pub last_cause: Position,
+    /// Digest of that output, if it was admitted since cluster version 5; otherwise 0.
+    pub last_digest: u64,
     /// The newest progress frame.
     pub progress: ServiceProgress,
     /// Epoch and replica of each divergence report, oldest first.
@@ -240,5 +242,6 @@ impl ServiceState {
         self.current = next;
         self.last_k = 0;
         self.last_cause = next.at;
+        self.last_digest = 0;
     }
 }

@@ -57,12 +57,13 @@ impl Ledger {
                 self.sessions.restore(id, session.map(|session| *session));
                 self.sessions.next_id = next_id;
             }
-            Before::Output { service, last_cause, schema, answered_by, answered_to } => {
+            Before::Output { service, last_cause, last_digest, schema, answered_by, answered_to } => {
                 self.schemas.set_answered(schema, (answered_by, answered_to));
                 let state =
                     self.services.get_mut(&service).expect("the service of an admitted output exists");
                 state.last_k -= 1;
                 state.last_cause = last_cause;
+                state.last_digest = last_digest;
             }
             Before::Service { id, service } => put_entry(&mut self.services, id, service),
             Before::Group { id, group } => put_entry(&mut self.groups, id, group),

@@ -97,3 +97,12 @@ fn behind_a_skip_only_replicas_that_name_it_are_heard() {
     let later = desk.send(1, 1, 2);
     admitted(desk.get(Request::Output(output(BANK, 1, 2, later))));
 }
+
+#[test]
+fn a_snapshot_keeps_the_digest_with_which_a_repeat_of_the_last_output_is_compared() {
+    let mut desk = serving(5, &[(1, 5)]);
+    let input = desk.send(1, 1, 1);
+    admitted(desk.get(Request::Output(output(BANK, 1, 1, input))));
+    assert_ne!(desk.node.core.ledger().service(BANK).map(|service| service.last_digest), Some(0));
+    assert_eq!(strict_epochs(&desk), [1]);
+}
