@@ -189,7 +189,8 @@ def test_changed_code_under_the_same_version_takes_over_in_the_order_of_the_refu
         assert (
             "may not answer yet (10), because" in said and " first, with code that reads the new Paid" in said
         )
-        assert scene.site.status()[WALLETS]["state"] == "down"
+        health = scene.site.status()[WALLETS]
+        assert health["state"] == "down" and " first, with code that reads" in health["why"]
         for service in (SHOP, AUDIT):
             scene.restart_all(service, MEMBER)
             assert scene.is_ready(service, 5.0)

@@ -44,6 +44,12 @@ def test_code_that_breaks_the_contract_does_not_pass_its_check_at_a_halt():
     assert "Keep reading Pay" not in outcome.story
 
 
+def test_the_status_advises_the_consent_if_the_only_agreeing_replica_has_stopped():
+    outcome = search.play(1200595, tells=True)
+    assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
+    assert "canary promote shop --version 2 --may-lose" in outcome.story
+
+
 def books_after(*outputs, excuse="", sent=(("cents", 100),)):
     books = Books()
     books.payments[1], books.excuses, books.is_faulty = Payment(1, 100), {excuse}, True

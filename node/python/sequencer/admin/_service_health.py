@@ -212,8 +212,9 @@ def _find_trouble(
                 f"with one batch of inputs: {silent}. The verdict in `sequencer status` says which."
             )
         case = "Unless it names a handler, start one" if silent else "Start one"
-        if not silent and find_waiting_code(service) is not None:
-            case = "To accept the conflict below, start one without --check-code"
+        if not silent and (waiting := find_waiting_code(service)) is not None:
+            why += f" Changed code waits for another program. {waiting.advice()}"
+            case = "Only if its reader may halt or skip that message, start one without --check-code"
         if (
             (start := service.start)
             and start.has_history
@@ -234,7 +235,9 @@ def _describe_divergence(service: ServiceStatus, active: list[ConnectedReplica],
     waiting = [one for one in active if one.reason.startswith(DISPUTED)]
     if waiting and not is_up:
         replicas = read_replicas(service) if isinstance(service, ServiceView) else ()
-        modes = {one.report.mode for one in replicas if one.is_active and one.report is not None}
+        # A replica that has stopped at an input exports no state, whether it agrees with the log or not.
+        reports = (one.report for one in replicas if one.is_active and one.report is not None)
+        modes = {one.mode for one in reports if one.halted_at is None}
         is_lossy = modes == {"contradicting"}
         why += " No replica computes the answers in the log again, so a switch needs consent." * is_lossy
         remedies = {
