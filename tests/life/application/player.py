@@ -30,6 +30,7 @@ _REPAIRS_MAX = 150
 _CONSENTS = tuple(one for one in CONSENTS if one != "--may-lose")
 _FIRST = re.compile(r"Deploy (?:service|reader) (\w+) first")
 _MIGRATE = "Convert attributes in a method marked with `@migrates`"
+_DEFAULT = re.compile(r"`Pay.cents` has another default than (\d+)")
 _CONFLICT = re.compile(r"--accept-conflict ('[^']+')")
 
 
@@ -267,8 +268,8 @@ class Player:
             if not result.is_refused:
                 return result.code == 0
             said = " ".join(result.text.split())
-            if is_repair and "promote" in words and _MIGRATE in said:
-                self._add_migration(words[3], int(shell.option(words, "--version")))
+            if is_repair and "promote" in words:
+                self._revise(words[3], int(shell.option(words, "--version")), said)
             if is_repair and pause_s < 0.1:
                 for program in dict.fromkeys(_FIRST.findall(said)):
                     self._go_first(program)
@@ -287,12 +288,17 @@ class Player:
             words = [*words, *(one for one in _CONSENTS if one in result.text and one not in words)]
         return False
 
-    def _add_migration(self, service, version):
-        """Several images have run as the active version, and the developer has taken the wrong one for its state."""
+    def _revise(self, service, version, refusal):
+        """Change the code of a canary as a refusal advises. Its developer has continued the wrong one of several images."""
         for unit in self.site.of(service, version):
-            if not unit.image.migration[0]:
+            image = unit.image
+            if _MIGRATE in refusal and not image.migration[0]:
+                image = replace(image, migration=(service, self.active(service)))
+            if default := _DEFAULT.search(refusal):
+                image = replace(image, default_cents=int(default[1]))
+            if image != unit.image:
                 unit.process.kill()
-                unit.image = replace(unit.image, migration=(service, self.active(service)))
+                unit.image = image
                 self.site.start(unit)
 
     def _go_first(self, program):
