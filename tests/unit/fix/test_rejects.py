@@ -115,6 +115,18 @@ def test_a_halted_service_gets_no_orders_until_it_continues():
         assert brief(acme.send(order("after"))) == [("after", None)]
 
 
+def test_the_halt_of_a_service_that_has_just_started_is_known_as_soon_as_any_other():
+    with kit() as fix:
+        acme = fix.log_on("acme")
+        fix.advance(0.25)
+        fix.log.start(Desk, bad_input=BadInputPolicy.SKIP)
+        assert brief(acme.send(order("first"))) == [("first", None)]
+        with pytest.raises(PoisonError):
+            fix.log.publish(Place("nobody", "poison", 0))
+        fix.advance(0.25)
+        assert brief(acme.send(order("during"))) == [("during", 4)]
+
+
 def test_a_halted_service_that_only_watches_keeps_no_order_out():
     with kit(Desk, Watcher) as fix:
         acme = fix.log_on("acme")

@@ -267,6 +267,7 @@ class Connection(asyncio.Protocol):
                 raise Refuse("The session is logging out. The message has no effect.", reason=NOT_AVAILABLE)
             translator = self._acceptor.translators[terms.mapping]
             result = translator.receive(message, terms.counterparty)
+            self._acceptor.halts.has_orders = True
             if result is None or isinstance(result, FixMessage):
                 replies = encode(result, self._dictionary)
             elif (blocked := self._acceptor.halts.blocked) and (

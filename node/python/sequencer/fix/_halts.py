@@ -27,12 +27,14 @@ class Halts:
 
     Attributes:
         blocked: Version of the mapping and schema id of each command that a halted service answers.
+        has_orders: Set by a connection for each order. Its service may have started since the last question.
     """
 
     def __init__(self, acceptor: "Acceptor") -> None:
         self._acceptor = acceptor
         self.blocked: frozenset[tuple[int, int]] = frozenset()
         self._answerers: dict[tuple[int, int], frozenset[int]] = {}
+        self.has_orders = False
         self._ask_ns = self._traffic_ns = 0
         self._asking: asyncio.Task[None] | None = None
 
@@ -54,7 +56,8 @@ class Halts:
     async def _ask(self, now_ns: int) -> None:
         services = self._acceptor.link._services
         with contextlib.suppress(SequencerError):
-            if now_ns >= self._traffic_ns:
+            has_orders, self.has_orders = self.has_orders, False
+            if now_ns >= self._traffic_ns or (has_orders and not all(self._answerers.values())):
                 self._traffic_ns = now_ns + _UNKNOWN_EVERY_NS
                 self._use(await services.traffic())
                 if all(self._answerers.values()):
