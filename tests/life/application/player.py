@@ -193,8 +193,8 @@ class Player:
         skips = [words for words in shell.quoted_commands(advice) if "skip" in words]
         if skips and attempt < 2 and dice.random() < 0.5:
             # It also fails if the reader obeys, and stops at the next message.
-            self.site.run(*self._own_words(skips[0]))
-            self.books.skip_row(health["status"]["problem_at"])
+            if "nothing is skipped" not in self.site.run(*self._own_words(skips[0])).text:
+                self.books.skip_row(health["status"]["problem_at"])
         elif health["state"] == "reader_absent" or "may not take the role yet" in health["verdict"]["text"]:
             self.site.start_reader(self.correct())
             if not self.ground.run(1.0, lambda: READER not in self._waiting()) and attempt:

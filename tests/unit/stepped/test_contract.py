@@ -128,6 +128,8 @@ def test_a_consent_names_the_message_and_both_programs():
         consent = "Paid from service wallets to service shop"
         assert consent in scene.refusal("promote", WALLETS)
         scene.succeeds("promote", WALLETS, "--accept-conflict", consent)
+        scene.ground.run(0.5)
+        assert "may not answer yet" not in str(scene.story)
 
     play(story)
 

@@ -577,9 +577,10 @@ class Host(ReplicaView):
         kernel = self.kernel
         is_active = isinstance(kernel, Kernel) and kernel.is_registered and kernel.is_in_charge
         active = kernel.acting.version if isinstance(kernel, Kernel) and is_active else None
+        is_new = self.snapshots.code.is_new
         if self.reader.has_read_all and self.term > 0:
-            self.contract.turn(now_s, checked=None if self.snapshots.code.is_new else active)
-        return active is None or self.contract.permits(active)
+            self.contract.turn(now_s, checked=None if is_new else active)
+        return active is None or not is_new or self.contract.permits(active)
 
     def _report_markers(self) -> None:
         """Report the digests at markers as soon as the mode allows it; uploads and canaries wait for them."""
