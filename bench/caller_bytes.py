@@ -38,14 +38,16 @@ def main() -> int:
 
 async def measure(leader: str, cluster: str, callers: int, calls: int) -> list[float]:
     """Return for each caller the bytes that it has received, divided by those of its answers."""
-    together = asyncio.Barrier(callers)
+    # On a busy host, one thread cannot finish all handshakes at once within their timeout.
+    together, opening = asyncio.Barrier(callers), asyncio.Semaphore(10)
 
     async def caller(number: int) -> float:
         relay = _Relay(leader)
         async with await asyncio.start_server(relay.accept, "127.0.0.1", 0) as server:
             address = f"via:127.0.0.1:{server.sockets[0].getsockname()[1]}"
             async with Client([address], cluster=cluster) as client:
-                session = await client.open_session(f"caller-{number}")
+                async with opening:
+                    session = await client.open_session(f"caller-{number}")
                 await together.wait()
                 for _ in range(calls):
                     await session.call(NAME, MESSAGE, EchoAnswer, timeout_s=60)
