@@ -25,7 +25,10 @@ MUTATIONS = {
         7, "rare|long", (f"{_CONTEXT}._learn", "Decoder(struct).decode", "len")
     ),
     "unread-output-is-passed": _mutation(
-        292, "release (field|narrower)", (f"{_MACHINE}._runner:Runner.wants_notice", "", "return True")
+        14,
+        "release (field|narrower)",
+        (f"{_MACHINE}._runner:Runner.wants_notice", "", "return True"),
+        ("sequencer.catalogue.contract:conflicts", "", "return []"),
     ),
     # Timers.
     "timers-of-a-frame-share-their-ids": _mutation(
