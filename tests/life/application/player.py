@@ -289,7 +289,7 @@ class Player:
         return False
 
     def _revise(self, service, version, refusal):
-        """Change the code of a canary as a refusal advises. Its developer has continued the wrong one of several images."""
+        """Change the code of a canary as a refusal advises: its developer has continued the wrong image."""
         for unit in self.site.of(service, version):
             image = unit.image
             if _MIGRATE in refusal and not image.migration[0]:
