@@ -18,6 +18,7 @@ def history(words, **setting):
 HALTING = "deploy:halting, promote:insist"
 HALTED = f"{HALTING}, traffic:poison"
 ONCE_FAILED = {
+    "the active replica is down when a switch in process is repeated after its failure": plan(21718694200184),
     "a first replica does not read the registration of its schemas, which is trimmed": history(
         "traffic", seed=12302209300017, replicas=2, agree=2, is_replayed=True, start="announced"
     ),

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Final
 
-from sequencer._switch_records import SwitchMethod
+from sequencer._switch_records import SwitchMethod, VoidReason
 from sequencer.verdict._case import Case
 from sequencer.verdict._values import Obstacle, Terms
 from sequencer.verdict.service_facts import (
@@ -81,7 +81,10 @@ def choose_method(case: Case, terms: Terms) -> SwitchMethod | None:
         methods = (methods & {SwitchMethod.IN_PROCESS}) | {SwitchMethod.FRAME_CONTINUED}
     if SwitchMethod.TRANSFER in methods and (case.is_halted or _have_other_environments(case)):
         return SwitchMethod.TRANSFER
-    if terms.is_planned or any(_judge_old_replicas(case, SwitchMethod.IN_PROCESS)):
+    # A frame cannot become void, so it does not repeat a switch whose conversion has just failed.
+    failures = (VoidReason.FAILED, VoidReason.DIFFERS)
+    has_failed = any(one.version == case.version and one.reason in failures for one in case.view.history[-1:])
+    if terms.is_planned or (not has_failed and any(_judge_old_replicas(case, SwitchMethod.IN_PROCESS))):
         methods.discard(SwitchMethod.IN_PROCESS)
     return next((one for one in _PREFERENCE if one in methods), None)
 
