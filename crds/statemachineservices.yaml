@@ -55,8 +55,8 @@ spec:
                 - message: 'kind is immutable: create a new service'
                   rule: self == oldSelf
               image:
-                description: Image with the `sequencer` command and the service's code. Changing it replaces the replicas
-                  one by one.
+                description: Image with the `sequencer` command and the service's code. A new one proves itself in an extra
+                  pod first.
                 maxLength: 512
                 minLength: 1
                 type: string

@@ -1,10 +1,12 @@
 """Tries new versions of a service of the exchange while clients trade: a faulty one, a good one, and the way back."""
 
+import json
 from collections.abc import Callable
 from typing import Any
 
 from e2e.cluster import ClusterError, until
 from e2e.exchange import Exchange, Trading
+from e2e.images import image_named
 from e2e.operated_cluster import Resource
 from e2e.plugin import run_plugin
 
@@ -59,6 +61,41 @@ def try_versions(
     wait(service, "version 1 answers", lambda: active_in(service) == 1)
     trading.wait_for_more()
     say(f"returned; longest wait of a client: {trading.longest_gap_ms} ms")
+
+
+def try_images(
+    exchange: Exchange, trading: Trading, step: Callable[[str], None], say: Callable[[str], None]
+) -> None:
+    """Give all programs a new image, in which one rule has changed without a new version; then correct that rule.
+
+    Raises:
+        ClusterError: The changed rule has replaced a pod, or the corrected image has not.
+    """
+    image, service = image_named("sequencer-exchange").next_reference, exchange.services[0]
+    entrypoints = json.loads(
+        exchange.namespace.run("get", "sms", SERVICE, "--output=jsonpath={.spec.entrypoints}")
+    )
+    selector = f"sequencer.dev/service={SERVICE}"
+    trading.wait_for_more(CONDITIONS["minMessages"])
+    before = exchange.namespace.ready_pods(selector)
+
+    step(
+        f"Applying a new image to all programs. {SERVICE} is one cent off in one of 50 orders, and keeps its version"
+    )
+    trading.restart_clocks()
+    service.patch({"image": image, "entrypoints": ["exchange.trial:Faulty"]})
+    for other in exchange.services[1:]:
+        other.patch({"image": image})
+    wait(service, "the image is refused", lambda: service.condition("Stalled").get("reason") == "CodeDiffers")
+    say(f"{SERVICE}: {service.condition('Stalled')['message']}")
+    if exchange.namespace.ready_pods(selector) != before:
+        raise ClusterError(f"The refused image has changed the pods of {SERVICE}.")
+
+    step("Correcting that rule: the image proves itself, and takes over")
+    service.patch({"entrypoints": entrypoints})
+    exchange.wait_until_whole()
+    say(f"$ kubectl sequencer service history {SERVICE}\n{plugin(exchange, 'service', 'history', SERVICE)}")
+    say(f"all programs run the new image; longest wait of a client: {trading.longest_gap_ms} ms")
 
 
 def plugin(exchange: Exchange, *words: str) -> str:

@@ -15,7 +15,7 @@ import time
 from pathlib import Path
 
 from e2e.bring_up import bring_up
-from e2e.canaries import try_versions
+from e2e.canaries import try_images, try_versions
 from e2e.cluster import ClusterError, Kubectl, Provider, choose_provider, default_name, programs
 from e2e.cluster.__main__ import install_packages
 from e2e.cluster.provider import DEFAULT_NODES
@@ -104,9 +104,7 @@ def up() -> None:
     say("No order was lost or executed twice, and no money was created or lost.")
     show(kubectl)
     lose_and_restore(exchange, storage, audit, step, say)
-    trading = exchange.trade_restored(
-        RATE_PER_S, lambda trading: try_versions(exchange, trading, step, lambda text: say(f"{text}\n"))
-    )
+    trading = exchange.trade_restored(RATE_PER_S, functools.partial(release, exchange))
     say(f"{trading.decided:,} commands were decided meanwhile.")
     show(kubectl)
     say_how_to_look_further(kubectl, exchange)
@@ -137,6 +135,12 @@ def disturb(exchange: Exchange, trading: Trading) -> None:
         trading.wait_for_more()
         say(f"killed {what} (pod {pod}); longest wait of a client: {trading.longest_gap_ms} ms")
         exchange.wait_until_whole()
+
+
+def release(exchange: Exchange, trading: Trading) -> None:
+    """Release new images, and then new versions, while clients continue."""
+    for procedure in (try_images, try_versions):
+        procedure(exchange, trading, step, lambda text: say(f"{text}\n"))
 
 
 def show(kubectl: Kubectl) -> None:

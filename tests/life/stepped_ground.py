@@ -20,7 +20,7 @@ from sequencer._bodies import rollback_body
 from sequencer.admin import Admin
 from sequencer.archiving._process import ArchiverProcess, ArchiverSettings
 from sequencer.errors import SequencerError
-from sequencer.hosting import exports, saved_state
+from sequencer.hosting import exports
 from sequencer.service import _export_delivery, _identity, _unread_parts, open_replica
 from sequencer.types import FrameKind
 from support.stepped.cluster import ADMIN_ADDRESS, SteppedCluster
@@ -336,7 +336,6 @@ class SteppedGround:
                 code_digest=lambda _: digests[0],
                 _previous_digest=lambda: code,
             ),
-            mock.patch.multiple(saved_state, code_identity=lambda _: code),
         ):
             self._replicas.append(Replica(self, name, module, *started[0]))
         return self._replicas[-1]

@@ -369,6 +369,13 @@ class SchemaRow(NamedTuple):
     owner: int
 
 
+class NamedBuild(NamedTuple):
+    """A build that the log names, and the position from which it has computed the log itself."""
+
+    build: int
+    checked_from: Position
+
+
 class Whereabouts(Struct, frozen=True, kw_only=True):
     """What a replica must know to start without reading the whole log. All of it is committed.
 
@@ -381,6 +388,7 @@ class Whereabouts(Struct, frozen=True, kw_only=True):
         schemas: All schemas of the cluster.
         strict: Numbers of the strict epochs among the first one and `epochs`.
         skips: Position and timer of the newest skips in strict epochs.
+        build: The build that has begun last in the first of `epochs`; None if the log names none.
     """
 
     end: Position
@@ -393,6 +401,7 @@ class Whereabouts(Struct, frozen=True, kw_only=True):
     start: ServiceStart | None = None
     strict: tuple[int, ...] = ()
     skips: tuple[tuple[Position, int], ...] = ()
+    build: NamedBuild | None = None
 
 
 def find_base_request() -> bytes:

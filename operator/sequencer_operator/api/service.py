@@ -260,7 +260,7 @@ class StateMachineServiceSpec(Model):
     ] = ServiceKind.MACHINE
     """Type of the service."""
     image: Annotated[str, Field(min_length=1, max_length=512)]
-    """Image with the `sequencer` command and the service's code. Changing it replaces the replicas one by one."""
+    """Image with the `sequencer` command and the service's code. A new one proves itself in an extra pod first."""
     image_pull_policy: PullPolicy = PullPolicy.IF_NOT_PRESENT
     """When the kubelet pulls the image."""
     image_pull_secrets: Annotated[list[PullSecret], Field(max_length=16)] = []

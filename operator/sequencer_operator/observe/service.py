@@ -114,13 +114,11 @@ async def observe_service(
         lost = await read_lost_claims(api, namespace, replicas)
         facts = replace(facts, lost_claims=lost, replaces_lost=replaces_lost(cluster.spec, identity))
     addresses = {one["metadata"]["name"]: _metrics_address(one) for one in objects["Pod"]}
-    if spec.kind is ServiceKind.GATEWAY:
-        pods, extra = await asyncio.gather(
-            *(_with_roles(admin, one, addresses) for one in (facts.pods, facts.canary_pods))
-        )
-        facts = replace(facts, pods=pods, canary_pods=extra)
-    else:
-        facts = replace(facts, pods=await _with_waits(admin, facts.pods, addresses))
+    ask = _with_roles if spec.kind is ServiceKind.GATEWAY else _with_waits
+    pods, extra = await asyncio.gather(
+        *(ask(admin, one, addresses) for one in (facts.pods, facts.canary_pods))
+    )
+    facts = replace(facts, pods=pods, canary_pods=extra)
     if spec.kind is ServiceKind.READER:
         facts = _with_holder(facts)
     own = service_identity(name)
@@ -211,7 +209,8 @@ def _with_holder(facts: ServiceFacts) -> ServiceFacts:
     """Mark the pod of a reader's active instance. Without a leader, none can work."""
     instance = None if facts.reader is None else facts.reader.holder.partition("/")[2]
     pods = tuple(replace(pod, is_active=pod.name.rpartition("-")[2] == instance) for pod in facts.pods)
-    return replace(facts, pods=pods)
+    extra = tuple(replace(pod, is_active=instance == "canary") for pod in facts.canary_pods)
+    return replace(facts, pods=pods, canary_pods=extra)
 
 
 async def _with_reports(admin: NodeAdmin, facts: ServiceFacts, addresses: dict[str, str]) -> ServiceFacts:
@@ -260,7 +259,7 @@ async def _with_roles(
 async def _with_waits(
     admin: NodeAdmin, pods: tuple[PodFacts, ...], addresses: dict[str, str]
 ) -> tuple[PodFacts, ...]:
-    """Ask the pods that run, but are not ready, whether their code waits for another program."""
+    """Ask the pods that run, but are not ready, what their new code waits for."""
 
     async def look(pod: PodFacts) -> PodFacts:
         if pod.is_ready or pod.trouble or pod.is_deleting or not addresses[pod.name]:
@@ -300,4 +299,5 @@ async def _read_readers(
 def _was_lacking(resource: StateMachineService) -> bool:
     status = resource.status
     is_starting = status.canary is not None or status.rollback is not None
+    is_starting |= any((one.type, one.reason) == ("Canary", "Starting") for one in status.conditions)
     return is_starting or (bool(status.conditions) and status.replicas < resource.spec.replicas)

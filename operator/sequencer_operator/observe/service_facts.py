@@ -12,7 +12,7 @@ from sequencer_operator.api.service import ServiceKind, StateMachineService, Sta
 from sequencer_operator.node_answers import logged_service, verdict_facts
 from sequencer_operator.observe.objects import owner_of, pod_facts, set_facts
 from sequencer_operator.plan.facts import Identity, Lane, OtherVersion, PodFacts, ServiceFacts
-from sequencer_operator.plan.service.gateway_canary import canary_name
+from sequencer_operator.plan.service.image_canary import canary_name
 from sequencer_operator.plan.service.lanes import read_code, read_lane, version_of
 from sequencer_operator.plan.service.switches import verdict_path
 
@@ -52,7 +52,7 @@ def read_service(
             code=read_code(one, spec),
         )
         for one in sets
-        if one is not held and (running := version_of(one)) is not None
+        if one is not held and one is not extra and (running := version_of(one)) is not None
     ]
     return ServiceFacts(
         owner=owner,
@@ -69,7 +69,8 @@ def read_service(
         },
         set=None if held is None else set_facts(held, why[held["metadata"]["name"]]),
         pods=() if held is None else _pods_of(pods, held),
-        canary_pods=() if extra is None else _pods_of(pods, extra),
+        canary_pods=_pods_of(pods, {"metadata": {"name": canary_name(owner.name)}}),
+        canary_set=None if extra is None else set_facts(extra, why[extra["metadata"]["name"]]),
         lane=Lane() if held is None else read_lane(held, owner.name),
         others=tuple(others),
     )

@@ -159,6 +159,18 @@ class PodFacts:
         return change is not None and self.created_at is not None and self.created_at <= change
 
     @property
+    def has_conflict(self) -> bool:
+        """Whether its new code waits for another program."""
+        return bool(self.waits_for) and not self.waits_for.startswith(
+            ("This code is compared", "This code cannot", "This code stops")
+        )
+
+    @property
+    def has_stopped(self) -> bool:
+        """Whether its new code cannot handle an input."""
+        return self.waits_for.startswith("This code stops")
+
+    @property
     def acts(self) -> bool:
         """Whether a gateway is the active one. Without a relay, only that one is ready."""
         return self.is_ready if self.is_active is None else self.is_active
@@ -496,7 +508,9 @@ class ServiceFacts:
     pods: tuple[PodFacts, ...] = ()
     """Its pods."""
     canary_pods: tuple[PodFacts, ...] = ()
-    """Extra pod in which a new image of a gateway is tried."""
+    """Extra pod in which a new image is tried."""
+    canary_set: SetFacts | None = None
+    """Its StatefulSet."""
     drill_pod: PodFacts | None = None
     """Pod of the newest scheduled drill, unless its Job has succeeded."""
     lane: Lane = Lane()

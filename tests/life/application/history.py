@@ -3,6 +3,7 @@
 from life.application.images import RARE, edit
 from life.application.oracle import AUDIT, CHANGED_RULE, NEVER, READER, SHOP, WALLETS
 from life.application.player import Player
+from life.application.whole_release import release_all
 from life.story import require
 
 _CROWD = 1500
@@ -100,6 +101,13 @@ class History(Player):
                 # Later steps take the image for deployed.
                 self.books.is_faulty = True
                 return
+
+    def apply(self, what, dice):
+        """Release a new member of an output to all programs at once; with `revert`, take it back."""
+        self.repair("", dice)
+        if not self.books.is_faulty and self.head.has_express == (what == "revert"):
+            self.counts["reverts" if what else "whole releases"] += 1
+            release_all(self, dice, has_express=what != "revert")
 
     def _would_show_a_rule(self):
         """Return whether the replicas of wallets check their code, against a log with a debit of their version."""

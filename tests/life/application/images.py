@@ -75,6 +75,7 @@ class Image:
         invalid: How wallets spoils its output for that amount: by a `long` memo, or by the `type` of its key.
         fee: Cents that wallets takes beyond each payment.
         is_lenient: Whether the shop wants a notice instead of a halt for an output that it cannot read.
+        has_express: Whether `Paid` has a further kind, which clients do not know, and which wallets always sends.
         migration: A service, and its version whose attribute has the other name.
     """
 
@@ -89,6 +90,7 @@ class Image:
     invalid: str = ""
     fee: int = 0
     is_lenient: bool = False
+    has_express: bool = False
     migration: tuple = ("", 0)
 
     def __str__(self):
@@ -130,6 +132,8 @@ class Image:
         fields, filled, read = _FORMS[self.form]
         wallets, shop, audit = (f"self.{self._total(one)}" for one in (WALLETS, SHOP, AUDIT))
         spoil = {"long": f"memo += {SPOILED!r}", "type": "key = str(key)", "": "pass"}[self.invalid]
+        kinds = "; ".join(f"K{one} = {one}" for one in range(self.kinds))
+        paid_kind, sent_kind = ("PaidKind", "PaidKind.EXPRESS") if self.has_express else ("Kind", "kind")
         return f"""# Build {self.build}
 import enum
 from datetime import UTC, datetime
@@ -139,7 +143,10 @@ from sequencer import reader
 from sequencer.state_machine import StateMachine, handles, message, migrates, on_timer, upcast
 
 class Kind(enum.Enum):
-    {"; ".join(f"K{one} = {one}" for one in range(self.kinds))}
+    {kinds}
+
+class PaidKind(enum.Enum):
+    {kinds}; EXPRESS = 99
 
 @message(schema={PAY})
 class Pay(Struct, frozen=True, omit_defaults=True):
@@ -152,7 +159,7 @@ class Accepted(Struct, frozen=True):
 
 @message(schema={PAID}, version={1 + (self.form == "versioned")})
 class Paid(Struct, frozen=True):
-    key: int; kind: Kind; memo: Annotated[str, Meta(max_length={self.paid_memo})]; total: int; {fields}
+    key: int; kind: {paid_kind}; memo: Annotated[str, Meta(max_length={self.paid_memo})]; total: int; {fields}
 {_UPCAST * (self.form == "versioned")}
 @message(schema={SETTLED})
 class Settled(Struct, frozen=True):
@@ -211,7 +218,7 @@ class Wallets(StateMachine):
         if cents == {RARE}: {spoil}
         cents += {self.fee}
         {wallets} += cents
-        ctx.emit(Paid(key, kind, memo, {wallets}, {filled}))
+        ctx.emit(Paid(key, {sent_kind}, memo, {wallets}, {filled}))
 
     @handles(Settled)
     def close(self, settled: Settled, ctx):

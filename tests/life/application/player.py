@@ -216,9 +216,7 @@ class Player:
         if attempt >= 2 and attempt % 2 == 0:
             ways = [way for way in ways if "promote" in way[-1]] or ways
         for words in dice.choice(ways):
-            self._follow(
-                name, health["version"], self._own_words(words), attempt, "without --check-code" in text
-            )
+            self._follow(name, health["version"], self._own_words(words), attempt, "--no-check-code" in text)
         waiting = [
             n for one in health["warnings"] if one["code"] == "code_waits" for n in one["facts"]["replicas"]
         ]

@@ -125,7 +125,11 @@ class Site:
         words += ["--replicas", self.count(unit.service)] * ("--replicas" not in words)
         words += ["--tick", 1, "--state", self.state(unit)]
         words += ["--client-schema", PAY] * (unit.service != SHOP)
-        words += ["--check-code"] * (self._setting.checks_code and not unit.is_trusted)
+        if unit.is_trusted or not self._setting.checks_code:
+            words.append("--no-check-code")
+        elif self._setting.seed % 2:
+            # As on Kubernetes. The other histories have the default.
+            words.append("--check-code")
         words += ["--store", ground.store] * bool(ground.store)
         words = ["sequencer", "service", *map(str, words), *ground.flags]
         unit.process = ground.start_in(module_of(unit.image), machine, unit.name, words, [unit.image.digest])
@@ -173,17 +177,28 @@ class Site:
         """Start the reader, in place of a running one."""
         self.kill_reader()
         self._story.tell(f"the reader starts  # {image}")
+        host, loop = self._new_reader(image, "0")
+        stopping = asyncio.Event()
+        self.reader_image, self._reader = image, (loop, stopping, loop.create_task(host.run(stopping)))
+
+    def try_reader(self, image):
+        """Start a second instance, and return its host and its loop."""
+        self._story.tell(f"a second reader starts  # {image}")
+        host, loop = self._new_reader(image, "canary")
+        self._ground.at_exit(loop.kill)
+        loop.create_task(host.run(asyncio.Event()))
+        return host, loop
+
+    def _new_reader(self, image, instance):
         ground, loop = self._ground, SteppedLoop(self._ground.cluster.program(READER))
         settings = ReaderSettings(
             cluster=ground.cluster.connection.cluster,
             addresses=tuple(ground.cluster.connection.addresses),
             name=READER,
-            instance="0",
+            instance=instance,
             stores=(ground.store,) if ground.store else (),
         )
-        host = ReaderHost(settings, module_of(image).Statement(self.table), connect(ground, loop))
-        stopping = asyncio.Event()
-        self.reader_image, self._reader = image, (loop, stopping, loop.create_task(host.run(stopping)))
+        return ReaderHost(settings, module_of(image).Statement(self.table), connect(ground, loop)), loop
 
     def stop_reader(self):
         """Send SIGTERM, and wait for its end."""

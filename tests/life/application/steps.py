@@ -113,4 +113,6 @@ def plan(seed):
             any=dice.choice((*SERVICES, READER)), service=dice.choice(SERVICES)
         )
         words.insert(dice.randint(1, len(words)), word)
+    if is_careful and setting.checks_code and seed % 4 < 2:
+        words += ["apply", "pay", "apply:revert", "pay", f"lose_disk:{SERVICES[seed // 4 % len(SERVICES)]}"]
     return setting, [step._replace(dice=dice.getrandbits(16)) for step in parse(", ".join(words))]

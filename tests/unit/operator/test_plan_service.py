@@ -186,7 +186,7 @@ def test_gateways_of_which_none_acts_are_not_available() -> None:
 
 
 def test_a_pod_that_cannot_come_up_is_replaced_at_once_by_one_that_may() -> None:
-    facts = change(settled(MACHINE), image="exchange:2")
+    facts = change(settled(MACHINE), restart="again")
     stuck = replace(facts.pods[1], is_ready=False, trouble="ImagePullBackOff: no such image")
     facts = replace(facts, pods=(facts.pods[0], stuck))
     assert told(plan_service(facts)) == ["StatefulSet risk", "delete risk-1"]

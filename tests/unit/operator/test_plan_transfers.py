@@ -391,7 +391,7 @@ OLD_ENV, NEW_ENV = ({"name": "LIMIT", "value": one} for one in "12")
 
 
 class RefusingTill(Till):
-    """A service whose pods of version 1 are never ready with the image `bank:2`."""
+    """A service whose pods of version 1 are never ready with the image `bank:2`, although its extra pod was."""
 
     def __init__(self):
         self.failure = CRASHES
@@ -407,11 +407,11 @@ class RefusingTill(Till):
         return super().facts()
 
     def pods(self):
-        """Return the images of the pods of version 1, without digests."""
+        """Return the images of the pods of version 1, without digests, and without the extra pod."""
         found = {
             one["metadata"]["name"]: one["spec"]["containers"][0]["image"] for one in self.kube.all("pods")
         }
-        return {name: image.partition("@")[0] for name, image in found.items() if "-v" not in name}
+        return {name: image.partition("@")[0] for name, image in found.items() if name.count("-") == 1}
 
     def lose(self, *names):
         """Delete pods, and let their StatefulSet create them again before the operator looks."""
@@ -439,7 +439,10 @@ def test_a_lost_pod_comes_back_with_the_accepted_image_while_the_refused_one_sho
 
 def test_the_accepted_image_stays_between_two_crashes_and_without_a_leader(refusing):
     refusing.failure = {"state": {"running": {}}}
-    assert sorted(refusing.settle().sets()) == ["bank:1"]
+    assert (
+        refusing.settle().kube.get("statefulsets", "till")["spec"]["template"]["spec"]
+        == refusing.sets()["bank:1"]
+    )
     assert not plan_service(replace(refusing.facts(), log=None, leader=None))
 
 
@@ -452,9 +455,10 @@ def test_the_rollout_continues_if_the_failing_pod_gets_ready(refusing):
 def test_the_accepted_image_returns_if_all_pods_got_the_refused_one_while_the_operator_was_away(version):
     till = RefusingTill()
     till.spec |= {"image": "bank:2"}
-    for action in plan_service(till.facts()):
-        till._do(action)
-    till.kube.run_pods()
+    for _ in ("the extra pod", "the template"):
+        for action in plan_service(till.facts()):
+            till._do(action)
+        till.kube.run_pods()
     assert till.lose("till-0", "till-1") == {"till-0": "bank:2", "till-1": "bank:2"}
     assert till.apply(version, "Manual", image="bank:2").pods()["till-0"] == "bank:1"
 

@@ -73,7 +73,7 @@ def test_what_was_read_before_a_skip_takes_effect_is_read_again(world: World, at
         world.run(host)
         host.save()
         # One poll returns all of these frames: the skip, which resets the replica to its snapshot, is not the last.
-        poison = world.send(0, TOO_NEW)
+        poison = world.publish(b"\xc1", ECHO_MESSAGE, KNOWN)
         world.send(3)
         world.skip(poison)
         world.send(4)

@@ -136,7 +136,7 @@ def test_a_snapshot_without_an_anchor_is_loaded(bank):
     head = msgspec.structs.replace(snapshot.head, schemas={**schemas, -72: (0, 0, 1)})
     with SnapshotDirectory(path.parent) as directory:
         directory.save(head, snapshot.kernel)
-    with bank.replica(Till, 1) as host:
+    with bank.replica(Till, 1, check_code=False) as host:
         assert host.position == position
         bank.deposit(1)
         bank.run(host)

@@ -91,7 +91,7 @@ def bank(tmp_path):
 
 
 def test_a_running_replica_does_everything_and_a_stopped_one_only_sends_what_it_had(bank):
-    with watched(bank, FragileTill, 2) as (run, deeds):
+    with watched(bank, FragileTill, 2, check_code=False) as (run, deeds):
         tempt(bank)
         run()
         assert deeds == {Mode.RUNNING: {"output", "digest", "answer", "snapshot"}}
@@ -107,7 +107,10 @@ def test_a_running_replica_does_everything_and_a_stopped_one_only_sends_what_it_
 
 def test_a_replica_that_differs_only_reports_that(bank):
     tempt(bank)
-    with pytest.raises(DivergenceError, match="differs from"), watched(bank, WrongTill, 2) as (run, deeds):
+    with (
+        pytest.raises(DivergenceError, match="differs from"),
+        watched(bank, WrongTill, 2, check_code=False) as (run, deeds),
+    ):
         run()
     assert deeds[Mode.DIVERGED] == {"divergence"}
 

@@ -13,8 +13,8 @@ from life import search
 from life.application.history import History
 from life.application.images import Image
 from life.application.oracle import AUDIT, PAID, READER, SHOP, WALLETS
-from life.application.site import connect, module_of
-from life.application.steps import Setting, Step
+from life.application.site import Unit, connect, module_of
+from life.application.steps import Setting, Step, parse
 from sequencer._switch_records import Withdrawal
 from sequencer.admin import Admin
 from sequencer.gateway import Gateway, GatewaySettings, GatewayState
@@ -26,6 +26,7 @@ from sequencer.types import service_id
 from support.stepped.loop import SteppedLoop
 
 FIRST, MEMBER, VERSIONED = Image(), Image(kinds=3), Image(form="versioned")
+WIDE = Image(paid_memo=30)
 
 
 class Scene(History):
@@ -205,6 +206,84 @@ def test_changed_code_under_the_same_version_takes_over_in_the_order_of_the_refu
         assert not scene.is_ready(SHOP, 3.0)
         scene.restart_all(SHOP, MEMBER)
         assert scene.is_ready(SHOP, 5.0)
+
+    play(story, checks_code=True)
+
+
+def beside(scene, service, image):
+    """Start one more replica of the first version."""
+    unit = Unit(service, 1, 19, image, ["run", "MODULE:CLASS"])
+    scene.site.install(unit)
+    return unit.process
+
+
+def test_a_sender_waits_until_the_last_old_replica_of_its_consumer_is_gone():
+    def story(scene):
+        scene.replace_reader(WIDE)
+        new = beside(scene, SHOP, WIDE)
+        assert scene.ground.run(5.0, lambda: new.is_ready)
+        scene.start(WALLETS, 2, WIDE)
+        assert "all its replicas run the same code" in scene.refusal("promote", WALLETS)
+        scene.site.of(SHOP)[0].process.stop()
+        scene.ground.run(1.5)
+        scene.succeeds("promote", WALLETS)
+
+    play(story, 2, checks_code=True)
+
+
+def test_the_catalogue_returns_to_the_code_that_is_left_after_a_trial():
+    def story(scene):
+        new = beside(scene, SHOP, WIDE)
+        assert scene.ground.run(5.0, lambda: new.is_ready)
+        new.stop()
+        scene.ground.run(1.0)
+        assert scene.admin.schemas.catalogue().unknown == ("service shop",)
+        scene.ground.run(30.0)
+        assert not scene.admin.schemas.catalogue().unknown
+
+    play(story, 2, checks_code=True)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_of_two_conflicting_builds_exactly_one_begins(seed):
+    def story(scene):
+        scene.replace_reader(WIDE)
+        scene.restart_all(SHOP, WIDE)
+        assert scene.is_ready(SHOP, 5.0)
+        rivals = [beside(scene, SHOP, Image(build=1)), beside(scene, WALLETS, WIDE)]
+        if seed // 2:
+            scene.ground.run(0.002)
+            scene.ground.restart_node()
+        scene.ground.run(8.0)
+        assert sum(one.is_ready for one in rivals) == 1
+
+    play(story, seed, checks_code=True)
+
+
+@pytest.mark.parametrize(("seed", "setting"), [(1, {}), (2, {"has_store": True}), (4, {"is_lenient": True})])
+def test_a_whole_release_and_its_revert_find_their_order(seed, setting):
+    steps = parse("pay, apply, pay, apply:revert, pay, lose_disk:shop")
+    outcome = search.play_steps(Setting(seed, checks_code=True, **setting), steps, tells=True, make=History)
+    assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
+    assert outcome.counts["reverts"] == 1
+
+
+def test_a_reverted_reader_waits_until_the_code_before_it_has_read_the_newer_outputs():
+    def story(scene):
+        scene.apply("", random.Random(1))  # noqa: S311  # a test must be repeatable
+        newer = scene.site.reader_image
+        scene.site.stop_reader()
+        scene.customer.pay("call", 5)
+        scene.ground.run(0.2)
+        scene.succeeds("rollback", WALLETS)
+        scene.ground.run(0.2)
+        scene.site.start_reader(FIRST)
+        scene.ground.run(3.0)
+        assert "it would stop at a waiting message" in scene.site.status()[READER]["verdict"]["text"]
+        scene.replace_reader(newer)
+        assert not scene.troubles()
+        scene.replace_reader(FIRST)
+        scene.pay_newest(FIRST)
 
     play(story, checks_code=True)
 

@@ -15,6 +15,7 @@ use sequencer_wire::{
     Position, RestoreRecord, Retention as Hold, SchemaOwner, ServiceStart, SnapshotStep,
 };
 
+mod builds;
 mod catalogue;
 mod codec;
 mod groups;
@@ -31,6 +32,7 @@ mod stores;
 mod undo;
 mod versions;
 
+pub use self::builds::BuildEntry;
 pub use self::catalogue::CataloguePage;
 pub(crate) use self::catalogue::{CATALOGUE_BYTES_MAX, NOBODY, PART_BYTES_MAX, PARTS_MAX, Part, part_key};
 pub use self::codec::SnapshotError;
@@ -63,6 +65,9 @@ pub struct Ledger {
     pub(crate) readers: BTreeMap<u32, ReaderEntry>,
     pub(crate) schemas: Schemas,
     pub(crate) catalogue: catalogue::Catalogue,
+    /// Derived from the catalogue.
+    handlers: catalogue::Handlers,
+    pub(crate) builds: builds::Builds,
     pub(crate) retention: Retention,
     pub(crate) recent_outputs: RecentOutputs,
     /// `None` until the first membership frame: the voters are those of the configuration.
@@ -93,6 +98,8 @@ impl Ledger {
             readers: BTreeMap::new(),
             schemas: Schemas::default(),
             catalogue: BTreeMap::new(),
+            handlers: Vec::new(),
+            builds: BTreeMap::new(),
             retention: Retention::default(),
             recent_outputs: RecentOutputs::default(),
             members: None,

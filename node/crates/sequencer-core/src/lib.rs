@@ -50,7 +50,7 @@ pub use crate::ledger::{
     Pin, Restore, Retention, SCHEMA_ID_MAX, STORES_MAX, SWITCHES_MAX, ServiceProgress, ServiceState,
     SnapshotError, StoreHold, Switch, SwitchEntry, SwitchOutcome, Versions, WINDOW, Withdrawn,
 };
-pub use crate::ledger::{CataloguePage, READER_SKIPS_MAX, READERS_MAX, ReaderEntry};
+pub use crate::ledger::{BuildEntry, CataloguePage, READER_SKIPS_MAX, READERS_MAX, ReaderEntry};
 pub use crate::log_buffer::{LogBuffer, Slices};
 pub use crate::log_clock::{CLOCK_SKEW_NS_MAX, LogClock};
 pub use crate::membership::PeerRefusal;

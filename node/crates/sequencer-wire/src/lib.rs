@@ -56,7 +56,7 @@ pub use record::{
     RestoreMode, RestoreRecord, Return, SchemaLimit, ServiceName, StartState, StoreName, Stored, SwitchKind,
     SwitchMethod, SwitchRecord, Variant, Void, VoidReason, Withdrawal,
 };
-pub use record::{Declared, DeclaredEntry, PartKind, SchemaReleased, Undeclared};
+pub use record::{Build, Declared, DeclaredEntry, PartKind, SchemaReleased, Undeclared};
 pub use record::{Expectation, ServiceStart};
 pub use record::{
     Lookup, OrderKind, READER_DATA_BYTES_MAX, READER_NAME_BYTES_MAX, ReaderCursor, ReaderOrder, ReaderState,

@@ -20,7 +20,7 @@ use crate::{
     ServiceHold, SessionOpen, TickInterval,
 };
 
-pub use self::catalogue::{Declared, DeclaredEntry, PartKind, SchemaReleased, Undeclared};
+pub use self::catalogue::{Build, Declared, DeclaredEntry, PartKind, SchemaReleased, Undeclared};
 pub use self::envelope::RecordEnvelope;
 pub use self::named::{Carrier, Encoded, Named, Variant};
 pub use self::readers::{
@@ -104,6 +104,8 @@ named! {
         ServicesExpected(body: Expectation<'a>) "services_expected" since 4, Carrier::Typed(20);
         /// An announced service was deleted before it registered, and holds no log.
         ExpectationWithdrawn "expectation_withdrawn" since 4, Carrier::Typed(21);
+        /// A build of a service, reader or gateway begins to answer.
+        Build(body: Build<'a>) "build" since 5, Carrier::Typed(22);
         /// A typed record that this release cannot decode. Readers skip it.
         Unknown(body: RecordEnvelope<'a>) "unknown_record" since 2,
             Carrier::Reserved(FrameKind::ClusterVersion, "version 0, with an envelope of any other type");

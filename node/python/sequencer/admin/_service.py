@@ -55,7 +55,7 @@ from sequencer.errors import (
     SubscriptionEndedError,
     UnavailableError,
 )
-from sequencer.node.service_view import ServiceView, SwitchEntry
+from sequencer.node.service_view import BuildEntry, ServiceView, SwitchEntry
 from sequencer.node.status import ServiceStatus
 from sequencer.state_machine.versions import VERSION_MAX, LogVersion
 from sequencer.types import FrameKind, service_id
@@ -128,6 +128,11 @@ class Service:
         """
         self._routes.require("The history of a service")
         return list(self._routes.view().history)
+
+    def builds(self) -> list[BuildEntry]:
+        """Return the service's last 16 builds, oldest first; none below cluster version 5. Raises as `history`."""
+        self._routes.require("The history of a service")
+        return list(self._routes.view().builds)
 
     def highest_version(self) -> int:
         """Return the highest version that the cluster remembers, even if it was rolled back, aborted or never active.

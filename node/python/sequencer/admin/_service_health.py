@@ -214,7 +214,7 @@ def _find_trouble(
         case = "Unless it names a handler, start one" if silent else "Start one"
         if not silent and (waiting := find_waiting_code(service)) is not None:
             why += f" Changed code waits for another program. {waiting.advice()}"
-            case = "Only if its reader may halt or skip that message, start one without --check-code"
+            case = "To accept that its reader halts at that message, add --no-check-code to this"
         if (
             (start := service.start)
             and start.has_history

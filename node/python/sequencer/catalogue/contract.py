@@ -60,7 +60,7 @@ class Conflict(Struct, frozen=True, kw_only=True):
         if self.other == CLIENTS:
             return f"Keep reading {self.message} as the active code does."
         if self.is_switching:
-            return f"Wait until {self.other} has switched, and has declared its messages."
+            return f"Wait until {self.other} has switched, and all its replicas run the same code."
         if self.is_assumed:
             return f"Make sure that the code of {self.other} is ready for this: it declares no messages."
         if self.other == self.reader:
@@ -103,6 +103,19 @@ def is_unchanged(candidate: Part, catalogue: Catalogue) -> bool:
         and is_read_alike
         and forms(candidate, WRITES) <= forms(deployed, WRITES)
     )
+
+
+def unread_outputs(candidate: Part, catalogue: Catalogue) -> dict[int, int]:
+    """Return the schemas of which the log may hold outputs that a candidate cannot read, also in earlier forms.
+
+    Each has the position of its sender's newest declaration. Without a conflict, no such output lies behind that.
+    """
+    return {
+        entry.schema: catalogue.declared_at.get(str(part), 0)
+        for part in catalogue.parts
+        for entry in part.entries
+        if part.kind == "service" and catalogue.is_writer(part, entry) and unread(entry, candidate)
+    }
 
 
 def deployed_as(candidate: Part, catalogue: Catalogue) -> Part:

@@ -87,9 +87,11 @@ class Catalogue(Struct, frozen=True):
         owners: Registered schemas, by id.
         services: Names of all services, by id.
         cluster_version: Version of the cluster; 0 if its leader is of a release without a catalogue.
-        unknown: Services whose next messages no declaration describes, as `service NAME`: they are switching, or their
-            active version has declared nothing. A leader before release 0.4.0 names none.
+        unknown: Services whose next messages no declaration describes, as `service NAME`: they are switching, their
+            replicas differ in their messages, or their active version has declared nothing. A leader before release
+            0.4.0 names none.
         position: Position of the newest declaration or switch; 0 from such a leader.
+        declared_at: Position of each program's newest declaration.
     """
 
     parts: tuple[Part, ...] = ()
@@ -98,6 +100,7 @@ class Catalogue(Struct, frozen=True):
     cluster_version: int = 0
     unknown: tuple[str, ...] = ()
     position: int = 0
+    declared_at: dict[str, int] = {}
 
     def owner_name(self, schema: int) -> str | None:
         """Return `service NAME` or `clients`; None if the schema has no owner."""
@@ -187,6 +190,7 @@ def read_pages(pages: Iterable[Mapping[str, Any]]) -> Catalogue:
             tuple(f"service {services[one]}" for one in page.get("unknown", ())),
             # A change between two pages must make the whole answer look old.
             found.position or page.get("position", 0),
+            found.declared_at | {f"{one['kind']} {one['name']}": one["position"] for one in page["parts"]},
         )
     return found
 
@@ -198,10 +202,31 @@ def declaration_body(part: Part, *, epoch: int, additions: Iterable[Entry] = ())
         epoch: Epoch of the service, or of the role, in which the sender is active.
         additions: Outputs that appeared only at run time. The digest leaves them out, so a restart does not undo them.
     """
+    entries = _encode([*part.entries, *additions])
+    return _native.encode_record("declared", entries=entries, **_sender(part, epoch))[2]
+
+
+def build_body(
+    part: Part, *, epoch: int, build: int, checked_from: int = 0, compared: int = 0, catalogue_at: int = 0
+) -> bytes:
+    """Encode the record `build`. A part without entries leaves the catalogue as it is."""
+    evidence = {"checked_from": checked_from, "compared": compared, "catalogue_at": catalogue_at}
     entries = _encode(part.entries)
-    digest = int.from_bytes(hashlib.sha256(entries).digest()[:8])
-    fields = {"digest": digest, "epoch": epoch, "part": part.kind, "name": part.name}
-    return _native.encode_record("declared", entries=entries + _encode(additions), **fields)[2]
+    return _native.encode_record("build", build=build, entries=entries, **evidence, **_sender(part, epoch))[2]
+
+
+def is_outdated_check(reply: Mapping[str, Any]) -> bool:
+    """Return whether the leader has refused a `build` record because the catalogue has changed since its check."""
+    return bool((reply.get("facts") or {}).get("field") == "position of the catalogue")
+
+
+def declaration_digest(part: Part) -> int:
+    """Return the number by which the leader tells declarations apart."""
+    return int.from_bytes(hashlib.sha256(_encode(part.entries)).digest()[:8])
+
+
+def _sender(part: Part, epoch: int) -> dict[str, Any]:
+    return {"digest": declaration_digest(part), "epoch": epoch, "part": part.kind, "name": part.name}
 
 
 def read_declaration(fields: Mapping[str, Any]) -> Part:

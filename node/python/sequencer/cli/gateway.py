@@ -108,14 +108,15 @@ def gateway(
         ),
     ] = 1024.0,
     check_code: Annotated[
-        bool,
+        bool | None,
         typer.Option(
-            "--check-code",
-            help="Start a new version as a canary, which takes the role only after it has numbered and routed "
-            "messages like the active gateway.",
+            "--check-code/--no-check-code",
+            help="Changed code first numbers and routes messages beside the active gateway, and ends if it differs. "
+            "--check-code also makes it wait until enough was compared; --no-check-code omits the comparison.",
             envvar="SEQUENCER_CHECK_CODE",
+            show_default=False,
         ),
-    ] = False,
+    ] = None,
     check_messages: Annotated[
         int,
         typer.Option(

@@ -2,7 +2,7 @@
 
 1. A session asks the leader for the inputs of all services while it opens, on its own connection.
 2. The first message of a class compares that class with the classes of the services. If they read all its values,
-   nothing is checked again.
+   its messages pass unseen, and the comparison is repeated every `_FRESH_S`, because a handler may narrow.
 3. Otherwise each message is decoded as the services would do it.
 4. The first call on a route is refused if only services outside the route handle its message.
 
@@ -76,6 +76,8 @@ class ClassCheck:
                 self.prepare(state)
             else:
                 self.passed.add(kind)
+                if self._asked_s != math.inf:
+                    asyncio.get_running_loop().call_later(_FRESH_S, self.passed.discard, kind)
         for service, reading in readings:
             if isinstance(reading, str):
                 return f"service {service} would skip it: {reading}"

@@ -118,6 +118,10 @@ def refusal_error(why: "Why") -> SequencerError:
             )
             if facts.get("version") == 0 and facts.get("newest"):
                 hint = f"pass the schema version of the payload: schema_version={facts['newest']}, or an older one"
+            elif facts.get("newest"):
+                hint = (
+                    f"first deploy each of its handlers with that version (`sequencer schema show {schema}`)"
+                )
             return RejectedError(f"{text}; {hint}", kind=kind, facts=facts)
         case "unknown_service":
             hint = "check the name; the first replica that starts registers the service"

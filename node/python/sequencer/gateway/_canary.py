@@ -1,12 +1,13 @@
 """Compares a new version of a gateway with the active one, before it may wait for the role.
 
-1. A gateway with `check_code` whose version the log does not admit is a *canary*. It has no session in the group.
+1. A gateway whose version the log does not admit is a *canary*. It has no session in the group.
 2. The canary publishes a `Question`. Each gateway reads it at the same position, so all have read the same log there.
 3. The holder of the role publishes its `Evidence` for that position. The canary computes its own, and compares the two.
 4. After a difference, or after enough equal messages, the canary publishes a `Finding`. It acts on that finding when it
    reads it in the log, as every later process of its version does.
 
-If no holder answers, a snapshot of the admitted code takes the place of its evidence; see _snapshots.py.
+If no holder answers, a snapshot of the admitted code takes the place of its evidence; see _snapshots.py. Without
+`check_code`, only a difference stops a canary: it goes on after `_TRIAL_S`, or as soon as no gateway is active.
 
 This module keeps invariant 8 of docs/internals/gateways.md.
 """
@@ -19,6 +20,7 @@ from typing import Any, Final
 
 import msgspec
 
+from sequencer._starts import STRICT_CLUSTER_VERSION
 from sequencer.errors import RetryableError, SequencerError, SessionClosedError
 from sequencer.gateway._evidence import (
     Evidence,
@@ -45,6 +47,7 @@ _REST_FACTOR: Final = 10
 """After an answer, the holder ignores questions for this many times as long as the answer took."""
 _PENDING_MAX: Final = 16
 _TELL_EVERY_S: Final = 5.0
+_TRIAL_S: Final = 5.0
 
 
 class ChangedStateError(SequencerError):
@@ -95,15 +98,24 @@ class Canary:
         self._covered = 0
         self._by_snapshot: Finding | None = None
         self._failure: Finding | None = None
+        self._ends_s = float("inf")
 
     @property
     def is_admitted(self) -> bool:
         """Whether this version may wait for the role, as far as the log was read."""
-        if not self._settings.is_checked(self._code):
+        settings, role, versions = self._settings, self._role, self._role.versions
+        is_on = (
+            role.cluster_version >= STRICT_CLUSTER_VERSION
+            if settings.check_code is None
+            else settings.check_code
+        )
+        if not is_on or settings.accept_code == self._code:
             return True
-        versions = self._role.versions
-        is_first = versions.holder is None and self._role.grant is None
-        return self._failure is None and (is_first or self._code in versions.equal)
+        if self._failure is not None or self._code in versions.differing:
+            return False
+        if self._code in versions.equal or (versions.holder is None and role.grant is None):
+            return True
+        return settings.check_code is None and (role.grant is None or self._clock() >= self._ends_s)
 
     @property
     def waits_for(self) -> str:
@@ -158,6 +170,7 @@ class Canary:
         """
         session: RoleSession | None = None
         told, tell_at_s = "", self._clock() + _TELL_EVERY_S
+        self._ends_s = self._clock() + _TRIAL_S
         try:
             while not self.is_admitted:
                 if (difference := self._role.versions.differing.get(self._code)) is not None:

@@ -21,14 +21,16 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from sequencer._anchors import OTHER_HISTORY, Anchor
-from sequencer._native import GatewayReader
+from sequencer._native import GatewayReader, decode_record
 from sequencer._problems import Problem
 from sequencer._starts import STRICT_CLUSTER_VERSION
+from sequencer.catalogue.contract import unread_outputs
 from sequencer.catalogue.declaring import edge_part
+from sequencer.catalogue.values import READS, WRITES, read_declaration
 from sequencer.client import Batch, Client
 from sequencer.client._restores import restore_in
 from sequencer.client.continuity import ContinuousSubscription
-from sequencer.client.declaring import contract_trouble, declare, wait_for_contract
+from sequencer.client.declaring import Candidate
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import StartError, SubscriptionEndedError
 from sequencer.gateway._canary import Canary
@@ -43,7 +45,7 @@ from sequencer.gateway._requests import Requests
 from sequencer.gateway._role import RoleView
 from sequencer.gateway._services import LeaderServices
 from sequencer.gateway._settings import GatewaySettings, group_id
-from sequencer.gateway._snapshots import GatewaySnapshots, Reference
+from sequencer.gateway._snapshots import GatewaySnapshots, Reference, Start
 from sequencer.gateway._states import GatewayState
 from sequencer.gateway._trouble import keep_reporting
 from sequencer.hosting.intervals import AFTER_CHANGE_NS
@@ -121,7 +123,10 @@ class GatewayHost:
         self.member = Member(
             settings, gateway, self._role, open_session=self._open_session, spawn=self.spawn, clock=now_s
         )
-        self._part = edge_part("gateway", settings.group, type(gateway), gateway.messages)
+        part = edge_part("gateway", settings.group, type(gateway), gateway.messages)
+        self._candidate = Candidate(
+            self._client, part, build=int(self.member.code, 16), group=group_id(settings.group)
+        )
         self._declaring: asyncio.Task[None] | None = None
         self.member.on_active = self._declare
         self._canary = Canary(
@@ -198,8 +203,8 @@ class GatewayHost:
 
     @property
     def waits_for(self) -> str:
-        """What a canary still needs before it may get the role; empty in other states."""
-        return self._waits_for if self.state is GatewayState.CANARY else ""
+        """What new code still needs before it may get the role; empty once it may."""
+        return self._waits_for if self.state in (GatewayState.STARTING, GatewayState.CANARY) else ""
 
     @property
     def still_s(self) -> float:
@@ -275,7 +280,7 @@ class GatewayHost:
         """
         self.gateway.link = self
         self.gateway.metric_labels = {"group": self.settings.group, "name": self.settings.name}
-        finding = asyncio.ensure_future(self._snapshots.find(self._can_read, self._is_lost))
+        finding = asyncio.ensure_future(self._find_start())
         try:
             # A store or cluster that does not answer must not delay a stop request.
             if not await self._ends_before(finding, stopping):
@@ -326,6 +331,17 @@ class GatewayHost:
             self.relay.close()
             await self.gateway.on_stop()
             await self._client.close()
+
+    async def _find_start(self) -> tuple[Start | None, Reference | None]:
+        """Choose a snapshot, if possible behind the last output that this code cannot decode, as after a revert."""
+        candidate, unread = self._candidate, {}
+        if self._snapshots.are_shared:
+            if await candidate.trouble() and candidate.catalogue is not None:
+                await candidate.wait(self._wait_for)
+                self._waits_for = ""
+            if candidate.catalogue is not None:
+                unread = unread_outputs(candidate.part, candidate.catalogue)
+        return await self._snapshots.find(self._can_read, self._is_lost, max(unread.values(), default=0))
 
     def _trouble(self) -> tuple[Problem | None, str]:
         return self.member.problem, f"{self.save_failure} {self.gateway._save_failure()}".strip()
@@ -403,7 +419,7 @@ class GatewayHost:
 
     async def _prove(self) -> None:
         await self._canary.prove(lambda: self._client.open_session(self.settings.canary_session))
-        await wait_for_contract(self._client, self._part, self._wait_for)
+        await self._candidate.wait(self._wait_for)
         if self.state is GatewayState.CANARY:
             self.member.stand_in_line()
 
@@ -427,11 +443,7 @@ class GatewayHost:
         self._is_live = True
         self.spawn(self._snapshots.keep_stored(self._can_read))
         _LOG.info("caught up with the log", extra={"facts": {"position": self.position}})
-        trouble = (
-            await contract_trouble(self._client, self._part)
-            if self._canary.is_admitted
-            else self._canary.waits_for
-        )
+        trouble = await self._candidate.trouble() if self._canary.is_admitted else self._canary.waits_for
         if not trouble:
             self.member.stand_in_line()
         else:
@@ -487,11 +499,21 @@ class GatewayHost:
             role.cluster_version = max(role.cluster_version, epoch)
             if (restore := restore_in(found[AT], found[PAYLOAD], found[TIMESTAMP_NS])) is not None:
                 self.gateway.on_cluster_restored(restore)
+            elif self._is_live and self._changes_sender(found[PAYLOAD], epoch):
+                self._snapshots.require()
         else:
             # Handle role changes at their position in the log, before the frames after them.
             role.read(kind, source, epoch, found[PAYLOAD])
             self._requests.role.read(kind, source, epoch, found[PAYLOAD])
             self._look()
+
+    def _changes_sender(self, payload: bytes, epoch: int) -> bool:
+        """Return whether a record is the declaration of a service whose outputs the gateway reads."""
+        record = decode_record(FrameKind.CLUSTER_VERSION, payload, epoch=epoch, sequence=0)
+        if record is None or record[0] != "declared" or record[1]["part"] != "service":
+            return False
+        reads = {one.schema for one in self._candidate.part.current(READS)}
+        return any(one.schema in reads for one in read_declaration(record[1]).current(WRITES))
 
     def _on_hour(self, time_ns: int) -> None:
         """Take a snapshot for the stores in front of a frame, if one is due. The hours of old log get none."""
@@ -512,7 +534,7 @@ class GatewayHost:
         if self._reader.has_failed or (self._began_with_group and not self._is_live):
             return False
         if not self.settings.is_checked(self.member.code):
-            return True
+            return self.state is not GatewayState.CANARY
         return self.member.code in self._role.versions.equal and self._canary.is_admitted
 
     def _save(self, *, is_last: bool = False) -> Coroutine[Any, Any, None]:
@@ -527,8 +549,7 @@ class GatewayHost:
     def _declare(self, role_epoch: int) -> None:
         if self._declaring is not None:
             self._declaring.cancel()
-        group = group_id(self.settings.group)
-        self._declaring = self.spawn(declare(self._client, self._part, group=group, role_epoch=role_epoch))
+        self._declaring = self.spawn(self._candidate.declare(role_epoch))
 
     async def _open_session(self) -> RoleSession:
         settings = self.settings

@@ -81,8 +81,11 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True):
 
     One is also stored hourly after a change, and at least daily.
     """
-    check_code: bool = False
-    """Whether a new version is a canary: it takes the role only after it has behaved like the active gateway."""
+    check_code: bool | None = None
+    """Whether a new version is a canary: it takes the role only after it has behaved like the active gateway.
+
+    By default it is one from cluster version 5 on, but waits for a proof only 5 s, and only while a gateway is active.
+    """
     check_messages: int = 10
     """Number of routes that a canary must have compared; for a class that records none, the number of messages."""
     accept_code: str = ""
@@ -105,7 +108,7 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True):
 
     def is_checked(self, code: str) -> bool:
         """Return whether a version needs a proof."""
-        return self.check_code and self.accept_code != code
+        return bool(self.check_code) and self.accept_code != code
 
     def check(self) -> None:
         """Check the limits of all settings.

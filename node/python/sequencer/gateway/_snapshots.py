@@ -44,6 +44,7 @@ _ACTIVE_FACTOR: Final = 8
 _UPLOADS_EVERY_S: Final = 0.1
 _STORES_EVERY_S: Final = 10.0
 _COPY_EVERY_S: Final = 0.02
+_FETCHES: Final = 10
 _LAST_DIGEST_BYTES_MAX: Final = 4 << 20
 """A larger state gets no digest in the last snapshot, because the process must end in time."""
 FINISH_S = 10.0
@@ -66,7 +67,7 @@ class _Content(msgspec.Struct, frozen=True, array_like=True):
     cluster_version: int = 1
 
 
-class _Decoded(NamedTuple):
+class Start(NamedTuple):
     """Snapshot that this gateway can restore."""
 
     position: Position
@@ -121,7 +122,7 @@ class GatewaySnapshots:
         self._saved: SavedState | None = None
         if directory is not None:
             owner = StateOwner(group_id(settings.group), settings.group, gateway.state_version)
-            self._saved = SavedState(settings, owner, directory, [type(gateway)], environment=environment)
+            self._saved = SavedState(settings, owner, directory, environment=environment)
         self.failures = FailedSaves(environment.clock) if self._saved is None else self._saved.failures
         self._executor = environment.executor("snapshots", 1)
         self._listings = environment.executor("listings", 1)
@@ -136,13 +137,17 @@ class GatewaySnapshots:
     # Starting.
 
     async def find(
-        self, can_read: Callable[[Position], Awaitable[bool]], is_lost: Callable[[Anchor], Awaitable[bool]]
-    ) -> tuple[_Decoded | None, Reference | None]:
+        self,
+        can_read: Callable[[Position], Awaitable[bool]],
+        is_lost: Callable[[Anchor], Awaitable[bool]],
+        readable_from: int = 0,
+    ) -> tuple[Start | None, Reference | None]:
         """Choose the snapshot to start from, in the directory or else in the stores, and the reference if there is one.
 
         Args:
             can_read: Returns whether the log from a position on is still available.
             is_lost: Returns whether the log lacks the last frame of a snapshot.
+            readable_from: Position in front of which the log may have outputs that this code cannot decode.
 
         Raises:
             ConfigError: The directory belongs to another group or cluster.
@@ -150,11 +155,13 @@ class GatewaySnapshots:
         if (saved := self._saved) is None:
             return None, None
 
-        async def choose(search: Callable[[], _Decoded | None]) -> _Decoded | None:
+        async def choose(search: Callable[[], Start | None]) -> Start | None:
             while (found := await self._unguarded(search)) and found.anchor and await is_lost(found.anchor):
                 await self._on_executor(partial(saved.discard, found.anchor))
             return found
 
+        if readable_from > next(iter(saved.directory.positions()), 0):
+            await self._fetch(saved, Position(readable_from))
         if (newest := await choose(partial(saved.restore, self._decode))) is None:
             return None, None
         content = newest.content
@@ -162,23 +169,38 @@ class GatewaySnapshots:
         if is_known or not self._settings.is_checked(self._code):
             return newest, None
 
-        def decode_older(snapshot: Snapshot) -> _Decoded | None:
+        def decode_older(snapshot: Snapshot) -> Start | None:
             return self._decode(snapshot) if snapshot.head.position < newest.position else None
 
-        def find_older() -> _Decoded | None:
+        def find_older() -> Start | None:
             local = [found for found in map(decode_older, saved.snapshots()) if found is not None]
             return local[-1] if local else saved.restore(decode_older, at_most=Position(newest.position - 1))
 
         older = await choose(find_older)
         begin = Position(0) if older is None else older.position
-        if not await can_read(begin):
+        if begin < readable_from <= newest.position or not await can_read(begin):
             return newest, None
         facts = {"begin": begin, "end": newest.position}
         _LOG.info("the code has changed, so its state is compared", extra={"facts": facts})
         self.position = newest.position
         return older, Reference(newest.position, content.state, content.code, content.has_routes)
 
-    def begin(self, start: _Decoded | None, role: RoleView) -> Position:
+    async def _fetch(self, saved: SavedState, at_least: Position) -> None:
+        """Wait a while for a stored snapshot. Running gateways store one whenever a sender changes its messages."""
+        for _ in range(_FETCHES):
+            if (
+                await self._unguarded(lambda: next(saved.downloads.fetch(at_least=at_least), None))
+                is not None
+            ):
+                return
+            await asyncio.sleep(1.0)
+
+    @property
+    def are_shared(self) -> bool:
+        """Whether the gateway can start from the snapshots of the others."""
+        return self._has_state and self.uploads is not None
+
+    def begin(self, start: Start | None, role: RoleView) -> Position:
         """Restore the snapshot that `find` has chosen, and return its position; 0 without one.
 
         Args:
@@ -197,7 +219,7 @@ class GatewaySnapshots:
         _LOG.info("a snapshot was taken up", extra={"facts": {"position": start.position}})
         return start.position
 
-    def confirm(self, start: _Decoded | None) -> None:
+    def confirm(self, start: Start | None) -> None:
         """Check that the gateway has all of the state that `begin` has given it. Its `on_start` must have run.
 
         Raises:
@@ -213,7 +235,7 @@ class GatewaySnapshots:
             raise UnfitSnapshotError(problem, path=problem.facts["path"])
         _LOG.warning("this accepted version changes the state", extra={"facts": dict(problem.facts)})
 
-    def _decode(self, snapshot: Snapshot) -> _Decoded | None:
+    def _decode(self, snapshot: Snapshot) -> Start | None:
         if snapshot.head.version != self._gateway.state_version:
             return None
         try:
@@ -221,7 +243,7 @@ class GatewaySnapshots:
         except msgspec.MsgspecError as error:
             _LOG.warning("a snapshot is skipped", extra={"facts": {"path": snapshot.path, "why": str(error)}})
             return None
-        return _Decoded(Position(snapshot.head.position), content, snapshot.head.anchor)
+        return Start(Position(snapshot.head.position), content, snapshot.head.anchor)
 
     # Saving.
 

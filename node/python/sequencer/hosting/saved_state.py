@@ -1,13 +1,13 @@
 """What a host keeps of its state: snapshots in its directory, their stored copies, and the record of its code."""
 
 import logging
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from typing import NamedTuple, Protocol, TypeVar
 
 from sequencer._anchors import Anchor
 from sequencer.backup import SnapshotStore, StoredSnapshot
 from sequencer.environment import SYSTEM, Environment
-from sequencer.hosting.code_check import CodeCheck, code_identity
+from sequencer.hosting.code_check import CodeCheck
 from sequencer.hosting.downloads import Downloads
 from sequencer.hosting.failed_saves import FailedSaves
 from sequencer.hosting.snapshots import Snapshot, SnapshotDirectory, SnapshotHead, check_belongs
@@ -31,7 +31,7 @@ class StateSettings(Protocol):
     @property
     def store_bytes(self) -> int: ...  # noqa: D102
     @property
-    def check_code(self) -> bool: ...  # noqa: D102
+    def check_code(self) -> bool | None: ...  # noqa: D102
 
 
 class StateOwner(NamedTuple):
@@ -49,7 +49,7 @@ class SavedState:
 
     Args:
         directory: Directory of the host, already entered.
-        classes: Code that computes the state.
+        build: Build of a replica; 0 for a gateway.
         earlier_versions: Other versions whose stored snapshots the host can continue.
 
     Attributes:
@@ -68,8 +68,8 @@ class SavedState:
         settings: StateSettings,
         owner: StateOwner,
         directory: SnapshotDirectory,
-        classes: Iterable[object],
         *,
+        build: int = 0,
         earlier_versions: Collection[int] = (),
         environment: Environment = SYSTEM,
     ) -> None:
@@ -84,9 +84,9 @@ class SavedState:
         ]
         self._folders = stores
         self.failures = FailedSaves(environment.clock)
-        identity = code_identity(classes) if settings.check_code else ""
+        identity = f"{build:016x}" if settings.check_code and build else ""
         self.code = CodeCheck(directory.path, identity, self.failures)
-        if settings.check_code:
+        if settings.check_code or (settings.check_code is None and not is_gateway):
             # Changed code needs an older snapshot, from which it computes a part of the log again.
             directory.distance = settings.snapshot_bytes
         self.downloads = Downloads(

@@ -227,6 +227,11 @@ def _for_member(cluster: str, member: Member, *, has_quorum: bool) -> str:
     return f"kubectl describe pod {cluster}-{member.id}-0"
 
 
+def _has_new_image(service: Service) -> bool:
+    """Return whether the resource names the active version, so that only its image can be on trial."""
+    return service.status.active is not None and service.status.active.version == service.spec.version
+
+
 def _for_service(service: Service, condition: Condition) -> str:
     """Return the next command for a condition of a service."""
     name = service.name
@@ -241,7 +246,7 @@ def _for_service(service: Service, condition: Condition) -> str:
             return f"kubectl edit sms {name}" if has_returned else f"kubectl sequencer rollback {name}"
         case ("Ready", "Stopped" | "Diverged" | "ChangeBlocked") | ("Canary", "PromotionFailed"):
             return f"kubectl describe sms {name}"
-        case "Canary", _ if service.spec.kind == "Gateway":
+        case "Canary", _ if service.spec.kind != "Machine" or _has_new_image(service):
             return f"kubectl describe sms {name}"
         case "Canary", _:
             return f"kubectl sequencer canary {name}"

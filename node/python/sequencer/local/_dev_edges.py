@@ -240,6 +240,7 @@ class GatewaySupervisor(_ClassSupervisor):
                 "compute it again, raise its `state_version`.",
             )
         record.write_text(digest)
+        options = [*options, "--no-check-code"]
         return {
             name: self._cluster.start_gateway(self.entry.entrypoint, group=group, name=name, options=options)
             for name in self._instances

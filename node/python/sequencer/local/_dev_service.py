@@ -277,6 +277,8 @@ class ServiceSupervisor:
             f"--bad-input={self.entry.bad_input}",
             f"--version={self.code.version}",
             f"--replicas={self._options.replicas}",
+            # Each edit becomes a version of its own.
+            "--no-check-code",
         ]
 
     def _start(self, leader: NodeStatus, client_schemas: Sequence[int]) -> None:

@@ -14,7 +14,7 @@ from msgspec import Struct
 from sequencer._problems import Problem, Step
 from sequencer.catalogue.changes import Change, message_changes
 from sequencer.catalogue.check import Finding, beyond_contract, unchecked_programs, without_accepted
-from sequencer.catalogue.contract import CLIENTS, Conflict, deployed_as
+from sequencer.catalogue.contract import CLIENTS, Conflict, deployed_as, unread_outputs
 from sequencer.catalogue.order import CYCLE_ADVICE, Order, Turn, after_release, release_order
 from sequencer.catalogue.values import Catalogue, Part
 from sequencer.local.declarations import accepted_schemas, project_parts
@@ -116,6 +116,7 @@ def plan_release(
             active=versions.get(part.name),
             deployed=answers.get(part.name),
             backup=backup,
+            unread=unread_outputs(part, catalogue),
         )
         for part in new
         if part.kind == "service" and _runs(part, catalogue)

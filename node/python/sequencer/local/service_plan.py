@@ -7,7 +7,7 @@ Invariant: a change that may matter and was not tried is `unchecked`.
 """
 
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -19,7 +19,7 @@ from sequencer.catalogue.values import Part, Use
 from sequencer.errors import SequencerError
 from sequencer.local.deployed_code import IF_ASSIGNED, Backup, DeployedService, state_types
 from sequencer.service.machine_loader import load_machines, python_machines
-from sequencer.state_machine import Kernel
+from sequencer.state_machine import Kernel, PoisonError
 from sequencer.state_machine._errors import UnfitSnapshotError
 from sequencer.types import service_id
 
@@ -30,6 +30,7 @@ class ServicePlan:
 
     Attributes:
         active: Version that answers today; None if that is unknown.
+        unread: Schemas of which the log may hold outputs that the new code cannot read.
         state: Changes of the types of its state; None without the deployed code.
         evidence: What the backup has shown, as sentences.
         no_way_back: Why a rollback would not restore the state.
@@ -37,6 +38,7 @@ class ServicePlan:
 
     entry: ServiceEntry
     active: int | None
+    unread: Collection[int] = ()
     state: tuple[Change, ...] | None = None
     evidence: list[str] = field(default_factory=list)
     breaks: list[Problem] = field(default_factory=list)
@@ -62,9 +64,10 @@ def plan_service(
     active: int | None,
     deployed: DeployedService | None,
     backup: Backup | None,
+    unread: Collection[int] = (),
 ) -> ServicePlan:
     """Return the prediction. `parts` are the deployed declaration and the new one."""
-    found = ServicePlan(entry, active or (deployed.version if deployed else None))
+    found = ServicePlan(entry, active or (deployed.version if deployed else None), unread)
     if deployed is not None and deployed.version != found.active:
         text = f"version {found.active} is active, but the deployed code has version {deployed.version}"
         found.unchecked.append(
@@ -123,10 +126,15 @@ def _drill(found: ServicePlan, version: int, backup: Backup) -> str:
     except SequencerError as error:
         found.unchecked.append(found.problem("drill_failed", f"the drill has failed: {error}"))
         return ""
-    report = drilled.report
+    report, stop = drilled.report, drilled.kernel.stopped
     if report.violation is not None:
         text = f"the stored state violates an invariant: {'; '.join(report.violation.invariants)}"
         found.breaks.append(found.problem("invariant_violated", text))
+    elif isinstance(stop, PoisonError) and not stop.handler and stop.schema_id in found.unread:
+        found.evidence.append(
+            f"It reproduces the backup up to an output at {stop.position} that it cannot decode. Once the sender has "
+            "gone back, it begins behind that, with the state of a running replica."
+        )
     elif report.difference is not None:
         return f"it differs from the backup at position {report.difference.position} ({report.difference.what.value})"
     elif not drilled.is_active:

@@ -49,6 +49,19 @@ class SwitchEntry(Struct, frozen=True, kw_only=True):
     previous_image: Annotated[str, Meta(description="Image of the version before.")] = ""
 
 
+class BuildEntry(Struct, frozen=True, kw_only=True):
+    """A build that has begun to answer."""
+
+    build: Annotated[str, Meta(description="Digest of its code and packages, in hexadecimal.")]
+    epoch: int
+    at: Annotated[int, Meta(description="Position of its record.")]
+    time_ns: Annotated[int, Meta(description="Log time of its record, in ns since 1970.")]
+    checked_from: Annotated[int, Meta(description="Position from which it has computed the log itself.")]
+    compared: Annotated[
+        int, Meta(description="Outputs in the log that it has reproduced before it sent any.")
+    ]
+
+
 class ObjectionEntry(Struct, frozen=True, kw_only=True):
     """Findings of the canaries with one code, in one epoch."""
 
@@ -106,6 +119,9 @@ class ServiceView(ServiceStatus, frozen=True, kw_only=True):
     history: Annotated[
         tuple[SwitchEntry, ...],
         Meta(description="The last 128 switches since cluster version 3, oldest first, with a pending one."),
+    ] = ()
+    builds: Annotated[
+        tuple[BuildEntry, ...], Meta(description="The last 16 builds since cluster version 5, oldest first.")
     ] = ()
     objections: Annotated[
         tuple[ObjectionEntry, ...], Meta(description="The last 16 objections, oldest first.")

@@ -10,10 +10,8 @@ from typing import Any, Final
 import msgspec
 
 from sequencer._reader_records import READERS_CLUSTER_VERSION, reader_group
-from sequencer.catalogue.declaring import edge_part
 from sequencer.client import Client, Session
 from sequencer.client._facts import ReaderFacts
-from sequencer.client.declaring import NO_ANSWER, declare, wait_for_contract
 from sequencer.environment import SYSTEM
 from sequencer.errors import (
     ConfigError,
@@ -26,7 +24,7 @@ from sequencer.errors import (
 from sequencer.gateway._member import TIMEOUT_REFUSAL
 from sequencer.reader import Reader
 from sequencer.reader.calling import Caller
-from sequencer.reader.dispatch import handlers_of
+from sequencer.reading._candidate import ReaderCandidate
 from sequencer.reading._delivering import Deliverer
 from sequencer.reading._settings import ReaderSettings
 from sequencer.reading._turn import POLL_S, Source, Turn, TurnOver
@@ -67,7 +65,7 @@ class ReaderHost:
             stores=settings.stores,
             tls=settings.tls,
         )
-        self._part = edge_part("reader", settings.name, type(reader), handlers_of(type(reader)))
+        self._candidate = ReaderCandidate(self._client, settings.name, type(reader))
         self._session: Session | None = None
         self.state, self.waits_for = "starting", ""
         self.turn: Turn | None = None
@@ -104,8 +102,7 @@ class ReaderHost:
             await self._client.close()
 
     async def _serve(self) -> None:
-        await wait_for_contract(self._client, self._part, self._report_wait)
-        self.waits_for = ""
+        await self._await_checks()
         while True:
             try:
                 session = await self._open_session()
@@ -116,18 +113,27 @@ class ReaderHost:
                     self._wait_as("off")
                 elif (facts.holder, facts.holder_epoch) != (session.id, session.epoch):
                     self._wait_as("warm")
-                else:
+                elif await self._candidate.begin(facts.role_epoch):
                     await self._take_turn(session, facts)
+                else:
+                    # Another program has changed while this instance was warm.
+                    self.state = "starting"
+                    await self._close_session()
+                    await self._await_checks()
             except TurnOver:
                 _LOG.info("the turn is over")
             except RetryableError as error:
                 _LOG.warning("the cluster does not answer", extra={"facts": {"why": str(error)}})
             await asyncio.sleep(POLL_S)
 
+    async def _await_checks(self) -> None:
+        await self._candidate.wait(self._report_wait)
+        self.waits_for = ""
+
     async def _report_wait(self, trouble: str) -> None:
         """If no instance runs, put into the log why this one waits. It gives the role up again at once."""
         self.waits_for = trouble
-        if trouble.startswith(NO_ANSWER):
+        if self._candidate.catalogue is None:
             return
         with contextlib.suppress(TimeoutError, TurnOver, RetryableError):
             async with asyncio.timeout(self.settings.timeout_s):
@@ -139,6 +145,9 @@ class ReaderHost:
                     await asyncio.sleep(POLL_S)
                 if facts.holder == session.id:
                     await self._new_turn(session, facts).report_stop(trouble)
+        await self._close_session()
+
+    async def _close_session(self) -> None:
         if (opened := self._session) is not None:
             self._session = None
             with contextlib.suppress(TimeoutError, SequencerError):
@@ -157,10 +166,7 @@ class ReaderHost:
         self.state, self.turn = "active", turn
         self.counts["promotions"] += 1
         _LOG.info("active", extra={"facts": {"token": turn.token, "position": turn.cursor}})
-        group = reader_group(self._part.name)
-        declaring = asyncio.create_task(
-            declare(self._client, self._part, group=group, role_epoch=facts.role_epoch)
-        )
+        declaring = asyncio.create_task(self._candidate.declare(facts.role_epoch))
         try:
             await _until_one_ends(turn.keep(), turn.work(self.reader, self._call, self._attempt))
         finally:

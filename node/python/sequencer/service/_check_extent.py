@@ -3,15 +3,20 @@
 A replica may have only one snapshot, fetch the newest one into an empty directory, or lack the log behind its older
 ones. The check then begins at the end of the log, where no code can differ.
 
-Invariant: changed code passes only if it has reproduced an output of the log, or has computed as much log as lies
-between two snapshots, or all log from the base, the registration, or a snapshot of its own build on.
+Invariant: changed code passes only if it has reproduced `OUTPUTS_MIN` outputs of the log, or has computed as much log
+as lies between two snapshots, or all log from the base, the registration, or a state of its own build on. If the log
+does not reach back that far, one output is enough.
 """
+
+from typing import Final
 
 from sequencer.errors import FailedError
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
 from sequencer.state_machine import Kernel
 from sequencer.types import Position
+
+OUTPUTS_MIN: Final = 1000
 
 
 class CheckExtent:
@@ -20,11 +25,13 @@ class CheckExtent:
     Attributes:
         start: Position at which the present kernel has begun.
         cut_at: Position at which the kernel pauses, so that its digest can be compared with the log; 0 for none.
+        has_skipped: Whether the check has left out log that this code cannot decode.
     """
 
     def __init__(self, settings: ServiceSettings, kernel: Kernel | NativeKernel) -> None:
         self._settings = settings
-        self._was_enough = self._goes_stepwise = False
+        self._was_enough = self._goes_stepwise = self._had_outputs = self.has_skipped = False
+        self._compared = 0
         self._readable_from: Position | None = None
         """Start of the last check that has reached the end of the log, and was too short."""
         self.cut_at = Position(0)
@@ -33,11 +40,23 @@ class CheckExtent:
     def follow(self, kernel: Kernel | NativeKernel, origin: Position) -> None:
         """Continue with another kernel. `origin` is the position of the base; 0 for none."""
         self._was_enough |= self._kernel.position > self.start and self.is_enough(origin)
+        self._compared = 0 if self._is_skipping else self.compared
         self._begin(kernel)
 
     def _begin(self, kernel: Kernel | NativeKernel) -> None:
         self._kernel, self._inherited = kernel, (kernel.epoch, kernel.k)
-        self.start = kernel.position
+        self.start, self._is_skipping = kernel.position, False
+
+    def skip(self) -> None:
+        """Note that the next kernel begins behind log that this code cannot decode, and that none may go back."""
+        self._was_enough = self.has_skipped = self._is_skipping = True
+
+    @property
+    def compared(self) -> int:
+        """Most outputs of the current epoch that one kernel has reproduced."""
+        (epoch, k), (first_epoch, first_k) = self._kernel.admitted, self._inherited
+        own = 0 if epoch != self._kernel.epoch else k - first_k * (epoch == first_epoch)
+        return max(self._compared, own)
 
     @property
     def is_widened(self) -> bool:
@@ -49,7 +68,7 @@ class CheckExtent:
         computed = self._kernel.position - self.start
         return (
             self._was_enough
-            or self._kernel.admitted > self._inherited
+            or self.compared >= (1 if self._goes_stepwise else OUTPUTS_MIN)
             or self.start <= origin
             or computed >= self._settings.snapshot_bytes
         )
@@ -60,8 +79,9 @@ class CheckExtent:
         Raises:
             FailedError: The last attempt has found no earlier state.
         """
+        self._had_outputs |= self._kernel.admitted > self._inherited
         if self._readable_from is not None and self.start >= self._readable_from:
-            raise self.error()
+            return self._settle()
         self._readable_from = self.start
         far = self._kernel.position - self._settings.snapshot_bytes
         return Position(max(origin, self.start - 1 if self._goes_stepwise else far))
@@ -73,9 +93,16 @@ class CheckExtent:
             FailedError: It does so already.
         """
         if self._goes_stepwise or self._readable_from is None:
-            raise self.error()
+            return self._settle()
         self._goes_stepwise = True
         return Position(max(origin, self._readable_from - 1))
+
+    def _settle(self) -> Position:
+        """Return to the short check, once, if it has compared anything."""
+        if not self._had_outputs or self._readable_from is None:
+            raise self.error()
+        self._was_enough, self._had_outputs = True, False
+        return self._readable_from
 
     def error(self) -> FailedError:
         """Return the error for changed code that cannot get an older state, or the log behind it."""
@@ -83,5 +110,5 @@ class CheckExtent:
             f"The code of this replica ({self._settings.replica}) has changed, and cannot be checked: the log has no "
             "output behind its snapshots, and no older state and log can be found. It has sent nothing. Start it again "
             "once another replica, or the previous code, has answered a message and taken a snapshot; or name a store "
-            "with the older log (--store). To trust the code unchecked, start it without --check-code."
+            "with the older log (--store). To trust the code unchecked, pass --no-check-code."
         )

@@ -5,8 +5,9 @@ behind those, so at the end of the log:
 
 1. A check that has compared too little begins again at an earlier position: see `_check_extent`.
 2. The replica requests a marker, and waits for the digest that a running replica reports there.
-3. If none runs, or the service has halted, the newest digest of the log takes its place. A replica reports one after
-   each silence, at a position that nobody knows beforehand. So the kernel computes the log up to there once more.
+3. If none runs, or the service has halted, it uses the newest digest in the log, or in the snapshot that the previous
+   code has left. Nobody knows that position beforehand, so the kernel computes the log up to there once more.
+4. The log names the build, and the replica answers from there on: see `_build_record`.
 
 Invariant: code is accepted only if it has computed all that the log has of its epoch, and has matched a fresh digest if
 a running replica gives one. Until then the replica is not ready, and a difference ends only this replica.
@@ -18,6 +19,8 @@ from typing import Final
 
 from sequencer._native import decode_body
 from sequencer.hosting.service_frames import frames_of_service
+from sequencer.service._build_record import BuildRecord
+from sequencer.service._check_extent import OUTPUTS_MIN
 from sequencer.service._divergence import changed_code_error
 from sequencer.service._epoch_takeover import Restart
 from sequencer.service._follower import Follower
@@ -25,8 +28,9 @@ from sequencer.service._leader_requests import LeaderRequests
 from sequencer.service._mode import Mode, Stage
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshots import ReplicaSnapshots
-from sequencer.state_machine import Diverged, Divergence, Progress
+from sequencer.state_machine import Diverged, Divergence, Kernel, Progress
 from sequencer.state_machine.inputs import CAUSE, EPOCH, KIND, PAYLOAD, SEQUENCE
+from sequencer.state_machine.skips import skipped_position
 from sequencer.types import FrameKind, Position
 
 _LOG = logging.getLogger(__name__)
@@ -39,6 +43,8 @@ _MARKER_S_MAX: Final = 10.0
 """Time for a marker to reach this replica. The others cannot answer before that, so their time begins then."""
 _MARKERS_MAX: Final = 4
 """Markers for replicas that answer clients and report no digest, for example because their state cannot be encoded."""
+_LIVE_S: Final = 5.0
+"""Time for which a check that has left out the past compares the live log, unless it gets enough outputs earlier."""
 _LOGGED_MAX: Final = 64
 _CAUGHT_UP: Final = (Mode.CHECKING, Mode.STANDBY, Mode.CONVERTING)
 """Modes in which changed code can pass once it has caught up. Without a state, there is nothing to compare."""
@@ -53,7 +59,9 @@ class CodeAcceptance:
         follower: Follower,
         snapshots: ReplicaSnapshots,
         requests: LeaderRequests,
+        record: BuildRecord,
     ) -> None:
+        self._record = record
         self._settings = settings
         self._follower = follower
         self._snapshots = snapshots
@@ -63,9 +71,10 @@ class CodeAcceptance:
         self._own: dict[Position, Progress] = {}
         """Progress of this replica at the markers since `_fresh_from`, and where it has repeated the check."""
         self._fresh_from: Position | None = None
-        self._has_run = self._is_heard = self._has_given_up = False
+        self._has_run = self._is_heard = self._has_given_up = self._has_read_saved = False
         self._markers = self._term = 0
         self._asked_s = self._due_s = -math.inf
+        self._live_until_s = math.inf
 
     def read(self, frames: bytes, at: Position) -> None:
         """Note what other replicas have sent in a part of the log."""
@@ -103,10 +112,24 @@ class CodeAcceptance:
         if not (is_permitted and self._has_reproduced(mode, has_caught_up=has_caught_up)):
             return
         if needs_proof:
+            if follower.extent.has_skipped and follower.extent.compared < OUTPUTS_MIN:
+                self._live_until_s = min(self._live_until_s, now_s + _LIVE_S)
+                if now_s < self._live_until_s:
+                    return
             self._note_marker(now_s)
             if not self._has_matched() and (self._awaits_digest(now_s, term) or self._repeats_check()):
                 return
+            if not self._is_named(now_s, term):
+                return
         snapshots.code.accept()
+
+    def _is_named(self, now_s: float, term: int) -> bool:
+        """Let the log name the build. A version whose epoch is not open yet answers nothing, and names it later."""
+        kernel = self._follower.kernel
+        if kernel.awaited is not None or not kernel.is_registered:
+            return True
+        version = kernel.acting.version if isinstance(kernel, Kernel) else self._settings.version
+        return term > 0 and self._record.turn(kernel.epoch, self._follower.extent, now_s, checked=version)
 
     def _has_reproduced(self, mode: Mode, *, has_caught_up: bool) -> bool:
         """Code that stops at an input which no replica has handled counts too: a switch needs its outputs and state."""
@@ -162,9 +185,21 @@ class CodeAcceptance:
         self._markers, self._is_heard = self._markers + 1, False
         return True
 
+    def _read_saved(self) -> None:
+        """Add the digest of the previous code's last snapshot, if the log has no later one, and no later skip."""
+        follower, snapshots, self._has_read_saved = self._follower, self._snapshots, True
+        is_newest = snapshots.code.names_other_code and snapshots.position > max(
+            [follower.extent.start, *self._logged]
+        )
+        if is_newest and all(skipped_position(one) < follower.extent.start for one in follower.skips):
+            saved = snapshots.saved_progress(follower.skips)
+            self._logged |= {} if saved is None else {saved.applied: saved}
+
     def _repeats_check(self) -> bool:
         """Compute the log again up to its newest digest, once; return False if that would compare nothing new."""
         kernel, extent, marked = self._follower.kernel, self._follower.extent, self._snapshots.marked
+        if not (extent.cut_at or self._has_read_saved):
+            self._read_saved()
         newest = max((at for at, one in self._logged.items() if one.epoch == kernel.epoch), default=0)
         is_new = extent.start < newest <= kernel.position and (marked is None or marked.applied != newest)
         if extent.cut_at or not is_new:

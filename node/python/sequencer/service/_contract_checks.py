@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping
 from typing import Any, Final
 
 from sequencer import _native
-from sequencer.catalogue.contract import conflicts, is_unchanged
+from sequencer.catalogue.contract import conflicts, is_unchanged, unread_outputs
 from sequencer.catalogue.values import CATALOGUE_CLUSTER_VERSION, Catalogue, Part, read_pages
 from sequencer.client._facts import lookup_request
 from sequencer.service._record_sender import read_answer
@@ -34,12 +34,14 @@ class ContractChecks:
     Attributes:
         found: The newest checks; None if there is no catalogue, or the code declares nothing.
         trouble: Why changed code of the active version waits, with the next step; empty if it does not.
+        unread: Schemas of which the log may hold outputs that this code cannot read; None until the first answer.
     """
 
     def __init__(self, native: _native.Client, parts: Mapping[int, Part]) -> None:
         self._native, self._parts = native, parts
         self.found: tuple[ContractCheck, ...] | None = () if parts else None
         self.trouble = ""
+        self.unread: Collection[int] | None = None if parts else ()
         self._versions: Collection[int] = ()
         self._head: dict[str, Any] | None = None
         self._pages: list[dict[str, Any]] | None = None
@@ -60,11 +62,19 @@ class ContractChecks:
             self._pages = [] if self._head is None else None
             self._ask(0 if self._head is None else _BEHIND_ALL_PARTS)
 
+    def of(self, version: int) -> ContractCheck | None:
+        """Return the newest check of a version; None without one."""
+        return next((one for one in self.found or () if one.version == version), None)
+
+    def hurry(self) -> None:
+        """Ask at once, because the catalogue is known to have changed."""
+        self._due_s = -math.inf
+
     def permits(self, version: int) -> bool:
         """Return whether the code of a version is known to add no conflict, or cannot be checked; log why not."""
         if self.found is None or version not in self._versions:
             return self.found is None or version not in self._parts
-        check = next((one for one in self.found if one.version == version), None)
+        check = self.of(version)
         trouble = ""
         if check is not None and check.conflicts:
             first = check.conflicts[0]
@@ -83,7 +93,7 @@ class ContractChecks:
         if page.get("is_retryable"):
             self._head = None
         elif page.get("outcome") != "found" or page["cluster_version"] < CATALOGUE_CLUSTER_VERSION:
-            self.found = None
+            self.found, self.unread = None, ()
         elif self._pages is None:
             if _head_of(page) != self._head:
                 self._pages = []
@@ -111,6 +121,7 @@ class ContractChecks:
             )
 
         self.found = tuple(map(check, sorted(self._versions)))
+        self.unread = {one for part in self._parts.values() for one in unread_outputs(part, catalogue)}
 
 
 def _head_of(page: Mapping[str, Any]) -> dict[str, Any]:

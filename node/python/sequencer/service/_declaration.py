@@ -1,7 +1,8 @@
 """Sends the declaration of a service to the catalogue.
 
 Invariant: only a replica of the active version declares, and only when its epoch, its code or its known outputs have
-changed. It never reacts to the declaration of another replica, so two replicas with different code do not alternate.
+changed, or `_RECLAIM_S` after a replica with other messages has. That one may be gone by then, and the catalogue must
+describe the code that runs.
 """
 
 import logging
@@ -11,7 +12,7 @@ from typing import Final
 from sequencer import _native
 from sequencer._switch_records import Whereabouts
 from sequencer.catalogue.declaring import entries_of, service_part
-from sequencer.catalogue.values import Use, declaration_body
+from sequencer.catalogue.values import Use, declaration_body, declaration_digest
 from sequencer.service._contract_checks import ContractChecks
 from sequencer.service._handler_check import HandlerCheck
 from sequencer.service._record_sender import busy_pause_s, read_answer
@@ -23,6 +24,7 @@ from sequencer.types import FrameKind, Position
 _LOG = logging.getLogger(__name__)
 _FINALIZED_S: Final = 10.0
 """Pause after the refusal of a cluster that is not finalized yet."""
+_RECLAIM_S: Final = 30.0
 _OF_OLD_LEADERS: Final = frozenset({"reserved_kind", "not_permitted", "malformed", "epoch_over"})
 
 
@@ -30,6 +32,7 @@ class Declaration:
     """The declaration of one replica. Times are in seconds of a monotonic clock.
 
     Attributes:
+        parts, digests: Declarations of its code, and their digests, by version.
         contract: Whether its code could become active beside the other programs.
     """
 
@@ -39,39 +42,43 @@ class Declaration:
         self._native, self._settings = native, settings
         codes = {**previous, settings.version: python_machines(machines)}
         # Code in Rust has no classes. An empty declaration would claim that it handles and emits nothing.
-        self._parts = {
+        self.parts = {
             version: service_part(settings.name, code, settings.client_schemas)
             for version, code in codes.items()
             if code
         }
+        self.digests = {version: declaration_digest(part) for version, part in self.parts.items()}
         self._sent: tuple[int, int, int] | None = None
         self._tag: int | None = None
-        self._again_s = math.inf
+        self._again_s = self._reclaim_s = math.inf
         self._repeats = 0
         self._is_refused = False
-        self._check = HandlerCheck(settings, self._parts)
-        self.contract = ContractChecks(native, self._parts)
+        self._check = HandlerCheck(settings, self.parts)
+        self.contract = ContractChecks(native, self.parts)
 
-    def check(self, frames: bytes, at: Position, found: Whereabouts | None) -> None:
+    def check(self, frames: bytes, at: Position, found: Whereabouts | None, now_s: float) -> None:
         """Compare the code with the declarations in the log, until this replica has sent its own."""
         if self._tag is None and found is not None:
             self._check.read(frames, at, found)
+        elif self._sent is not None:
+            for *_, name, fields in _native.find_records(frames, at=at, service=self._settings.service):
+                if name == "declared" and fields["part"] == "service":
+                    is_own = fields["digest"] == self.digests.get(self._sent[1])
+                    self._reclaim_s = math.inf if is_own else min(self._reclaim_s, now_s + _RECLAIM_S)
 
     def turn(self, kernel: Kernel, now_s: float) -> None:
-        """Declare, if there is news. The kernel must be that of the active version, at the end of the log."""
-        if kernel.awaited is not None:
-            # The epoch before has not ended yet.
-            return
+        """Declare, if there is news. The kernel must be that of the active version, whose epoch is open."""
         emitted = kernel.emitted_schemas
         state = kernel.epoch, kernel.acting.version, len(emitted)
-        if (state == self._sent and now_s < self._again_s) or kernel.acting.version not in self._parts:
+        is_due = state != self._sent or now_s >= min(self._again_s, self._reclaim_s)
+        if not is_due or kernel.acting.version not in self.parts:
             return
         self._repeats = self._repeats if state == self._sent else 0
-        part = self._parts[kernel.acting.version]
+        part = self.parts[kernel.acting.version]
         known = {(one.schema, one.version) for one in part.current(Use.EMITS | Use.REPLIES)}
         additions = [one for key in emitted.keys() - known for one in entries_of(emitted[key], Use.EMITS)]
         body = declaration_body(part, epoch=kernel.epoch, additions=additions)
-        self._sent, self._again_s = state, math.inf
+        self._sent, self._again_s, self._reclaim_s = state, math.inf, math.inf
         self._tag = self._native.command(FrameKind.CLUSTER_VERSION, body, source_id=self._settings.service)
 
     def on_leader(self) -> None:

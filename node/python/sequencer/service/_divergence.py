@@ -58,7 +58,7 @@ def changed_code_error(divergence: Divergence) -> DivergenceError:
     return _error(
         f"The code of this replica ({divergence.replica}) has changed, and differs from the log in "
         f"{_what(divergence)}. It has sent nothing. Return to the previous code, or give the new code a higher "
-        "version, which then takes over at one position.",
+        "version and promote it beside the previous code, which hands over the state.",
         divergence,
     )
 

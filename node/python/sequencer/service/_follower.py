@@ -106,7 +106,7 @@ class Follower:
         self._listener = listener
         self._question = WhereaboutsQuestion(native, settings.service)
         self.limits = OutputLimits(native, settings.service)
-        self._has_started = self._has_warned = self._knows_start = False
+        self._has_started = self._has_warned = self._knows_start = self._has_met_build = False
         self._trimmed_to: Position | None = None
         self._retraced: StoppedError | None = None
         self.front: Front | None = None
@@ -255,12 +255,14 @@ class Follower:
             self._requests.schemas[row.id] = SchemaOwner(row.version, OwnerKind(row.owner_kind), row.owner)
         if found is not None:
             is_loaded &= self._follow_rules(found) & self._follow_start(found.start)
-        origin = start.origin
-        # Changed code may have to begin its check at the base.
-        is_valid = origin is None or (
-            kernel.epoch >= origin.epoch
-            and kernel.position >= origin.position
-            and not self._snapshots.code.names_other_code
+        origin, code = start.origin, self._snapshots.code
+        had_begun_check = code.is_new and origin is None
+        if not self._has_met_build and (named := start.named_build) is not None:
+            self._snapshots.meet_build(*named, self.origin)
+        self._has_met_build = True
+        # Changed code begins its check at an older snapshot, or at the base.
+        is_valid = (had_begun_check or not code.names_other_code) and (
+            origin is None or (kernel.epoch >= origin.epoch and kernel.position >= origin.position)
         )
         if is_loaded and is_valid and (kernel.position > 0 or start.can_compute):
             self._reader.subscribe(kernel.position, self._snapshots.anchor)

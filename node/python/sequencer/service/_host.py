@@ -31,6 +31,7 @@ from sequencer.hosting.exports import LoggedExport
 from sequencer.hosting.store_race import silent_last
 from sequencer.hosting.uploads import Uploads
 from sequencer.service._bad_input_log import BadInputLog
+from sequencer.service._build_record import BuildRecord
 from sequencer.service._canary import Canary
 from sequencer.service._code_acceptance import CodeAcceptance
 from sequencer.service._declaration import Declaration
@@ -57,6 +58,7 @@ from sequencer.service._starting_point import StartingPoint
 from sequencer.service._status_reports import StatusReports
 from sequencer.service._steady_runs import SteadyRuns
 from sequencer.service._switches import Switches
+from sequencer.service._unreadable_past import UnreadablePast
 from sequencer.service.machine_loader import Machines, handled_schemas
 from sequencer.state_machine import Kernel
 from sequencer.types import Position, Term
@@ -132,7 +134,6 @@ class Host(ReplicaView):
         self._clock = clock or environment.clock.monotonic
         self.identity = Identity.of(machines, expectations)
         self.snapshots = keeper
-        keeper.build = self.identity.build
         if uploads is not None:
             keeper.store_with(uploads)
         native = self._native = connect(settings) if connect else connect_replica(settings, environment)
@@ -163,7 +164,9 @@ class Host(ReplicaView):
         self._recovery = Recovery(
             native, settings, self._follower, snapshots=keeper, reader=self.reader, requests=self.requests
         )
-        self._acceptance = CodeAcceptance(settings, self._follower, keeper, self.requests)
+        self._build = BuildRecord(native, settings, keeper.build, self._declaration)
+        self._acceptance = CodeAcceptance(settings, self._follower, keeper, self.requests, self._build)
+        self._past = UnreadablePast(self._follower, keeper, self.contract, self.records)
         self.gauged = self.kernel, self.kernel.gauge()
         self.sending = OutputSender(native, self.kernel, resend_s=settings.resend_s)
         self.runs = SteadyRuns(
@@ -302,6 +305,7 @@ class Host(ReplicaView):
     def _do_duties(self, now_s: float) -> None:
         follower, reader = self._follower, self.reader
         follower.turn(now_s, is_current=reader.has_read_all and self.term > 0)
+        self._past.turn(now_s, reader.commit)
         self._recovery.turn()
         self.watch.turn(now_s)
         mode = self.mode
@@ -315,11 +319,11 @@ class Host(ReplicaView):
                 follower.stage,
                 now_s,
                 has_read_all=reader.has_read_all and (is_permitted or mode is not Mode.CHECKING),
-                may_stay=self._recovery.may_stay,
+                may_stay=self._recovery.may_stay or self._past.is_waiting,
             )
         elif reader.has_read_all and mode is not Mode.WAITING:
             self._reports.stand_by(self.epoch, self.position)
-        if self.snapshots.code.is_new and reader.has_read_all:
+        if self.snapshots.code.is_new and reader.has_read_all and not self._past.is_waiting:
             self._acceptance.turn(
                 mode, now_s, has_caught_up=self._has_caught_up, is_permitted=is_permitted, term=self.term
             )
@@ -439,6 +443,7 @@ class Host(ReplicaView):
         self._follower.on_answer(tag, answer)
         self.records.on_answer(tag, answer, now_s)
         self._declaration.on_answer(tag, answer, now_s)
+        self._build.on_answer(tag, answer, now_s)
         self._exporter.on_answer(tag, answer, now_s)
 
     def _read_slices(self) -> None:
@@ -466,7 +471,7 @@ class Host(ReplicaView):
         self.reader.advance(at, commit, len(frames))
         if not frames:
             return
-        self._declaration.check(frames, at, self._follower.start.found)
+        self._declaration.check(frames, at, self._follower.start.found, self._clock())
         if self.snapshots.code.is_new:
             self._acceptance.read(frames, at)
         if records := read_records(frames, at, service=self.settings.service):
@@ -569,8 +574,10 @@ class Host(ReplicaView):
     def _declare(self, now_s: float) -> None:
         kernel = self.kernel
         is_running = self.reader.has_read_all and self.mode is Mode.RUNNING and self.term > 0
-        if is_running and isinstance(kernel, Kernel) and kernel.is_registered and kernel.is_in_charge:
-            self._declaration.turn(kernel, now_s)
+        if is_running and kernel.is_registered and kernel.is_in_charge and kernel.awaited is None:
+            self._build.turn(kernel.epoch, self._follower.extent, now_s)
+            if isinstance(kernel, Kernel):
+                self._declaration.turn(kernel, now_s)
 
     def _check_contract(self, now_s: float) -> bool:
         """Return False while the code of the active version must wait for other programs, if it has changed."""
@@ -594,7 +601,7 @@ class Host(ReplicaView):
         # Code that waits for another program shows itself in the status.
         is_settled = has_read_all and (mode is not Mode.CHECKING or bool(self.contract.trouble))
         self._reports.offer(kernel, is_settled=is_settled, metrics_port=self.metrics_port)
-        if kernel.stopped is not None and has_read_all:
+        if kernel.stopped is not None and has_read_all and not self._past.is_waiting:
             self._follower.stops.report(kernel, kernel.stopped)
         if (offered := self._reports.offered) is not None:
             self._recovery.report()

@@ -6,20 +6,24 @@ code reads do not count.
 """
 
 import hashlib
+import os
+import re
 import sys
 from collections.abc import Iterable, Iterator, Sequence
+from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
 import msgspec
 
 from sequencer.canary import Expectation
-from sequencer.hosting.code_check import file_digest
 from sequencer.service.machine_loader import Machines
 from sequencer.service.previous_code import PACKAGE_PREFIX
 
 _INSTALLED: Final = ("site-packages", "dist-packages")
 _IGNORED: Final = sys.stdlib_module_names | {"sequencer", "__main__", "__mp_main__"}
+_CODE_FILE: Final = re.compile(rb"^[^.].*\.(?:py|so),sha\S+", re.MULTILINE)
+"""A module with its hash, in the file RECORD of a package. Scripts are left out, because they name the interpreter."""
 
 
 class Identity(NamedTuple):
@@ -35,11 +39,6 @@ class Identity(NamedTuple):
     Its second half leaves the differences out; see `sequencer.verdict.service_facts.had_other_code`.
     """
 
-    @property
-    def build(self) -> int:
-        """The environment and the own code, as a number above 0 for the heads of snapshots."""
-        return int(self.code[16:], 16) >> 1 | 1
-
     @classmethod
     def of(cls, machines: Machines, expectations: Sequence[Expectation] = ()) -> "Identity":
         """Compute the digests, after the state machines have been imported."""
@@ -49,6 +48,41 @@ class Identity(NamedTuple):
             msgspec.json.encode(msgspec.structs.replace(one, reason="")) for one in expectations
         )
         return cls(environment, _digest([own, _previous_digest()]), _digest([own, declared])[:16] + own[:16])
+
+
+def build_of(machines: Machines) -> int:
+    """Return the build as a number above 0. It also covers a package that was rebuilt under the same version."""
+    folders = tuple(folder for folder in sys.path if Path(folder).name in _INSTALLED)
+    digest = _digest([environment_digest(machines), code_digest(machines), _installed_digest(folders)])
+    return int(digest[:16], 16) >> 1 | 1
+
+
+@cache
+def _installed_digest(folders: tuple[str, ...]) -> str:
+    records = (path for folder in folders for path in Path(folder).glob("*.dist-info/RECORD"))
+    return _digest(sorted(_digest(sorted(_CODE_FILE.findall(_read(path)))) for path in records))
+
+
+def _read(path: Path) -> bytes:
+    try:
+        return path.read_bytes()
+    except OSError:
+        return b""
+
+
+def file_digest(file: str) -> str:
+    """Return the digest of a file's content; empty if it cannot be read."""
+    try:
+        facts = os.stat(file)  # noqa: PTH116  # thousands of paths take long to parse
+        return _content_digest(file, (facts.st_ino, facts.st_size, facts.st_ctime_ns))
+    except OSError:
+        return ""
+
+
+@cache
+def _content_digest(file: str, _revision: tuple[int, ...]) -> str:
+    """Return the digest of a file. A test that starts many replicas in one process reads each revision only once."""
+    return hashlib.blake2b(Path(file).read_bytes(), digest_size=16).hexdigest()
 
 
 def environment_digest(machines: Machines) -> str:

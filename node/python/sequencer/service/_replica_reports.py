@@ -52,6 +52,7 @@ class ReplicaReports:
             host.snapshots.saved,
             host.snapshots.failed_at,
             host.contract.found,
+            host.is_on_trial,
         )
         if now_s < self._due_s and news == self._news and canary is self._canary:
             return
@@ -66,7 +67,7 @@ class ReplicaReports:
             # Without its findings, a canary passes no verdict.
             problem = f"the report of its canary has {len(data)} bytes, more than the leader takes"
             data = msgspec.json.encode(msgspec.structs.replace(report, canary=None, problem=problem))
-        self._native.report(data, is_standby=host.is_standby or mode is Mode.CHECKING)
+        self._native.report(data, is_standby=host.is_standby or host.is_on_trial)
 
     def _make(self, mode: Mode, canary: CanaryReport | None, now_s: float) -> ReplicaReport:
         host, halt = self._host, self._host.halt
@@ -99,6 +100,7 @@ class ReplicaReports:
             unsaved_at=host.snapshots.failed_at,
             save_failure=host.snapshots.failures.why[:_TEXT_MAX],
             contracts=host.contract.found,
+            declaration=host.declaration,
         )
 
     def _p99_us(self, now_s: float) -> float | None:

@@ -2,11 +2,14 @@
 
 from typing import TYPE_CHECKING
 
+from sequencer.service._contract_checks import ContractChecks
+from sequencer.service._declaration import Declaration
 from sequencer.service._follower import Follower
 from sequencer.service._log_reader import LogReader
 from sequencer.service._mode import Mode, Stage
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._snapshots import ReplicaSnapshots
+from sequencer.service._unreadable_past import UnreadablePast
 from sequencer.service.machine_loader import Machines
 from sequencer.state_machine import Kernel, StoppedError
 from sequencer.types import Position
@@ -16,12 +19,15 @@ if TYPE_CHECKING:
 
 
 class ReplicaView:
-    """The read-only part of `Host`. Other threads may read every property except `active_version`."""
+    """The read-only part of `Host`. Other threads may read every property except those of the active code."""
 
     reader: LogReader
     snapshots: ReplicaSnapshots
     gauged: "tuple[Kernel | NativeKernel, _Gauge | None]"
     """The kernel, with the figures of its handlers."""
+    contract: ContractChecks
+    _declaration: Declaration
+    _past: UnreadablePast
     _follower: Follower
     _machines: Machines
 
@@ -59,6 +65,32 @@ class ReplicaView:
     def problem(self) -> str:
         """Why the replica lacks the state of its own epoch; empty if there is no such problem."""
         return self._follower.problem
+
+    @property
+    def is_on_trial(self) -> bool:
+        """Whether changed code of the active version still compares itself with the log, or waits for others."""
+        return self.mode is Mode.CHECKING or self._past.is_waiting
+
+    @property
+    def waits_for(self) -> str:
+        """What changed code still needs before it answers, with the next step; empty for any other code."""
+        if not self.snapshots.code.is_new:
+            return ""
+        if (halt := self.halt) is not None and not self._past.is_waiting:
+            return self.contract.trouble or f"This code stops at an input: {halt}"
+        lag_mib = self.lag_bytes >> 20
+        progress = f"{lag_mib} MiB of log are left" if lag_mib else "it is at the end of the log"
+        return (
+            self.contract.trouble or self._past.trouble or f"This code is compared with the log; {progress}."
+        )
+
+    @property
+    def declaration(self) -> int | None:
+        """Digest of the messages of the code that answers; None if the replica has no such code in Python."""
+        kernel = self.kernel
+        if isinstance(kernel, Kernel) and kernel.is_in_charge:
+            return self._declaration.digests.get(kernel.acting.version)
+        return None
 
     @property
     def position(self) -> Position:

@@ -102,10 +102,11 @@ class ServiceSettings(msgspec.Struct, frozen=True, kw_only=True):
     """
     idle: str = "wait"
     """Waiting strategy of the loop: `wait`, `yield` or `spin`, as for nodes; see `sequencer.node.Idle`."""
-    check_code: bool = False
-    """Whether code that has changed since the last start sends nothing until it has computed a part of the log again.
+    check_code: bool | None = None
+    """Whether a new build sends nothing until it has reproduced the recent log. If it differs, only this replica ends.
 
-    If its outputs or its state differ from those in the log, the replica ends, and the others continue.
+    By default, a build is new if the log names another one. With True, it is also new to a state directory in which it
+    has not run, which covers changed variables and clusters below version 5.
     """
     resend_s: float = 1.0
     """Time without newly admitted outputs after which pending ones are sent again."""

@@ -106,6 +106,10 @@ class SnapshotLoader:
             skips, upto, base, is_doubtful=is_doubtful, uses_stores=True, is_agreed=is_agreed
         )
 
+    def load_saved(self, skips: frozenset[int]) -> Loaded | None:
+        """Create a kernel from the newest usable snapshot in the directory; None without one."""
+        return self._saved.restore_local(lambda snapshot: self._load_one(snapshot, skips))
+
     def recover(self, at_least: Position, *, may_omit: bool) -> bool:
         """Fetch a snapshot of this position or a later one; see `ReplicaSnapshots.recover`."""
         if self._checked_to is not None and self._checked_to >= at_least:

@@ -25,9 +25,16 @@ from sequencer._switch_records import Base
 from sequencer.environment import SYSTEM, Environment
 from sequencer.hosting.failed_saves import SNAPSHOT
 from sequencer.hosting.saved_state import SavedState, StateOwner
-from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
+from sequencer.hosting.snapshots import (
+    SnapshotDirectory,
+    SnapshotHead,
+    list_snapshots,
+    position_of,
+    read_head,
+)
 from sequencer.hosting.uploads import Uploads
 from sequencer.service._file_chores import FileChores
+from sequencer.service._identity import build_of
 from sequencer.service._marker_age import MarkerAge
 from sequencer.service._marker_schedule import MarkerSchedule
 from sequencer.service._marker_uploads import MarkerUploads
@@ -58,9 +65,9 @@ class ReplicaSnapshots:
         chores: Changes files in the directory, so that the replica need not wait for the disk.
         stores: Object stores that the settings name.
         code: Record of the code that has computed the state.
-        build: Build of this replica, which its snapshots name once the code is checked; 0 for none.
-        is_of_own_build: Whether the replica has continued such a snapshot, and no other code has run in its directory.
-            The log in front of that snapshot then needs no check.
+        build: Build of this replica, which its snapshots name once the code is checked.
+        is_of_own_build: Whether this build has computed the replica's first state before, or has reproduced the log
+            from there on. The log in front of that state then needs no check.
         unchecked: Positions of the snapshots that this process has taken before its code was checked.
         failures: Files of the directory that could not be saved.
         schemas: Owners of schemas, according to the log read so far; each snapshot contains them.
@@ -88,8 +95,14 @@ class ReplicaSnapshots:
     ) -> None:
         self._settings = settings
         owner = StateOwner(settings.service, settings.name, settings.version, settings.replica)
+        self.build, self.is_of_own_build = build_of(machines), False
         self._saved = SavedState(
-            settings, owner, directory, machines, earlier_versions=previous.keys(), environment=environment
+            settings,
+            owner,
+            directory,
+            build=self.build,
+            earlier_versions=previous.keys(),
+            environment=environment,
         )
         self._loader = SnapshotLoader(settings, machines, previous, self._saved)
         self._writer = SnapshotWriter(directory, self._saved.failures, environment)
@@ -107,7 +120,6 @@ class ReplicaSnapshots:
         self.unreported: deque[Progress] = deque(maxlen=_UNREPORTED_MAX)
         self.stores = self._saved.stores
         self.code = self._saved.code
-        self.build, self.is_of_own_build = 0, False
         self.unchecked: set[Position] = set()
         self.failures = self._saved.failures
         self.schemas: dict[int, SchemaOwner] = {}
@@ -208,10 +220,31 @@ class ReplicaSnapshots:
         self.schemas.update(loaded.schemas | self.schemas)
         self._use(loaded.kernel, loaded.inherited, newest=loaded.newest, size=loaded.size)
         self._loaded = loaded.anchor
-        self.is_of_own_build |= loaded.build == self.build != 0 and not self.code.names_other_code
+        self.is_of_own_build |= loaded.build == self.build and not self.code.names_other_code
         if loaded.is_fetched:
             self._secure(loaded.kernel.epoch)
         return loaded.kernel
+
+    def meet_build(self, build: int, checked_from: int, origin: Position) -> None:
+        """Decide whether the code needs a check, given the build that the log names, and the position of the base.
+
+        Invariant: only that build omits the check, and only if it starts from checked code's state, behind which it has
+        reproduced the log before. So no older log runs under it, except to be compared.
+        """
+        newest = max(list_snapshots(self.directory.path), key=position_of, default=None)
+        head = None if newest is None or position_of(newest) < origin else read_head(newest)
+        is_checked = (
+            origin >= checked_from if head is None else head.build != 0 and head.position >= checked_from
+        )
+        if build == self.build and is_checked:
+            self.is_of_own_build |= not self.code.names_other_code
+        elif self._settings.check_code is not False:
+            self.code.doubt(is_shared=head is not None and head.build != self.build)
+
+    def saved_progress(self, skips: frozenset[int]) -> Progress | None:
+        """Return the digest of the newest snapshot in the directory; None without one."""
+        loaded = self._loader.load_saved(skips)
+        return loaded.kernel.measure() if loaded is not None and loaded.kernel.is_registered else None
 
     def begin_at(self, start: ServiceStart) -> bool:
         """Let all kernels begin before the registration; return False if the present one is useless for that."""

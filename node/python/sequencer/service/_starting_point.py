@@ -15,7 +15,14 @@ each. The choice decides only the cost, and which old log and old code are neede
 
 from collections.abc import Collection, Sequence
 
-from sequencer._switch_records import SWITCH_CLUSTER_VERSION, Base, Converted, OpenEpoch, Whereabouts
+from sequencer._switch_records import (
+    SWITCH_CLUSTER_VERSION,
+    Base,
+    Converted,
+    NamedBuild,
+    OpenEpoch,
+    Whereabouts,
+)
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import Position
 
@@ -84,6 +91,15 @@ class StartingPoint:
     def needs_state(self) -> bool:
         """Whether this version answers, or continues a version that does."""
         return self.is_due or any(self.has_code(epoch.version) for epoch in self.epochs)
+
+    @property
+    def named_build(self) -> NamedBuild | None:
+        """The build that the log names, if this version answers. One that has begun with its epoch has all the log."""
+        found = self.found
+        if found is None or found.build is None or not self.is_own(found.epochs[0].version):
+            return None
+        is_first = found.build.checked_from <= found.epochs[0].start
+        return found.build._replace(checked_from=Position(0)) if is_first else found.build
 
     @property
     def can_compute(self) -> bool:

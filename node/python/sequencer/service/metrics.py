@@ -8,7 +8,7 @@ the values from the host in a thread of its own, so they may be a few messages a
 | `/healthz` | while the process runs |
 | `/readyz` | while the replica has caught up with the log and could answer; see `_readiness` |
 | `/schemas` | always, with the newest schema version that the replica can read, by schema id, as JSON |
-| `/role` | always, with the conflict for which changed code waits, as JSON |
+| `/role` | always, with what changed code waits for, as JSON |
 | `/canary` | always, with the report of a canary and its verdicts, as JSON; see `_canary_page` |
 | any other | always, with the metrics |
 """
@@ -208,9 +208,7 @@ def serve_metrics(host: Host, address: str) -> WSGIServer:
 
     pages = {
         "/canary": canary,
-        "/role": lambda _: msgspec.json.encode(
-            {"waits_for": host.contract.trouble if host.snapshots.code.is_new else ""}
-        ),
+        "/role": lambda _: msgspec.json.encode({"waits_for": host.waits_for}),
         "/schemas": schemas,
         "/uploads": lambda _: uploads_page(host.snapshots.uploads, host.snapshots.failures.why),
     }

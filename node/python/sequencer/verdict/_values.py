@@ -95,6 +95,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
         unsaved_at: Position of a later snapshot that has failed; 0 for none.
         save_failure: Why it cannot save that snapshot, or another file of its state directory; empty if it can.
         contracts: Checks of its versions that are not active; None if it cannot make any, like code in Rust.
+        declaration: Digest of the messages of its active code; None without such code in Python. The leader reads it.
     """
 
     version: int
@@ -122,6 +123,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
     unsaved_at: int = 0
     save_failure: str = ""
     contracts: tuple[ContractCheck, ...] | None = None
+    declaration: int | None = None
 
 
 class Terms(msgspec.Struct, frozen=True, kw_only=True):

@@ -87,7 +87,7 @@ def find_waiting_code(service: ServiceStatus) -> Problem | None:
     waiting = {
         one.replica: check.conflicts[0]
         for one in _reports(service)
-        if one.version == runner_of(service) and one.mode in ("checking", "check_stopped")
+        if one.version == runner_of(service) and one.mode in ("checking", "check_stopped", "rejected")
         for check in one.contracts or ()
         if check.version == service.version and check.conflicts
     }

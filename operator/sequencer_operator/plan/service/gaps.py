@@ -11,7 +11,8 @@ from sequencer_operator.api.service import CanaryStatus, ServiceKind
 from sequencer_operator.plan.advice import find_advice
 from sequencer_operator.plan.conditions import Claim
 from sequencer_operator.plan.facts import PodFacts, ServiceFacts
-from sequencer_operator.plan.progress import Gap
+from sequencer_operator.plan.progress import UPDATING, Gap
+from sequencer_operator.plan.service.image_canary import WAITING, image_canary_claim
 from sequencer_operator.plan.service.rollback import is_rollback_open
 from sequencer_operator.plan.service.rollout import is_outdated
 from sequencer_operator.plan.service.stateful_set import service_template_hash
@@ -32,7 +33,7 @@ def service_gaps(
         claims: Its conditions by type, with a `Ready` that describes the replicas that answer.
     """
     active, ready = serving(facts) or facts, claims["Ready"]
-    of_version = _version_gap(facts, canary, claims.get("Canary"))
+    of_version = _version_gap(facts, canary, claims)
     is_changing = (
         len(_current(active)) < len(active.pods)
         or is_rollback_open(facts)
@@ -42,19 +43,21 @@ def service_gaps(
     if not ready.holds and (_cannot_start(active) or (ready.reason in _HALTS and not is_changing)):
         yield Gap(ready.reason, ready.message)
     for pod in _current(active) if facts.spec.kind is not ServiceKind.GATEWAY else ():
-        if pod.waits_for:
+        if pod.has_conflict:
             # The other program may be part of the same release.
             yield Gap("Conflict", f"{pod.name}: {pod.waits_for}", needs_person=False, is_cause=True)
     if of_version is not None:
         yield of_version
 
 
-def _version_gap(facts: ServiceFacts, canary: CanaryStatus | None, claim: Claim | None) -> Gap | None:
-    log, spec = facts.log, facts.spec
+def _version_gap(facts: ServiceFacts, canary: CanaryStatus | None, claims: Mapping[str, Claim]) -> Gap | None:
+    log, spec, claim = facts.log, facts.spec, claims.get("Canary")
     if claim is None:
         return None
-    if spec.kind is not ServiceKind.MACHINE:
-        return Gap(claim.reason, claim.message, needs_person=claim.reason == "Failed")
+    if image_canary_claim(facts) is not None:
+        is_cause = spec.kind is not ServiceKind.GATEWAY and claims["Available"].holds
+        reason = UPDATING if is_cause and claim.reason in ("Starting", "Comparing") else claim.reason
+        return Gap(reason, claim.message, needs_person=claim.reason not in WAITING, is_cause=is_cause)
     if claim.reason in _DEAD_ENDS:
         return Gap(claim.reason, claim.message)
     if log is None or log.is_switching:

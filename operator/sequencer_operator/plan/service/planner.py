@@ -3,7 +3,7 @@
 1. No object is created before the identity of the cluster is recorded, and its members know the permissions.
 2. The objects of the service are created or updated, among them a StatefulSet for each version that `switches` wants.
    The first one follows the `announcement`.
-3. Pods are replaced in the order of `service_rollout`. A new image of a gateway must first pass in `gateway_canary`.
+3. Pods are replaced in the order of `service_rollout`. A new image must first pass in `image_canary`.
 4. Objects that are no longer used are deleted.
 5. The leader gets the requests of `switches`.
 6. Replicas whose volume is gone get a new one; see `volumes`.
@@ -22,6 +22,7 @@ from sequencer_operator.plan.actions import (
     ApplyObject,
     CreateObject,
     DeleteObject,
+    DeletePod,
     PatchObject,
     Reason,
 )
@@ -43,17 +44,18 @@ from sequencer_operator.plan.service.canary import canary_claims, judge_active, 
 from sequencer_operator.plan.service.drills import drill_claims, plan_drill
 from sequencer_operator.plan.service.first_start import awaits_finalization
 from sequencer_operator.plan.service.gaps import service_gaps
-from sequencer_operator.plan.service.gateway_canary import (
-    gateway_canary_claims,
-    is_unproved,
-    plan_gateway_canary,
-)
 from sequencer_operator.plan.service.halts import (
     describe_divergence,
     describe_halt,
     find_stop,
     is_disputed,
     service_command,
+)
+from sequencer_operator.plan.service.image_canary import (
+    image_canary_claim,
+    is_in_the_way,
+    is_unproved,
+    plan_image_canary,
 )
 from sequencer_operator.plan.service.inputs import judge_inputs
 from sequencer_operator.plan.service.objects import gateway_config, service_objects
@@ -97,10 +99,11 @@ def plan_service(facts: ServiceFacts) -> list[Action]:
     config = gateway_config(facts)
     if config is not None and ("ConfigMap", config["metadata"]["name"]) not in facts.objects:
         actions.append(CreateObject(manifest=config, reason=Reason.MISSING))
-    actions += plan_gateway_canary(facts)
-    wanted = wanted_versions(facts)
+    actions += plan_image_canary(facts)
+    wanted, is_held = wanted_versions(facts), is_unproved(facts)
     for version in wanted:
-        actions += _plan_set(replace(version, is_fixed=True) if is_unproved(version) else version)
+        steps = _plan_set(replace(version, is_fixed=True) if is_held and version is wanted[0] else version)
+        actions += [one for one in steps if not (isinstance(one, DeletePod) and is_in_the_way(facts))]
     kept = [as_it_is(facts, one) for one in facts.others] + ([] if facts.set is None else [facts])
     for version in kept:
         if all(version.spec.version != one.spec.version for one in wanted):
@@ -189,8 +192,9 @@ def judge_service(facts: ServiceFacts) -> StateMachineServiceStatus:
     While a new version is on trial, phase, counts and `Available` describe the replicas of the active one.
     """
     canary, active, rollback = judge_canary(facts), judge_active(facts), judge_rollback(facts)
+    of_image = image_canary_claim(facts)
     claims, outage = (
-        canary_claims(facts) + gateway_canary_claims(facts) + _upload_claims(facts),
+        (canary_claims(facts) if of_image is None else [of_image]) + _upload_claims(facts),
         announcement_outage(facts) or reader_outage(facts) or _outage(facts),
     )
     inputs, pace = judge_inputs(facts, serving(facts)), judge_pace(facts)

@@ -2,11 +2,15 @@
 //!
 //! Invariant: only the active version of a service, and the holder of a role, change their declaration. One that changes nothing is not appended.
 //!
+//! Invariant: of two builds that were checked against the same catalogue, only the first changes it.
+//!
+//! Invariant: clients send no version of a message that is too new for one of its active handlers.
+//!
 //! Invariant: a schema is released only while no running code is known to need its owner.
 
 use sequencer_wire::{
-    Body, Declared, DeclaredEntry, FrameKind, NAME_BYTES_MAX, PartKind, Record, Schema, SchemaOwner,
-    SchemaReleased, Undeclared,
+    Body, Build, ClusterVersion, Declared, DeclaredEntry, FrameKind, NAME_BYTES_MAX, PartKind, Record,
+    Schema, SchemaOwner, SchemaReleased, Undeclared,
 };
 
 use super::conversion::check_no_switch;
@@ -20,9 +24,41 @@ use crate::refusal::Refusal;
 use crate::reply::Outcome;
 
 impl Core {
-    pub(super) fn admit_declaration(&mut self, id: u32, record: &Declared<'_>, now: Now) -> Ruling {
+    #[inline]
+    pub(super) fn check_handlers(&self, schema: u16, version: u16) -> Result<(), Refusal> {
+        match self.ledger.read_only_below(schema, version) {
+            newest @ Some(_) if self.ledger.version() >= ClusterVersion::STRICT => {
+                Err(Refusal::UnknownSchema { schema, version, newest })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn admit_build(&mut self, id: u32, record: &Build<'_>, now: Now) -> Ruling {
+        let Build { digest, epoch, part, name, entries, catalogue_at, .. } = *record;
+        let declared = Declared { digest, epoch, part, name, entries };
+        self.check_active(id, &declared)?;
+        if catalogue_at.0 != 0 {
+            let present = self.ledger.catalogue_position().0;
+            check_range("position of the catalogue", catalogue_at.0, present, present)?;
+        }
+        let newest = self.ledger.builds(part, id).last().copied();
+        let programs = self.ledger.builds.len() + usize::from(newest.is_none());
+        check_range("number of programs with builds", programs as u64, 0, PARTS_MAX as u64)?;
+        if !entries.is_empty() {
+            self.admit_declaration(id, &declared, now)?;
+        }
+        // A role gets a new epoch at each takeover, and a service only at a switch.
+        match newest.filter(|it| it.build == record.build && (part != PartKind::Service || it.epoch == epoch))
+        {
+            Some(known) => Ok(Outcome::AlreadyAdmitted { last: known.at.0 }),
+            None => self.append_record(id, &Record::Build(Build { entries: &[], ..*record }), false, now),
+        }
+    }
+
+    /// Whether the sender is the active version of its service, or holds its role.
+    fn check_active(&self, id: u32, record: &Declared<'_>) -> Result<(), Refusal> {
         check_range("name bytes", record.name.0.len() as u64, 1, NAME_BYTES_MAX as u64)?;
-        check_range("bytes of the declaration", record.entries.len() as u64, 0, PART_BYTES_MAX as u64)?;
         if record.part == PartKind::Service {
             let state = self.known_service(id)?;
             check_epoch(state, id, record.epoch)?;
@@ -34,6 +70,12 @@ impl Core {
             let epoch = held.map_or(u64::MAX, |group| group.epoch.into());
             check_range("epoch of the role", record.epoch.into(), epoch, epoch)?;
         }
+        Ok(())
+    }
+
+    pub(super) fn admit_declaration(&mut self, id: u32, record: &Declared<'_>, now: Now) -> Ruling {
+        self.check_active(id, record)?;
+        check_range("bytes of the declaration", record.entries.len() as u64, 0, PART_BYTES_MAX as u64)?;
         let cut_off =
             Refusal::OutOfRange { field: "number of incomplete entries", found: 1, least: 0, most: 0 };
         for entry in DeclaredEntry::read_all(record.entries).ok_or(cut_off)? {

@@ -39,6 +39,7 @@ impl Core {
             Record::ReaderCursor(report) => self.admit_cursor(service, &report, now),
             Record::ReaderOrder(order) => self.admit_order(service, &order, now),
             Record::Declared(declared) => self.admit_declaration(service, &declared, now),
+            Record::Build(build) => self.admit_build(service, &build, now),
             Record::Undeclared(undeclared) => self.admit_undeclared(service, undeclared, now),
             Record::SchemaReleased(released) => self.admit_schema_release(released, now),
             Record::ServicesExpected(expectation) => self.admit_expectation(&expectation, now),

@@ -46,6 +46,7 @@ impl Core {
         }
         let class = self.ledger.sessions.hot(slot).class;
         self.check_schema(message.schema_id, message.schema_version, SchemaOwner::Class(class))?;
+        self.check_handlers(message.schema_id, message.schema_version)?;
         self.check_room(payload.len(), true)?;
         if self.ledger.retention().is_replaced() && !mutations::is_active(Bug::WriteWhenReplaced) {
             return Err(Refusal::Replaced);

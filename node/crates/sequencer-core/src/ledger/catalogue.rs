@@ -31,6 +31,9 @@ pub(crate) const NOBODY: SchemaOwner = SchemaOwner::Class(SessionOpen::LEASE_CLA
 /// Parts by [`part_key`].
 pub(crate) type Catalogue = BTreeMap<u64, Arc<Part>>;
 
+/// By schema id: the services that handle the message, each with the newest version that it reads.
+pub(super) type Handlers = Vec<Vec<(u32, u16)>>;
+
 /// Declaration of a service, reader or gateway.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Part {
@@ -89,6 +92,10 @@ impl Part {
     }
 }
 
+fn is_handled(uses: u8) -> bool {
+    uses & (DeclaredEntry::HANDLES | DeclaredEntry::PAST) == DeclaredEntry::HANDLES
+}
+
 /// Appends as many past entries as fit, in their order.
 fn bounded<'a>(mut entries: Vec<DeclaredEntry<'a>>, past: &[DeclaredEntry<'a>]) -> Vec<DeclaredEntry<'a>> {
     let size = |it: &DeclaredEntry<'_>| DeclaredEntry::HEAD_BYTES + it.form.len();
@@ -118,16 +125,49 @@ impl Ledger {
         }
     }
 
+    /// Without a declaration, a program also loses its builds.
     pub(super) fn set_part(&mut self, at: Position, key: u64, part: Option<Part>) {
+        if part.is_none() {
+            self.set_builds(at, key, Vec::new());
+        }
         let part = self.replace_part(key, part.map(Arc::new));
         self.journal.push(at, Before::Part { key, part });
     }
 
     pub(super) fn replace_part(&mut self, key: u64, part: Option<Arc<Part>>) -> Option<Arc<Part>> {
+        if let Ok(service) = u32::try_from(key) {
+            self.note_handlers(service, part.as_deref());
+        }
         match part {
             Some(part) => self.catalogue.insert(key, part),
             None => self.catalogue.remove(&key),
         }
+    }
+
+    fn note_handlers(&mut self, service: u32, part: Option<&Part>) {
+        self.handlers.iter_mut().for_each(|known| known.retain(|(id, _)| *id != service));
+        let mut newest = BTreeMap::<usize, u16>::new();
+        for entry in part.map_or_else(Vec::new, Part::entries).iter().filter(|it| is_handled(it.uses)) {
+            let version = newest.entry(entry.schema.into()).or_default();
+            *version = entry.version.max(*version);
+        }
+        for (schema, version) in newest {
+            self.handlers.resize(self.handlers.len().max(schema + 1), Vec::new());
+            self.handlers[schema].push((service, version));
+        }
+    }
+
+    /// The highest version of a message that all its active handlers read, if that is below `version`.
+    #[inline]
+    pub(crate) fn read_only_below(&self, schema: u16, version: u16) -> Option<u16> {
+        let handlers = self.handlers.get(usize::from(schema))?.iter();
+        let older = handlers.filter(|(id, newest)| *newest < version && self.current_part(*id).is_some());
+        older.map(|(_, newest)| *newest).min()
+    }
+
+    /// Digest of the declaration of the version that answers.
+    pub fn declaration_digest(&self, service: u32) -> Option<u64> {
+        self.current_part(service).map(|part| part.digest)
     }
 
     /// Size of all entries, in bytes.
@@ -159,8 +199,6 @@ impl Ledger {
     /// Answers a lookup with the parts from the key `from` on. `only_inputs` selects the messages of clients, as the running services handle them.
     pub fn catalogue_page(&self, only_inputs: bool, from: u64) -> CataloguePage<'_> {
         let is_wanted = |id| !only_inputs || matches!(self.schemas.get(id), Some((SchemaOwner::Class(_), _)));
-        let is_handled =
-            |uses| uses & (DeclaredEntry::HANDLES | DeclaredEntry::PAST) == DeclaredEntry::HANDLES;
         let (mut parts, mut bytes, mut next) = (Vec::new(), 0, None);
         for (&key, part) in self.catalogue.range(from..) {
             if bytes >= PAGE_BYTES {
@@ -212,7 +250,8 @@ pub struct CataloguePage<'a> {
     cluster_version: u8,
     schemas: Vec<(u16, u16, Option<u32>)>,
     services: Vec<(u32, &'a str)>,
-    unknown: Vec<u32>,
+    /// Services whose next messages no declaration describes.
+    pub unknown: Vec<u32>,
     position: Position,
     parts: Vec<PartView<'a>>,
     next: Option<u64>,

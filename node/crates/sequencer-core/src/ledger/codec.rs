@@ -9,7 +9,7 @@
 //!
 //! The version is that of the cluster, so older releases read all snapshots until an upgrade is finalized. Since version 3, each service is followed by
 //! its `versions`. Since version 4, `stores`, `readers` and the catalogue follow the retention, `starts` the services, and each schema has its newest output.
-//! Since version 5, `strict` follows the versions of each service.
+//! Since version 5, `strict` follows the versions of each service, and the builds follow the catalogue.
 
 mod readers;
 mod starts;
@@ -30,6 +30,7 @@ use self::starts::{put_starts, take_starts};
 use self::stores::{put_stores, take_stores};
 use self::strict::{put_strict, take_strict};
 use self::versions::{put_versions, take_versions};
+use super::builds::{put_builds, take_builds};
 use super::catalogue::{put_catalogue, take_catalogue};
 use super::groups::{GROUP_SESSIONS_MAX, Group};
 use super::retention::{PINS_MAX, Pin};
@@ -132,6 +133,9 @@ fn put_ledger(writer: &mut Writer<'_>, ledger: &Ledger) {
         put_readers(writer, ledger);
         put_catalogue(writer, &ledger.catalogue);
     }
+    if ledger.version >= ClusterVersion::STRICT {
+        put_builds(writer, &ledger.builds);
+    }
     let schemas: Vec<_> = ledger.schemas.iter().collect();
     writer.varint(schemas.len() as u64);
     for (id, owner, version) in schemas {
@@ -192,7 +196,12 @@ fn take_snapshot(reader: &mut Reader<'_>, version: ClusterVersion) -> Option<Sna
     if version >= ClusterVersion::STORES {
         take_stores(reader, &mut ledger.retention)?;
         take_readers(reader, &mut ledger)?;
-        ledger.catalogue = take_catalogue(reader)?;
+        for (key, part) in take_catalogue(reader)? {
+            ledger.replace_part(key, Some(part));
+        }
+    }
+    if version >= ClusterVersion::STRICT {
+        ledger.builds = take_builds(reader)?;
     }
     for _ in 0..reader.count(9)? {
         let (id, newest) = (reader.u16()?, reader.u16()?);

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use sequencer_wire::{ClusterVersion, Membership, Position};
 
+use super::builds::BuildEntry;
 use super::catalogue::Part;
 use super::groups::Group;
 use super::readers::ReaderEntry;
@@ -43,6 +44,9 @@ pub(crate) enum Before {
     Reader { group: u32, reader: Option<Box<ReaderEntry>> },
     /// A declaration in the catalogue; `None` if it did not exist.
     Part { key: u64, part: Option<Arc<Part>> },
+    /// The builds of a program.
+    #[expect(clippy::box_collection, reason = "each message has an entry of this size")]
+    Builds { key: u64, entries: Box<Vec<BuildEntry>> },
     /// A schema's owner and version.
     Schema { id: u16, entry: SchemaEntry },
     /// The member list, and the end of the frame that held it.

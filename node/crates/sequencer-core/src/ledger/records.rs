@@ -34,6 +34,7 @@ impl Ledger {
                 return self.retention.apply_record(&record);
             }
             Record::Declared(it) => return self.apply_declaration(at, fields.source_id, &it),
+            Record::Build(it) => return self.apply_build(at, fields.timestamp_ns, fields.source_id, &it),
             Record::Undeclared(it) => return self.set_part(at, part_key(it.part, fields.source_id), None),
             // The registration behind it takes the schema from its owner.
             Record::SchemaReleased(_) => return,

@@ -71,6 +71,9 @@ impl Ledger {
             Before::Part { key, part } => {
                 self.replace_part(key, part);
             }
+            Before::Builds { key, entries } => {
+                self.replace_builds(key, *entries);
+            }
             Before::Schema { id, entry } => {
                 self.schemas.set(id, entry);
             }

@@ -6,7 +6,7 @@ use crate::kit::desk::{LeaderRequests, open, output};
 use crate::kit::{Image, Node, at, config};
 use sequencer_core::{Open, Outcome, Output, Refusal, Request, Snapshot};
 use sequencer_wire::{
-    ClusterVersion, Declared, DeclaredEntry, LogEnd, PartKind, PeerMessage, Position, Record, Schema,
+    Build, ClusterVersion, Declared, DeclaredEntry, LogEnd, PartKind, PeerMessage, Position, Record, Schema,
     SchemaOwner, SchemaReleased, Term, Text, Undeclared,
 };
 
@@ -157,4 +157,62 @@ fn snapshots_and_truncations_give_the_catalogue_of_the_log() {
     let later = Image::parse(&stored[..cut]).new_term(5);
     follower.hear(3, 5, append(1, cut as u64, later.from(cut as u64)), at(2));
     assert_eq!(follower.core.ledger().digest(), before);
+}
+
+fn begin(desk: &mut LeaderRequests, build: u64, catalogue_at: Position, form: &str) -> Ruling {
+    let entry = DeclaredEntry { schema: 5, version: 1, uses: HANDLES, form: form.as_bytes() };
+    let record = Build {
+        build,
+        checked_from: Position(64),
+        compared: 3,
+        catalogue_at,
+        digest: form.len() as u64,
+        epoch: 1,
+        part: PartKind::Service,
+        name: Text("service"),
+        entries: &DeclaredEntry::encode_all([entry]),
+    };
+    send(desk, 7, Record::Build(record))
+}
+
+fn builds(ledger: &sequencer_core::Ledger) -> Vec<u64> {
+    ledger.builds(PartKind::Service, 7).iter().map(|it| it.build).collect()
+}
+
+#[test]
+fn a_build_begins_only_with_the_catalogue_that_it_has_checked() {
+    let mut desk = finalized();
+    assert!(matches!(begin(&mut desk, 1, Position(0), "a"), Err(Refusal::NotFinalized { .. })));
+    desk.get(Request::Finalize(ClusterVersion::STRICT)).expect("the only member supports it");
+    assert!(is_new(begin(&mut desk, 1, Position(0), "a")) && !is_new(begin(&mut desk, 1, Position(0), "a")));
+    let checked = desk.node.core.ledger().catalogue_position();
+    assert!(is_new(begin(&mut desk, 2, checked, "bb")));
+    assert!(matches!(begin(&mut desk, 3, checked, "ccc"), Err(Refusal::OutOfRange { .. })));
+    assert!(page(&desk, false).contains(r#"[(5, 1, 1, "bb"), (5, 1, 129, "a")]"#));
+    assert_eq!(builds(desk.node.core.ledger()), [1, 2]);
+}
+
+#[test]
+fn builds_are_bounded_and_follow_the_log() {
+    let mut desk = finalized();
+    desk.get(Request::Finalize(ClusterVersion::STRICT)).expect("the only member supports it");
+    begin(&mut desk, 1, Position(0), "a").expect("valid");
+    let (cut, before) = (desk.node.stored.len(), desk.node.core.ledger().digest());
+    (2..=20).for_each(|build| assert!(is_new(begin(&mut desk, build, Position(0), "a"))));
+    let mut followed = Snapshot::default();
+    followed.follow(&desk.node.stored, u64::MAX).expect("the log is valid");
+    let loaded = Snapshot::decode(&followed.encode()).expect("it was just written").ledger;
+    assert_eq!(builds(&loaded), Vec::from_iter(5..=20));
+
+    let (stored, mut follower) = (&desk.node.stored, Node::new(config(2, 3)));
+    let append = |term, position, frames| PeerMessage::Append {
+        previous: LogEnd { term: Term(term), position: Position(position) },
+        commit: Position(0),
+        round: 1,
+        frames,
+    };
+    follower.hear(1, 1, append(0, 0, stored), at(1));
+    let later = Image::parse(&stored[..cut]).new_term(5);
+    follower.hear(3, 5, append(1, cut as u64, later.from(cut as u64)), at(2));
+    assert_eq!((builds(follower.core.ledger()), follower.core.ledger().digest()), (vec![1], before));
 }

@@ -35,6 +35,7 @@ impl Audit {
                         | Record::Stored(_)
                         | Record::ReaderCursor(_)
                         | Record::Declared(_)
+                        | Record::Build(_)
                 )
             );
         let (outcome, position, limit) = match result {

@@ -39,7 +39,13 @@ pub(crate) fn answer(
         }
         "catalogue" | "inputs" => {
             let from = key.parse().map_err(|_| Refusal::UnknownTopic)?;
-            json!(core.ledger().catalogue_page(topic == "inputs", from))
+            let mut page = core.ledger().catalogue_page(topic == "inputs", from);
+            if topic == "catalogue" {
+                page.unknown.extend(queries.mixed_services(core));
+                page.unknown.sort_unstable();
+                page.unknown.dedup();
+            }
+            json!(page)
         }
         _ => return Err(Refusal::UnknownTopic),
     };

@@ -52,10 +52,12 @@ pub(crate) fn is_of_readers(command: &Command<'_>) -> bool {
     reporting_session(command).is_some()
 }
 
-/// Returns the kind of the sender, if the command is a declaration for the catalogue.
+/// Returns the kind of the sender, if the command is a declaration for the catalogue, or names a build.
 pub(crate) fn declaring_part(command: &Command<'_>) -> Option<PartKind> {
     match Record::of(&Body::ClusterVersion(command.body), command.epoch, 0)? {
-        Record::Declared(declared) if command.kind == FrameKind::ClusterVersion as u8 => Some(declared.part),
+        _ if command.kind != FrameKind::ClusterVersion as u8 => None,
+        Record::Declared(declared) => Some(declared.part),
+        Record::Build(build) => Some(build.part),
         _ => None,
     }
 }

@@ -2,9 +2,11 @@
 //!
 //! All of them describe the end of the log. A leader sends the last two only when that end is committed, and a majority has confirmed that it still leads.
 
-use sequencer_core::{Answer, Core, Now, Refusal, ServiceState, Switch, SwitchEntry, SwitchOutcome};
+use sequencer_core::{
+    Answer, BuildEntry, Core, Now, Refusal, ServiceState, Switch, SwitchEntry, SwitchOutcome,
+};
 use sequencer_storage::Disk;
-use sequencer_wire::{LogVersion, SchemaOwner, SwitchMethod};
+use sequencer_wire::{LogVersion, PartKind, SchemaOwner, SwitchMethod};
 use serde_json::{Value, json};
 
 use crate::node::queries::Queries;
@@ -101,11 +103,23 @@ pub(crate) fn view(core: &Core, id: u32, shares: &Shares, queries: &Queries, now
     view["last_skipped"] = json!(versions.final_skips.iter().map(|(position, _)| position).max());
     view["catalogue_at"] = json!(core.ledger().catalogue_position());
     view["history"] = versions.history.iter().map(|entry| describe(entry)).collect();
+    view["builds"] = core.ledger().builds(PartKind::Service, id).iter().map(describe_build).collect();
     view["objections"] = json!(versions.objections);
     view["withdrawn"] = json!(versions.withdrawn);
     view["schemas"] = core.ledger().schemas().map(schema).collect();
     view["reports"] = core.admits().then(|| queries.reports(id, now)).into();
     Some(view)
+}
+
+fn describe_build(entry: &BuildEntry) -> Value {
+    json!({
+        "build": format!("{:016x}", entry.build),
+        "epoch": entry.epoch,
+        "at": entry.at,
+        "time_ns": entry.time_ns,
+        "checked_from": entry.checked_from,
+        "compared": entry.compared,
+    })
 }
 
 fn describe(entry: &SwitchEntry) -> Value {
@@ -154,12 +168,15 @@ pub(crate) fn whereabouts(core: &Core, id: u32) -> Option<Value> {
         SchemaOwner::Class(class) => json!([id, version, 1, class]),
     };
     let base = state.versions.base.map(|base| json!([base.position, base.epoch, base.version, base.request]));
+    let build =
+        core.ledger().builds(PartKind::Service, id).last().filter(|it| it.epoch == state.current.epoch);
     Some(json!({
         "outcome": "whereabouts",
         "end": core.status().end.position,
         "registered_at": state.verified,
         "cluster_version": core.ledger().version(),
         "base": base,
+        "build": build.map(|it| json!([it.build, it.checked_from])),
         "start": state.versions.start.map(|it| json!([it.from, it.at, it.version])),
         "epochs": std::iter::once(&state.current).chain(&state.switches).map(epoch).collect::<Value>(),
         "strict": state.versions.strict,

@@ -1,10 +1,10 @@
 //! Fields of the records that make up the catalogue of messages. `docs/internals/catalogue.md` explains them.
 
-use crate::FrameKind;
 use crate::body::definitions::{body, choice};
 use crate::body::layout::{
     BodyError, Field, FieldLayout, Given, Layout, Shape, Source, Text, Value, ValueError,
 };
+use crate::{FrameKind, Position};
 
 choice! {
     /// Kind of a program that declares its messages.
@@ -30,6 +30,30 @@ body! {
         /// Name of the sender.
         name: Text<'a>,
         /// For each message: schema id u16, version u16, uses u8, length u32, and so many printable ASCII characters that describe its fields.
+        entries: &'a [u8],
+    }
+}
+
+body! {
+    /// A build of a service, reader or gateway that answers from this record on.
+    Build<'a> {
+        /// Digest of its code and packages.
+        build: u64,
+        /// Position from which the build has computed the log itself.
+        checked_from: Position,
+        /// Number of outputs in the log that it has reproduced before it sent any.
+        compared: u64,
+        /// Position of the catalogue with which it has compared its messages; 0 if the record holds for any.
+        catalogue_at: Position,
+        /// Digest of its declaration.
+        digest: u64,
+        /// Epoch of the service, or of the role, in which the sender is active.
+        epoch: u32,
+        /// Kind of the sender.
+        part: PartKind [1 reserved],
+        /// Name of the sender.
+        name: Text<'a>,
+        /// In a request, the entries of its declaration, if it has one. The leader appends them in front of this record, as `declared`.
         entries: &'a [u8],
     }
 }

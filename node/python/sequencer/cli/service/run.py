@@ -122,14 +122,15 @@ class _Versions:
         ),
     ] = None
     check_code: Annotated[
-        bool,
+        bool | None,
         _option(
             "Versions",
-            "--check-code",
-            "After a change of the code, compute a part of the log again, and send nothing if it differs.",
+            "--check-code/--no-check-code",
+            "A build that the log does not name sends nothing until it has reproduced the recent log. --check-code "
+            "also checks in a new state directory, and below cluster version 5; --no-check-code never checks.",
             envvar="SEQUENCER_CHECK_CODE",
         ),
-    ] = False
+    ] = None
 
 
 @dataclass(frozen=True)

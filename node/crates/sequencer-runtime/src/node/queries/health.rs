@@ -14,6 +14,12 @@ pub(super) struct Report {
     arrived_ns: u64,
 }
 
+/// The only field of a report that a node reads.
+#[derive(serde::Deserialize)]
+struct Declaring {
+    declaration: Option<u64>,
+}
+
 impl Offer {
     /// Whether the replica runs the active version, and has its state.
     fn is_active(&self, service: &ServiceState) -> bool {
@@ -48,6 +54,18 @@ impl Queries {
             })
         };
         self.offers.iter().filter(|offer| offer.serve.service == id).map(describe).collect()
+    }
+
+    /// Services with a working replica whose messages differ from those in the catalogue, because a rollout has not replaced it yet.
+    pub(crate) fn mixed_services(&self, core: &Core) -> impl Iterator<Item = u32> {
+        let ledger = core.ledger();
+        self.offers.iter().filter_map(|offer| {
+            let id = offer.serve.service;
+            let report =
+                offer.report.as_ref().filter(|_| ledger.service(id).is_some_and(|it| offer.works(it)))?;
+            let own = serde_json::from_slice::<Declaring>(&report.data).ok()?.declaration?;
+            (own != ledger.declaration_digest(id)?).then_some(id)
+        })
     }
 
     /// Number of a connected replica of the service that knows no typed records.

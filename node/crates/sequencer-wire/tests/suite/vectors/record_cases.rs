@@ -112,6 +112,17 @@ pub(crate) fn records() -> Vec<Record<'static>> {
             ids: &[7, 0, 0, 0, 9, 0, 0, 0],
         }),
         Record::ExpectationWithdrawn,
+        Record::Build(sequencer_wire::Build {
+            build: 0x5d41_402a_bc4b_2a77,
+            checked_from: at,
+            compared: 1000,
+            catalogue_at: request,
+            digest: 0x0123_4567_89ab_cdef,
+            epoch: 1,
+            part: PartKind::Service,
+            name: Text("bank"),
+            entries: b"",
+        }),
         Record::Unknown(RecordEnvelope { record_type: u32::MAX, needs: 255, body: b"fields" }),
     ]
 }

@@ -1,4 +1,4 @@
-"""A new image of a gateway, from the objects in Kubernetes to the plan and the conditions."""
+"""A new image of a gateway or reader, from the objects in Kubernetes to the plan and the conditions."""
 
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -8,6 +8,7 @@ from sequencer_operator.observe.service_facts import read_service
 from sequencer_operator.plan import judge_service, plan_service
 from sequencer_operator.plan.actions import DeleteObject, DeletePod
 from sequencer_operator.plan.facts import Identity
+from sequencer_operator.plan.names import READER_FINALIZER
 
 DIFFERS = "Version 5a of the gateway differs, and has not taken the role: it omits number 2."
 
@@ -15,14 +16,15 @@ DIFFERS = "Version 5a of the gateway differs, and has not taken the role: it omi
 class Group:
     """The gateway `door` in a Kubernetes whose pods start at once, unless their image is `differs` or `quiet`."""
 
-    def __init__(self, replicas):
-        self.spec = {"clusterRef": "main", "kind": "Gateway", "image": "old", "entrypoints": ["door:Door"]}
+    def __init__(self, replicas, kind="Gateway"):
+        self.spec = {"clusterRef": "main", "kind": kind, "image": "old", "entrypoints": ["door:Door"]}
         self.spec |= {"replicas": replicas, "state": {"type": "Claim"}}
         self.objects, self.deleted = {}, []
         self.settle()
 
     def facts(self):
         metadata = {"name": "door", "namespace": "bank", "uid": "u", "generation": 1}
+        metadata["finalizers"] = [READER_FINALIZER]
         kinds = {
             kind: [one for (its, _), one in self.objects.items() if its == kind] for kind, _ in self.objects
         }
@@ -49,7 +51,7 @@ class Group:
                     self.deleted.append(action.name)
                     del self.objects[getattr(action, "kind", "Pod"), action.name]
                     self.objects.pop(("Pod", f"{action.name}-0"), None)
-                    assert self.images(), "the group has no pod"
+                    assert self.images() or self.spec["kind"] == "Reader", "the group has no pod"
                 else:
                     made = action.manifest | {"metadata": action.manifest["metadata"] | {"uid": "u"}}
                     self.objects[made["kind"], made["metadata"]["name"]] = made
@@ -80,6 +82,13 @@ def test_an_image_that_passes_replaces_the_group_and_leaves_no_extra_pod(replica
     group = Group(replicas)
     assert group.settle(image="new") == {f"door-{number}": "new" for number in range(replicas)}
     assert group.deleted[:2] == ["door-0", "door-canary"] and canary_condition(group.facts()) is None
+
+
+def test_the_extra_pod_of_a_reader_is_gone_before_the_role_moves():
+    group = Group(1, "Reader")
+    assert group.settle(image="differs") == {"door-0": "old", "door-canary-0": "differs"}
+    assert group.settle(image="new") == {"door-0": "new"}
+    assert group.deleted == ["door-canary-0", "door-canary", "door-0"]
 
 
 def test_a_differing_image_stops_with_a_condition_and_an_evicted_pod_keeps_the_old_one():

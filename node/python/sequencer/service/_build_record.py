@@ -1,0 +1,77 @@
+"""Names the build of a replica in the log, once in each epoch in which it answers.
+
+Invariant: a build that needed a check answers only behind its record. The record carries its declaration, and the
+leader refuses it if the catalogue has changed since the check. So of two builds that conflict, only one begins.
+"""
+
+import logging
+import math
+from typing import Final
+
+from sequencer import _native
+from sequencer.catalogue.values import Part, build_body, is_outdated_check
+from sequencer.service._check_extent import CheckExtent
+from sequencer.service._declaration import Declaration
+from sequencer.service._record_sender import read_answer
+from sequencer.service._settings import ServiceSettings
+from sequencer.types import FrameKind
+
+_LOG = logging.getLogger(__name__)
+_AGAIN_S: Final = 0.05
+_FINALIZED_S: Final = 10.0
+"""Pause after the refusal of a cluster that is not finalized yet."""
+
+
+class BuildRecord:
+    """The record of one replica. Times are in seconds of a monotonic clock."""
+
+    def __init__(
+        self, native: _native.Client, settings: ServiceSettings, build: int, declaration: Declaration
+    ) -> None:
+        self._native, self._settings, self._build, self._declaration = native, settings, build, declaration
+        self._tag: int | None = None
+        self._asked = self._ruled = 0
+        """Epochs of the last request, and of the last one on which the leader has ruled."""
+        self._due_s = -math.inf
+
+    def turn(self, epoch: int, extent: CheckExtent, now_s: float, *, checked: int | None = None) -> bool:
+        """Send the record if it is due; return whether the leader has admitted it, or will not.
+
+        Args:
+            checked: Version of the code that has just passed its check; None if the replica answers already.
+        """
+        if self._tag is None and (epoch != self._asked or now_s >= self._due_s):
+            part, catalogue_at = Part("service", self._settings.name), 0
+            if checked is not None and (check := self._declaration.contract.of(checked)) is not None:
+                part = self._declaration.parts[checked]
+                catalogue_at = 0 if check.is_unchanged else check.catalogue_at
+            body = build_body(
+                part,
+                epoch=epoch,
+                build=self._build,
+                checked_from=extent.start,
+                compared=0 if checked is None else extent.compared,
+                catalogue_at=catalogue_at,
+            )
+            self._asked, self._due_s = epoch, math.inf
+            self._tag = self._native.command(
+                FrameKind.CLUSTER_VERSION, body, source_id=self._settings.service
+            )
+        return self._ruled == epoch
+
+    def on_answer(self, tag: int, answer: bytes | None, now_s: float) -> None:
+        """Process an answer; None if it was lost. A cluster that takes no such record stops no replica."""
+        if tag != self._tag:
+            return
+        self._tag, reply = None, {"is_retryable": True} if answer is None else read_answer(answer)
+        if reply.get("refusal") == "not_finalized":
+            self._ruled, self._due_s = self._asked, now_s + _FINALIZED_S
+        elif is_outdated_check(reply):
+            self._due_s = now_s + _AGAIN_S
+            self._declaration.contract.hurry()
+        elif reply.get("is_retryable"):
+            self._due_s = now_s + _AGAIN_S
+        else:
+            self._ruled = self._asked
+            if "refusal" in reply:
+                _LOG.debug("the log does not name this build", extra={"facts": {"why": reply.get("message")}})

@@ -1,0 +1,130 @@
+"""The log names each build of a service, and any other build proves itself first. No option is needed for that.
+
+Input: real replicas on a stepped cluster. Checked: who is compared, what the log records, and the books.
+"""
+
+import pytest
+from sequencer import _native
+from sequencer.errors import RejectedError
+from sequencer.service import Mode
+from sequencer.service._check_extent import OUTPUTS_MIN
+from sequencer.types import FrameKind
+from support.machines.bank import SERVICE
+from support.machines.switching_bank import FeeTill, FreeTill, SwitchingBank
+from unit.service.test_code_acceptance import (
+    DoublePoints,
+    Points,
+    SamePoints,
+    SameTill,
+    is_refused,
+    outcome,
+    with_store,
+)
+
+
+class RareFeeTill(FreeTill, name="Till"):
+    """Differs only for one amount."""
+
+    fee = staticmethod(lambda cents: int(cents == 7))
+
+
+@pytest.fixture
+def bank(tmp_path):
+    bank = SwitchingBank(tmp_path, hold_bytes=0)
+    yield bank
+    bank.kill()
+
+
+def start(bank, machine, number, **options):
+    """Start a replica, and return its error once the leader has told it whether it needs a check."""
+    host = bank.start(machine, number, may_fail=True, **options)
+    program = bank.replicas[number].program
+    bank.cluster.run_until(lambda: program.error or (host.reader.has_read_all and host.mode is Mode.RUNNING))
+    bank.cluster.run(0.1)
+    assert not bank.log.frames(kind=FrameKind.DIVERGENCE_REPORT)
+    if program.error:
+        bank.kill(number)
+    return program.error
+
+
+def builds(bank):
+    found = _native.find_records(bytes(bank.log.data), at=0, service=SERVICE)
+    return [fields | {"at": at} for at, _, name, fields in found if name == "build"]
+
+
+def test_a_changed_rule_is_refused_and_a_harmless_change_is_recorded_with_its_evidence(bank):
+    assert start(bank, FreeTill, 10) is None
+    bank.deposit(100)
+    bank.deposit(5)
+    bank.check_books()
+    assert is_refused(start(bank, FeeTill, 11))
+    assert start(bank, SameTill, 12) is None
+    first, second = builds(bank)
+    assert (first["compared"], second["compared"], second["checked_from"]) == (0, 2, 0)
+    assert second["build"] == bank.replicas[12].host.snapshots.build != first["build"]
+    assert bank.replicas[12].host.outputs == 0
+    bank.kill(10)
+    bank.deposit(1)
+    bank.check_books()
+
+
+def test_the_named_build_starts_without_a_check_and_an_earlier_one_needs_it_again(bank):
+    start(bank, FreeTill, 10)
+    bank.deposit(100)
+    assert start(bank, FreeTill, 11) is None
+    assert not bank.log.frames(kind=FrameKind.SNAPSHOT_MARKER) and len(builds(bank)) == 1
+    assert start(bank, RareFeeTill, 12) is None, "the log has no deposit that shows its rule"
+    bank.kill(10, 11)
+    bank.deposit(7)
+    bank.cluster.run_until(lambda: bank.balances() == [100, 106])
+    assert is_refused(start(bank, FreeTill, 10))
+    assert bank.replicas[12].host.mode is Mode.RUNNING
+
+
+def test_log_from_before_its_check_runs_under_a_build_only_to_be_compared(bank):
+    start(bank, FreeTill, 10)
+    bank.deposit(7)
+    bank.check_books()
+    bank.replicas[10].host.save()
+    bank.kill(10)
+    assert start(bank, RareFeeTill, 10, check_code=False) is None
+    assert is_refused(start(bank, RareFeeTill, 11))
+    assert bank.replicas[10].host.mode is Mode.RUNNING
+
+
+def test_a_plain_restart_compares_the_state_that_the_previous_code_has_left(bank):
+    bank.options["replicas"] = 1
+    start(bank, Points, 10)
+    bank.cluster.run(1.5)
+    digests = len(bank.log.frames(kind=FrameKind.PROGRESS))
+    bank.deposit(100)
+    bank.cluster.run(0.05)
+    bank.replicas[10].host.save()
+    bank.kill(10)
+    assert len(bank.log.frames(kind=FrameKind.PROGRESS)) == digests, "no digest covers the deposit"
+    assert is_refused(start(bank, DoublePoints, 10))
+    assert start(bank, SamePoints, 10) is None
+
+
+def test_a_few_equal_outputs_behind_a_stored_snapshot_are_not_enough(bank):
+    bank.options["check_code"] = True
+    store_snapshot = with_store(bank)
+    bank.deposit(7)
+    store_snapshot()
+    bank.deposit(100)
+    bank.check_books()
+    assert is_refused(outcome(bank, RareFeeTill))
+    store_snapshot()
+    for _ in range(OUTPUTS_MIN):
+        bank.deposit(1)
+    bank.check_books()
+    assert outcome(bank, SameTill, 12) is None
+    assert builds(bank)[-1]["compared"] == OUTPUTS_MIN
+
+
+def test_clients_send_no_version_that_an_active_handler_cannot_read(bank):
+    bank.publish(b"", 401, 2)
+    start(bank, FreeTill, 10)
+    with pytest.raises(RejectedError, match="first deploy each of its handlers with that version"):
+        bank.publish(b"", 401, 2)
+    bank.deposit(1)
