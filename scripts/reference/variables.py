@@ -63,7 +63,7 @@ _MEANINGS = {
     "SEQUENCER_ACCEPT_CODE": "Version of a gateway that may take the role without the proof of a canary.",
     "SEQUENCER_ADDRESSES": "Addresses at which the members serve the log, as host:port, separated by commas.",
     "SEQUENCER_ADMIN": "Admin endpoints of nodes, as host:port or URL, separated by commas. One is enough.",
-    "SEQUENCER_CHECK_CODE": "After a change of the code, send nothing unless it computes the same from the log.",
+    "SEQUENCER_CHECK_CODE": "1 makes the check of changed code stricter, and 0 turns it off.",
     "SEQUENCER_IGNORE_SERVICE": "Services and gateway groups whose state need not be restorable, separated by spaces.",
     "SEQUENCER_SECRET_FILE": "File with the secret of the credentials that `SEQUENCER_IDENTITY` names.",
     "SEQUENCER_STORE_MIB": "MiB of log between two snapshots in the object stores.",

@@ -153,6 +153,10 @@ class Connection:
     async def lookup(self, topic, key):
         """Answer as a leader without a catalogue: the readers of these histories keep their code."""
 
+    async def command(self, body, *, source_id):
+        """Refuse a declaration or a build, as such a leader does."""
+        return {"refusal": "malformed", "message": "this leader has no catalogue"}
+
     async def reader(self, name):
         """Look up the reader."""
         cluster = self.cluster

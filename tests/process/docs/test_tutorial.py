@@ -91,6 +91,12 @@ def test_a_replica_and_a_cluster_are_restored_as_it_is_printed(directory: Path) 
     assert "can be restored to any time from" in printed
 
 
+def test_a_new_build_proves_itself_as_it_is_printed(directory: Path) -> None:
+    with Guide("docs/guides/release.md") as guide:
+        printed = guide.run("Without Kubernetes", directory)
+    assert "outputs compared" in printed, logs_in(directory)
+
+
 def test_a_new_version_proves_itself_as_it_is_printed(directory: Path) -> None:
     with Guide("docs/guides/canary.md") as guide:
         printed = guide.run("Without Kubernetes", directory)

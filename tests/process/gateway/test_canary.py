@@ -14,7 +14,7 @@ import msgspec
 import pytest
 from sequencer.client import Client
 from sequencer.errors import ConfigError
-from sequencer.gateway import Gateway, GatewaySettings, GatewayState, _snapshots, run_gateway
+from sequencer.gateway import Gateway, GatewaySettings, GatewayState, _canary, _snapshots, run_gateway
 from sequencer.gateway._canary import ChangedStateError
 from sequencer.gateway._versions import code_of
 from sequencer.hosting.snapshots import list_snapshots
@@ -212,6 +212,22 @@ def test_a_version_that_cannot_be_compared_waits_and_says_why(group):
                 await canary.until(lambda host: "no gateway is active" in host.waits_for)
                 await canary.stop()
                 assert not canary.host.member.counts and not list_snapshots(canary.settings.state)
+
+    asyncio.run(story())
+
+
+def test_by_default_only_a_difference_stops_a_new_version(group, cluster, monkeypatch):
+    monkeypatch.setattr(_canary, "_TRIAL_S", 1.0)
+    monkeypatch.setattr(_canary, "STRICT_CLUSTER_VERSION", cluster.status(cluster.leader()).cluster_version)
+
+    async def story():
+        async with group() as start:
+            active = await start(Counts, check_code=None).becomes(GatewayState.ACTIVE)
+            await (await start(Reshaped, check_code=None).becomes(GatewayState.WARM)).stop()
+            monkeypatch.setattr(_canary, "_TRIAL_S", WAIT_S)
+            assert "another state" in await start(Miscounts, check_code=None).fails()
+            await active.stop()
+            await start(Reshaped, check_code=None).becomes(GatewayState.ACTIVE)
 
     asyncio.run(story())
 

@@ -18,6 +18,7 @@ from sequencer._bodies import (
     take_over_sequence,
     wanted_body,
 )
+from sequencer._native import encode_record
 from sequencer.canary import Expectation
 from sequencer.node.status import ConnectedReplica
 from sequencer.service import ServiceSettings, open_replica
@@ -208,6 +209,10 @@ class Bank:
     def skip(self, position: int) -> int:
         """Skip the input at a position."""
         return self._command(FrameKind.SKIP, cause=position)
+
+    def undeclare(self) -> None:
+        """Take the service out of the catalogue, so that the leader admits versions of messages that it cannot read."""
+        self._command(FrameKind.CLUSTER_VERSION, encode_record("undeclared", part="service")[2])
 
     def mark(self) -> int:
         """Ask all replicas for a snapshot."""

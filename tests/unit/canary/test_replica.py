@@ -57,7 +57,9 @@ class Stage(Bank):
         """Have the active version answer deposits and markers, and report its digest; then let a canary read that."""
         for cents in deposits:
             self.deposit(cents)
-        with self.replica(machine, version, version=version, previous=previous or {}) as active:
+        with self.replica(
+            machine, version, version=version, previous=previous or {}, check_code=False
+        ) as active:
             self.run(active, seconds=1.5)
         if beside is not None:
             self.run(beside, seconds=1.2)

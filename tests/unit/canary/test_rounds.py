@@ -381,6 +381,7 @@ def test_a_failure_at_an_input_that_the_active_version_answers_is_a_difference(r
 def test_behind_a_halt_a_message_that_the_code_cannot_read_blocks_until_it_is_skipped(stage):
     stage.start(Fragile, 1, 1)
     stage.pay(500, FATAL, seconds=0.1)
+    stage.undeclare()
     newer = stage.publish(msgspec.msgpack.encode(Deposit(5)), 401, version=2)
     host = stage.canary(Books, active=Fragile)
     stage.pay()

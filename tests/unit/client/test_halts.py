@@ -66,7 +66,7 @@ def test_a_skip_ends_the_halt_before_the_replica_has_noticed_it(stage):
 
 def test_a_service_has_not_halted_while_one_replica_goes_on(stage):
     stage.start(Divider)
-    going_on = stage.start(Picky, replica=2)
+    going_on = stage.start(Picky, replica=2, check_code=False)
     position = stage.divide_by_zero()
     assert stage.halt() is None
     going_on.kill()

@@ -7,7 +7,6 @@ kernels, files and stores are real; nothing forks.
 
 import msgspec
 import pytest
-from sequencer import _native
 from sequencer._bodies import OwnerKind, read_schema, schema_body
 from sequencer._switch_records import (
     Converted,
@@ -285,10 +284,7 @@ def test_replicas_with_the_role_of_a_client_switch_too(bank):
 
 def test_a_halted_version_is_not_rolled_back_over_a_message_that_the_older_one_cannot_read(bank):
     halt(bank)
-    # Without a declaration, the leader does not know that the active version cannot read it either.
-    bank.requester.command(
-        FrameKind.CLUSTER_VERSION, _native.encode_record("undeclared", part="service")[2], source_id=SERVICE
-    )
+    bank.undeclare()
     at = bank.publish(msgspec.msgpack.encode(Deposit(5)), 401, 2)
     assert f"the message at {at} has version 2" in bank.switch(1, schemas=((401, 1),)).text
 
