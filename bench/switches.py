@@ -6,6 +6,8 @@ Three nodes, the replicas of a bank and a client run on this host, with a direct
             during a snapshot, in a calm window, during two controls (the replicas only fork; other processes use memory
             and disk), during the rehearsals, at the switch (`switch_old` has the stalls of the old version),
             and behind it until the snapshots are written. After each transfer, it times the steps by themselves
+  build     replaces the replicas by new builds of one version. It prints the longest wait in a calm window, while the
+            new replicas start and make their check, and while the old ones stop
   age       compares CPU time, memory and start of a replica after many versions with those after one
   pods      does the same for the operator's pod template
   canaries  compares the leader's CPU time with and without canaries
@@ -24,9 +26,9 @@ from typing import Any, Final
 
 from bench.versions.costs import measure_age, measure_canaries, measure_pods
 from bench.versions.deployment import Way
-from bench.versions.pauses import measure_switches
+from bench.versions.pauses import measure_builds, measure_switches
 
-MEASUREMENTS: Final = ("pause", "age", "pods", "canaries")
+MEASUREMENTS: Final = ("pause", "build", "age", "pods", "canaries")
 ACCOUNTS: Final = (5_000, 1_000_000)
 """Their exports have 1 MiB and 200 MiB."""
 
@@ -46,10 +48,10 @@ def main() -> None:
         "--accounts",
         type=int,
         action="append",
-        help="size of the state; only `pause` uses more than the first",
+        help="size of the state; only `pause` and `build` use more than the first",
     )
     add("--rate", type=int, default=1000, help="requests per second")
-    add("--replicas", type=int, default=2, help="replicas of each version, for `pause`")
+    add("--replicas", type=int, default=2, help="replicas of each version, for `pause` and `build`")
     add("--turns", type=int, default=5, help="switches, or pairs of windows")
     add("--seconds", type=float, default=3.0, help="duration of each window")
     add("--versions", type=int, default=100, help="versions of the old service")
@@ -66,6 +68,9 @@ def main() -> None:
             home = wishes.keep and wishes.keep / f"{way}-{accounts}-{time.time_ns()}"
             for figures in measure_switches(way, home, accounts=accounts, replicas=wishes.replicas, **load):
                 say("pause", {"way": way, "accounts": accounts} | figures)
+    for accounts in sizes if "build" in wanted else ():
+        for figures in measure_builds(accounts=accounts, replicas=wishes.replicas, **load):
+            say("build", {"accounts": accounts} | figures)
     if "age" in wanted:
         with tempfile.TemporaryDirectory(prefix="sequencer-bench-") as home:
             kept = wishes.keep or Path(home)

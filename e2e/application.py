@@ -295,7 +295,7 @@ class Application:
         """Return whether `kubectl wait` succeeds for some programs."""
         try:
             self._namespace.run(
-                "wait", "--for=condition=Ready", "--timeout=1s", *(f"sms/{one}" for one in names)
+                "wait", "--for=condition=Ready", "--timeout=10s", *(f"sms/{one}" for one in names)
             )
         except ClusterError:
             return False

@@ -79,14 +79,18 @@ class Deployment:
         self._way = way
         self._is_probed = is_probed
 
-    def start(self, version: int) -> None:
-        """Start the replicas of a version, and wait until they are ready."""
+    def start(self, version: int, *, is_raised: bool = True) -> None:
+        """Start the replicas of a version, or its code as a new build of version 1, and wait until they are ready."""
         folder = self._write(version)
-        options = [f"--version={version}", f"--replicas={self._replicas}", "--from-clients"]
+        options = [
+            f"--version={version if is_raised else 1}",
+            f"--replicas={self._replicas}",
+            "--from-clients",
+        ]
         options.append(f"--store={self.store}")
-        if version > 1:
+        if version > 1 and is_raised:
             options.append("--standby")
-        if version > 1 and self._way.method == "in_process":
+        if version > 1 and is_raised and self._way.method == "in_process":
             options.append(f"--previous={version - 1}={self._write(version - 1)}")
         paths = os.pathsep.join(map(str, (folder, folder / "site-packages")))
         numbers = range(version * self._replicas, (version + 1) * self._replicas)

@@ -73,6 +73,31 @@ def measure_switches(
             yield figures
 
 
+def measure_builds(
+    *, accounts: int, replicas: int, rate: int, turns: int, seconds: float
+) -> Iterator[dict[str, Any]]:
+    """Replace the replicas by new builds of the same version under load, and yield the client's longest waits."""
+    with deployment(replicas=replicas, way=Way.TRANSFER) as bank:
+        bank.start(1)
+        open_accounts(bank.cluster.description, accounts)
+        bank.service.snapshot(wait_s=_LIMIT_S, stores=[bank.store])
+        for build in range(2, 2 + turns):
+            with sending(bank.cluster.description, accounts=accounts, rate=rate) as client:
+                windows = {
+                    "calm": _during(partial(time.sleep, seconds)),
+                    "check": _during(partial(bank.start, build, is_raised=False)),
+                    "stop": _during(partial(bank.stop, build - 1)),
+                }
+                figures = {
+                    f"{name}_wait_ms": client.waits(*window).longest for name, window in windows.items()
+                }
+            began_s, ended_s = windows["check"]
+            yield figures | {
+                "check_s": round(ended_s - began_s, 1),
+                "compared": bank.service.builds()[-1].compared,
+            }
+
+
 def _during(work: Callable[[], object]) -> tuple[float, float]:
     began_s = time.monotonic()
     work()

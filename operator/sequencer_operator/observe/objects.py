@@ -80,6 +80,7 @@ def pod_facts(pod: JsonObject) -> PodFacts:
         fails=bool(reasons & _STUCK - {_LACKS_OBJECT}),
         trouble=_trouble(status, containers, phase, conditions),
         killed=next((killed for one in containers if (killed := _killed(one))), ""),
+        last_error=_last_error(own),
         image_id=own.get("imageID", ""),
         rejects_standby=_rejects_standby(own),
     )
@@ -193,6 +194,12 @@ def _killed(container: JsonObject) -> str:
         if ended:
             return "OOMKilled" if ended.get("reason") == "OOMKilled" else ""
     return ""
+
+
+def _last_error(container: JsonObject) -> str:
+    ends = ((container.get(state) or {}).get("terminated") or {} for state in ("state", "lastState"))
+    said = next((one.get("message") or "" for one in ends if one), "")
+    return "".join(said.strip().splitlines()[-1:])[:_TROUBLE_MAX]
 
 
 def _rejects_standby(container: JsonObject) -> bool:

@@ -149,6 +149,8 @@ class PodFacts:
     """Why clients cannot reach a gateway at the port of its resource, in its own words; otherwise empty."""
     killed: str = ""
     """Reason why Kubernetes killed the last container, such as `OOMKilled`; empty if the process ended by itself."""
+    last_error: str = ""
+    """Last line of the process that has ended last, also while the next one runs; otherwise empty."""
     image_id: str = ""
     """Image that its container runs, as the kubelet names it, with a digest; empty before the first start."""
     rejects_standby: bool = False

@@ -218,7 +218,7 @@ def test_a_version_that_cannot_be_compared_waits_and_says_why(group):
 
 def test_by_default_only_a_difference_stops_a_new_version(group, cluster, monkeypatch):
     monkeypatch.setattr(_canary, "_TRIAL_S", 1.0)
-    monkeypatch.setattr(_canary, "STRICT_CLUSTER_VERSION", cluster.status(cluster.leader()).cluster_version)
+    cluster.finalize()
 
     async def story():
         async with group() as start:

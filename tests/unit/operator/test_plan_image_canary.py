@@ -68,6 +68,7 @@ def test_the_extra_pod_answers_until_all_replicas_are_replaced(replicas):
     till._do = lambda one: (isinstance(one, DeletePod | DeleteObject) and deleted.append(one.name), do(one))
     till.apply(1, image="bank:next", replicas=replicas)
     assert deleted == [*(f"till-{number}" for number in reversed(range(replicas))), "till-canary"]
+    assert "Canary" not in {one["type"] for one in till.status["conditions"]}
 
 
 def test_the_extra_pod_has_a_number_of_its_own_and_no_volume():
@@ -82,7 +83,9 @@ def waiting(**changes):
     """Return facts in which the extra pod is not ready."""
     facts = refusing()[0].facts()
     (pod,) = facts.canary_pods
-    return replace(facts, canary_pods=(replace(pod, **{"trouble": "", "fails": False} | changes),))
+    return replace(
+        facts, canary_pods=(replace(pod, **{"trouble": "", "fails": False, "last_error": ""} | changes),)
+    )
 
 
 @pytest.mark.parametrize(
@@ -97,6 +100,10 @@ def test_the_status_says_what_the_extra_pod_waits_for(text, reason, progress):
     facts = waiting(waits_for=text)
     assert not plan_service(facts)
     assert condition(facts, progress).reason == reason and text in condition(facts, "Ready").message
+
+
+def test_a_difference_stays_in_the_status_while_the_extra_pod_restarts():
+    assert condition(waiting(last_error=DIFFERS), "Stalled").reason == "CodeDiffers"
 
 
 def test_without_room_for_the_extra_pod_the_replicas_check_the_image_themselves():

@@ -121,6 +121,10 @@ class CodeAcceptance:
                 return
             if not self._is_named(now_s, term):
                 return
+            _LOG.info(
+                "the changed code has passed its check",
+                extra={"facts": {"outputs": follower.extent.compared}},
+            )
         snapshots.code.accept()
 
     def _is_named(self, now_s: float, term: int) -> bool:

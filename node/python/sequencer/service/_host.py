@@ -336,8 +336,8 @@ class Host(ReplicaView):
             self.canary.turn(now_s)
             # A version costs the same whether it has been a canary or not.
             self._canary_due_s = now_s + WAIT_S_MAX if self.kernel.is_in_charge else -math.inf
-        # Whoever reads `ready:` may send a message at once, and expects a canary to compare it.
-        if self.canary is None or not self.canary.awaits_round:
+        # Whoever reads `ready:` may send a message at once, and expects a canary to compare it, or an answer.
+        if not self.snapshots.code.is_new and (self.canary is None or not self.canary.awaits_round):
             self._reports.announce()
         self.records.turn(now_s)
         self._report(mode, now_s)

@@ -85,7 +85,7 @@ class StatusReports:
             self._unannounced = "ready: another version is active, this one stands by", facts
 
     def announce(self) -> None:
-        """Log that the replica is ready beside another version, if that is news."""
+        """Log that the replica is ready beside another version, or after its check, if that is news."""
         if self._unannounced is not None:
             (text, facts), self._unannounced = self._unannounced, None
             _LOG.info(text, extra={"facts": facts})
@@ -114,7 +114,7 @@ class StatusReports:
             self._on_difference(kernel, mode, now_s, has_read_all=has_read_all, may_stay=may_stay)
             return
         if has_read_all and kernel.stopped is None:
-            self._register(kernel, stage, now_s)
+            self._register(kernel, stage, now_s, is_checking=mode is Mode.CHECKING)
         progress = kernel.progress()
         if (
             progress is None
@@ -126,7 +126,9 @@ class StatusReports:
         if progress is not None and mode.reports_progress:
             self._requests.tell_progress(progress)
 
-    def _register(self, kernel: Kernel | NativeKernel, stage: Stage, now_s: float) -> None:
+    def _register(
+        self, kernel: Kernel | NativeKernel, stage: Stage, now_s: float, *, is_checking: bool
+    ) -> None:
         # Invariant: clients cannot send newer messages than the active version reads, also during a rollback.
         is_observer = isinstance(kernel, Kernel) and kernel.is_observer
         if is_observer or stage is Stage.HOLDING or (kernel.is_registered and not kernel.is_in_charge):
@@ -138,7 +140,9 @@ class StatusReports:
         if is_known and kernel.epoch != self.ready_epoch:
             self.ready_epoch, self.ready_at = kernel.epoch, kernel.position
             facts = {"epoch": kernel.epoch, "position": kernel.position}
-            if kernel.is_in_charge:
+            if kernel.is_in_charge and is_checking:
+                self._unannounced = "ready: this version is active", facts
+            elif kernel.is_in_charge:
                 self._unannounced = None
                 _LOG.info("ready: this version is active", extra={"facts": facts})
             else:

@@ -176,7 +176,10 @@ def canary_claims(facts: ServiceFacts) -> list[Claim]:
         is_fine = canary.phase in {"AwaitingApproval", "Promoting"}
         text = f"{_describe(facts, canary)} {canary.warning or ''}".rstrip()
         return [Claim("Canary", is_fine, canary.phase, text)]
-    had_others = any(one.type == "Canary" for one in facts.status.conditions)
+    # The trial of an image leaves no condition behind.
+    had_others = any(
+        one.type == "Canary" and "previous image" not in one.message for one in facts.status.conditions
+    )
     if active is None or not (had_others or facts.others or active.epoch > 1):
         return []
     last = None if log is None else log.last_switch

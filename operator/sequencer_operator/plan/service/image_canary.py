@@ -112,6 +112,10 @@ def _describe(facts: ServiceFacts, pod: PodFacts | None) -> tuple[str, str]:
         )
     is_gateway = facts.spec.kind is ServiceKind.GATEWAY
     variables = " Variables belong in spec.env." * is_gateway
+    advice = find_advice(pod.last_error, facts.owner.namespace)
+    if not is_gateway and advice is not None and advice.reason == "CodeDiffers":
+        # Each restart finds the difference again, so the condition stays meanwhile.
+        return advice.reason, f"{pod.name}: {pod.last_error.rstrip('.')}. {advice.next_step}"
     if trouble := pod.trouble or pod.killed or pod.port_trouble:
         text = f"{pod.name}: {with_next_step(trouble).rstrip('.')}."
         if is_gateway:
