@@ -373,7 +373,8 @@ class Application:
         last = max(one.at for one in outputs if one.schema_id == _BOOKED)
 
         def has_read_all() -> bool:
-            (reader,) = self._cluster.status(self._cluster.leader()).readers
-            return reader.cursor > last and reader.state == "running"
+            status = self._cluster.status(self._cluster.leader())
+            readers = () if status is None else status.readers
+            return any(one.cursor > last and one.state == "running" for one in readers)
 
         until("the reader has passed all outputs", has_read_all, limit_s=STEP_S, look="See its pod.")

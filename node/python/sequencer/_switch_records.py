@@ -388,7 +388,7 @@ class Whereabouts(Struct, frozen=True, kw_only=True):
         schemas: All schemas of the cluster.
         strict: Numbers of the strict epochs among the first one and `epochs`.
         skips: Position and timer of the newest skips in strict epochs.
-        build: The build that has begun last in the first of `epochs`; None if the log names none.
+        builds: The last builds that have begun in the first of `epochs`, oldest first.
     """
 
     end: Position
@@ -401,7 +401,7 @@ class Whereabouts(Struct, frozen=True, kw_only=True):
     start: ServiceStart | None = None
     strict: tuple[int, ...] = ()
     skips: tuple[tuple[Position, int], ...] = ()
-    build: NamedBuild | None = None
+    builds: tuple[NamedBuild, ...] = ()
 
 
 def find_base_request() -> bytes:

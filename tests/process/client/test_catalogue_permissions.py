@@ -9,7 +9,7 @@ from sequencer._reader_records import reader_group
 from sequencer.catalogue.forms import describe
 from sequencer.catalogue.values import Entry, Part, Use, declaration_body, read_pages
 from sequencer.client import Client
-from sequencer.client.declaring import declare
+from sequencer.client.declaring import Candidate
 from sequencer.errors import NotAuthorizedError
 from support.processes.dev_cluster import WAIT_S
 from support.processes.secure_cluster import SecureCluster
@@ -32,7 +32,7 @@ async def play(cluster):
             session = await desk.open_session(f"desk/{part.name}", group=group, idle_timeout_s=WAIT_S)
             while (facts := await operator._facts().reader(part.name)).holder != session.id:  # noqa: ASYNC110
                 await asyncio.sleep(0.02)
-            await declare(desk, part, group=group, role_epoch=facts.role_epoch)
+            await Candidate(desk, part, build=1, group=group).declare(facts.role_epoch)
 
         for body, source, permission in (
             (declaration_body(Part("gateway", "south"), epoch=1), reader_group("south"), "groups"),

@@ -11,7 +11,7 @@ def test_it_fails_its_start_probe_and_waits_for_a_slow_predecessor(tmp_path):
     with run_venue(tmp_path, counterparties(Terms("ACME")), names=("a",), options=options) as venue:
         healthy = venue.active()
         healthy.wait_for_text("FIX session acme: has new terms")
-        hasty = venue.start("b", gateway="support.fix.upgraded:HastyGateway")
+        hasty = venue.start("b", "--no-check-code", gateway="support.fix.upgraded:HastyGateway")
         hasty.wait_for_text(IN_LINE)
         assert "acme uses version 1 of the mapping" in venue.probe("b", "/startedz")
 

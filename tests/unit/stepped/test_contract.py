@@ -223,7 +223,7 @@ def test_a_sender_waits_until_the_last_old_replica_of_its_consumer_is_gone():
         new = beside(scene, SHOP, WIDE)
         assert scene.ground.run(5.0, lambda: new.is_ready)
         scene.start(WALLETS, 2, WIDE)
-        assert "all its replicas run the same code" in scene.refusal("promote", WALLETS)
+        assert "replicas with its older code still run" in scene.refusal("promote", WALLETS)
         scene.site.of(SHOP)[0].process.stop()
         scene.ground.run(1.5)
         scene.succeeds("promote", WALLETS)
@@ -266,6 +266,58 @@ def test_a_whole_release_and_its_revert_find_their_order(seed, setting):
     outcome = search.play_steps(Setting(seed, checks_code=True, **setting), steps, tells=True, make=History)
     assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
     assert outcome.counts["reverts"] == 1
+
+
+class Doubling(Image):
+    """The first image, with a rule in the shop that only a payment of 7 cents reaches."""
+
+    source = FIRST.source.replace(
+        "ctx.emit(Settled(paid.key, cents,", "ctx.emit(Settled(paid.key, cents * (1 + (cents == 7)),"
+    )
+
+
+def after_an_express_payment(scene, *, shop_has_read_it=True):
+    """Release a new member of `Paid`, send it, and take only its sender back."""
+    scene.apply("", random.Random(1))  # noqa: S311  # a test must be repeatable
+    if not shop_has_read_it:
+        assert not scene.troubles()
+        scene.site.of(SHOP)[0].process.kill()
+    scene.customer.pay("call", 5)
+    scene.ground.run(0.2)
+    scene.succeeds("rollback", WALLETS)
+    scene.ground.run(0.2)
+
+
+def test_an_unknown_build_behind_an_unreadable_past_needs_live_outputs():
+    def story(scene):
+        after_an_express_payment(scene)
+        scene.customer.pay("chain", 7)
+        scene.ground.run(0.2)
+        for has_base in (False, True):
+            if has_base:
+                scene.site.units.pop().process.stop()
+            new = beside(scene, SHOP, Doubling(build=7))
+            assert not scene.ground.run(8.0, lambda one=new: one.is_ready or not one.is_running)
+            assert "cannot be compared with the log before" in " ".join(scene.site.run("status").text.split())
+        scene.customer.pay("chain", 7)
+        assert scene.ground.run(2.0, lambda: "has changed, and differs" in new.error)
+        scene.site.units.pop()
+
+    play(story, 2, checks_code=True)
+
+
+def test_a_reverted_service_lets_the_code_before_it_read_the_newer_outputs():
+    def story(scene):
+        first = scene.site.of(SHOP)[0].image
+        after_an_express_payment(scene, shop_has_read_it=False)
+        reverted = beside(scene, SHOP, first)
+        scene.ground.run(4.0)
+        health = scene.site.status()[SHOP]
+        assert list(health["remedies"]) == ["Start one with the code that has answered last"], health
+        scene.site.start(scene.site.of(SHOP)[0])
+        assert scene.ground.run(15.0, lambda: reverted.is_ready)
+
+    play(story, 2, checks_code=True)
 
 
 def test_a_reverted_reader_waits_until_the_code_before_it_has_read_the_newer_outputs():

@@ -212,7 +212,11 @@ def _find_trouble(
                 f"with one batch of inputs: {silent}. The verdict in `sequencer status` says which."
             )
         case = "Unless it names a handler, start one" if silent else "Start one"
-        if not silent and (waiting := find_waiting_code(service)) is not None:
+        waiting = None if silent else find_waiting_code(service)
+        if waiting is not None and waiting.code == "check_waits":
+            why += f" {waiting.render()}"
+            case = "Start one with the code that has answered last"
+        elif waiting is not None:
             why += f" Changed code waits for another program. {waiting.advice()}"
             case = "To accept that its reader halts at that message, add --no-check-code to this"
         if (
@@ -283,8 +287,11 @@ def _remedies_for_halt(service: ServiceStatus, halted: ConnectedReplica, *, is_u
     from sequencer._bodies import NO_SKIP
 
     name = shlex.quote(service.name)
+    position = halted.halted_at or 0
+    if is_up and service.is_strict and max(service.applied - 1, service.last_cause) >= position:
+        # The leader refuses to skip an input that a replica has handled.
+        return {"Restart it with the code of the others": _run(service, runner_of(service), halted.replica)}
     if not halted.reason.startswith(NO_SKIP):
-        position = halted.halted_at or 0
         timer = halted_timer(service, position)
         case = "To drop this firing of the timer" if timer else "If the message is wrong"
         remedies = {case: f"skip {name} {position}" + (f" --timer {timer}" if timer else "")}

@@ -60,7 +60,7 @@ class Conflict(Struct, frozen=True, kw_only=True):
         if self.other == CLIENTS:
             return f"Keep reading {self.message} as the active code does."
         if self.is_switching:
-            return f"Wait until {self.other} has switched, and all its replicas run the same code."
+            return f"Wait until {self.other} has switched. If replicas with its older code still run, replace them."
         if self.is_assumed:
             return f"Make sure that the code of {self.other} is ready for this: it declares no messages."
         if self.other == self.reader:

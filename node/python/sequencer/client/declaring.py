@@ -66,13 +66,11 @@ class Candidate:
             return ""
         # Nobody could tell such a program that a service without a declaration is ready.
         found = [one for one in conflicts(part, catalogue) if one.is_switching or not one.is_assumed]
-        return self.refusal(f"{found[0].text}. {found[0].advice}") if found else ""
-
-    def refusal(self, why: str) -> str:
-        """Return the text for a trouble. `why` is a clause, followed by the next step."""
+        if not found:
+            return ""
         return (
-            f"This code of {self.part} may not take the role yet, because {why} "
-            f"To let it start nevertheless, run `sequencer schema forget {self.part.name}`."
+            f"This code of {part} may not take the role yet, because {found[0].text}. {found[0].advice} "
+            f"To let it start nevertheless, run `sequencer schema forget {part.name}`."
         )
 
     async def wait(self, tell: Callable[[str], Awaitable[None]]) -> None:

@@ -44,8 +44,9 @@ class ReaderCandidate(Candidate):
         try:
             await self._decode_backlog(unread_outputs(part, catalogue))
         except UndecodableError as error:
-            return self.refusal(
-                f"it would stop at a waiting message: {error} The previous code must read past that position first."
+            return (
+                f"This code of {part} may not take the role yet, because it would stop at a waiting message: {error} "
+                "Run the previous code until it has read past that position."
             )
         except RetryableError as error:
             self.catalogue = None

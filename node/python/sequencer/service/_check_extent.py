@@ -59,6 +59,12 @@ class CheckExtent:
         return max(self._compared, own)
 
     @property
+    def left_out(self) -> int:
+        """Outputs of the current epoch in front of the start, up to `OUTPUTS_MIN`."""
+        epoch, k = self._inherited
+        return min(OUTPUTS_MIN, k * (epoch == self._kernel.epoch))
+
+    @property
     def is_widened(self) -> bool:
         """Whether the check has begun again at an earlier position, so that no later snapshot may shorten it."""
         return self._readable_from is not None

@@ -7,7 +7,8 @@ behind those, so at the end of the log:
 2. The replica requests a marker, and waits for the digest that a running replica reports there.
 3. If none runs, or the service has halted, it uses the newest digest in the log, or in the snapshot that the previous
    code has left. Nobody knows that position beforehand, so the kernel computes the log up to there once more.
-4. The log names the build, and the replica answers from there on: see `_build_record`.
+4. An unknown build that begins at a base in the middle of its epoch waits for as many live outputs as it has left out.
+5. The log names the build, and the replica answers from there on: see `_build_record`.
 
 Invariant: code is accepted only if it has computed all that the log has of its epoch, and has matched a fresh digest if
 a running replica gives one. Until then the replica is not ready, and a difference ends only this replica.
@@ -20,7 +21,6 @@ from typing import Final
 from sequencer._native import decode_body
 from sequencer.hosting.service_frames import frames_of_service
 from sequencer.service._build_record import BuildRecord
-from sequencer.service._check_extent import OUTPUTS_MIN
 from sequencer.service._divergence import changed_code_error
 from sequencer.service._epoch_takeover import Restart
 from sequencer.service._follower import Follower
@@ -43,8 +43,6 @@ _MARKER_S_MAX: Final = 10.0
 """Time for a marker to reach this replica. The others cannot answer before that, so their time begins then."""
 _MARKERS_MAX: Final = 4
 """Markers for replicas that answer clients and report no digest, for example because their state cannot be encoded."""
-_LIVE_S: Final = 5.0
-"""Time for which a check that has left out the past compares the live log, unless it gets enough outputs earlier."""
 _LOGGED_MAX: Final = 64
 _CAUGHT_UP: Final = (Mode.CHECKING, Mode.STANDBY, Mode.CONVERTING)
 """Modes in which changed code can pass once it has caught up. Without a state, there is nothing to compare."""
@@ -74,7 +72,8 @@ class CodeAcceptance:
         self._has_run = self._is_heard = self._has_given_up = self._has_read_saved = False
         self._markers = self._term = 0
         self._asked_s = self._due_s = -math.inf
-        self._live_until_s = math.inf
+        self.trouble = ""
+        """What the check waits for, with the next step, if that may last; otherwise empty."""
 
     def read(self, frames: bytes, at: Position) -> None:
         """Note what other replicas have sent in a part of the log."""
@@ -112,20 +111,33 @@ class CodeAcceptance:
         if not (is_permitted and self._has_reproduced(mode, has_caught_up=has_caught_up)):
             return
         if needs_proof:
-            if follower.extent.has_skipped and follower.extent.compared < OUTPUTS_MIN:
-                self._live_until_s = min(self._live_until_s, now_s + _LIVE_S)
-                if now_s < self._live_until_s:
-                    return
             self._note_marker(now_s)
             if not self._has_matched() and (self._awaits_digest(now_s, term) or self._repeats_check()):
                 return
-            if not self._is_named(now_s, term):
+            if self._lacks_outputs() or not self._is_named(now_s, term):
                 return
             _LOG.info(
                 "the changed code has passed its check",
                 extra={"facts": {"outputs": follower.extent.compared}},
             )
         snapshots.code.accept()
+
+    def _lacks_outputs(self) -> bool:
+        """Without a running replica one output is enough, as for a trimmed log. A halted service gives none."""
+        follower, extent = self._follower, self._follower.extent
+        is_short = extent.has_skipped or (extent.start <= follower.origin and follower.kernel.stopped is None)
+        is_live = extent.has_skipped or (self._fresh_from is not None and not self._has_given_up)
+        needed = extent.left_out if is_live else min(1, extent.left_out)
+        was_waiting, self.trouble = bool(self.trouble), ""
+        if is_short and extent.compared < needed and follower.start.is_unknown(self._snapshots.build):
+            self.trouble = (
+                f"This code cannot be compared with the log before position {extent.start}, so it waits until the "
+                f"code that has answered last has sent {needed} output{'s' * (needed > 1)} behind it. "
+                "If the service has no traffic, promote this code as a higher version."
+            )
+            if not was_waiting:
+                _LOG.warning("%s", self.trouble)
+        return bool(self.trouble)
 
     def _is_named(self, now_s: float, term: int) -> bool:
         """Let the log name the build. A version whose epoch is not open yet answers nothing, and names it later."""

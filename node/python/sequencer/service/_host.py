@@ -599,7 +599,9 @@ class Host(ReplicaView):
         """Keep the offer, the report of a stop, and the report for verdicts up to date."""
         kernel, has_read_all = self.kernel, self.reader.has_read_all
         # Code that waits for another program shows itself in the status.
-        is_settled = has_read_all and (mode is not Mode.CHECKING or bool(self.contract.trouble))
+        is_settled = has_read_all and (
+            mode is not Mode.CHECKING or bool(self.contract.trouble or self.obstacle)
+        )
         self._reports.offer(kernel, is_settled=is_settled, metrics_port=self.metrics_port)
         if kernel.stopped is not None and has_read_all and not self._past.is_waiting:
             self._follower.stops.report(kernel, kernel.stopped)

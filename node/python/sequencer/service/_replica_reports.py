@@ -101,6 +101,7 @@ class ReplicaReports:
             save_failure=host.snapshots.failures.why[:_TEXT_MAX],
             contracts=host.contract.found,
             declaration=host.declaration,
+            waits_for=host.obstacle,
         )
 
     def _p99_us(self, now_s: float) -> float | None:

@@ -2,6 +2,7 @@
 
 from typing import TYPE_CHECKING
 
+from sequencer.service._code_acceptance import CodeAcceptance
 from sequencer.service._contract_checks import ContractChecks
 from sequencer.service._declaration import Declaration
 from sequencer.service._follower import Follower
@@ -27,6 +28,7 @@ class ReplicaView:
     """The kernel, with the figures of its handlers."""
     contract: ContractChecks
     _declaration: Declaration
+    _acceptance: CodeAcceptance
     _past: UnreadablePast
     _follower: Follower
     _machines: Machines
@@ -72,6 +74,11 @@ class ReplicaView:
         return self.mode is Mode.CHECKING or self._past.is_waiting
 
     @property
+    def obstacle(self) -> str:
+        """What changed code may wait for long, besides the contract, with the next step; otherwise empty."""
+        return (self._past.trouble or self._acceptance.trouble) if self.snapshots.code.is_new else ""
+
+    @property
     def waits_for(self) -> str:
         """What changed code still needs before it answers, with the next step; empty for any other code."""
         if not self.snapshots.code.is_new:
@@ -80,9 +87,7 @@ class ReplicaView:
             return self.contract.trouble or f"This code stops at an input: {halt}"
         lag_mib = self.lag_bytes >> 20
         progress = f"{lag_mib} MiB of log are left" if lag_mib else "it is at the end of the log"
-        return (
-            self.contract.trouble or self._past.trouble or f"This code is compared with the log; {progress}."
-        )
+        return self.contract.trouble or self.obstacle or f"This code is compared with the log; {progress}."
 
     @property
     def declaration(self) -> int | None:

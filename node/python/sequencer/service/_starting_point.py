@@ -94,12 +94,21 @@ class StartingPoint:
 
     @property
     def named_build(self) -> NamedBuild | None:
-        """The build that the log names, if this version answers. One that has begun with its epoch has all the log."""
+        """The build that has begun last, if this version answers. One that has begun with its epoch has all the log."""
         found = self.found
-        if found is None or found.build is None or not self.is_own(found.epochs[0].version):
+        if found is None or not found.builds or not self.is_own(found.epochs[0].version):
             return None
-        is_first = found.build.checked_from <= found.epochs[0].start
-        return found.build._replace(checked_from=Position(0)) if is_first else found.build
+        newest = found.builds[-1]
+        return (
+            newest._replace(checked_from=Position(0))
+            if newest.checked_from <= found.epochs[0].start
+            else newest
+        )
+
+    def is_unknown(self, build: int) -> bool:
+        """Return whether the log names builds in this epoch, and this one is not among them."""
+        known = [] if self.found is None else [one.build for one in self.found.builds]
+        return bool(known) and build not in known
 
     @property
     def can_compute(self) -> bool:

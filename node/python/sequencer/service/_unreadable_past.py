@@ -81,14 +81,18 @@ class UnreadablePast:
         if follower.mode is Mode.REJECTED:
             left_out = (one for one in follower.kernel.bad_inputs if one.reason is not BadInputReason.SKIPPED)
             return {one.schema_id: one.position for one in left_out}
-        if isinstance(stopped, PoisonError) and not stopped.handler and follower.stops.passed_to is not None:
-            return {stopped.schema_id: stopped.position}
-        return {}
+        if not isinstance(stopped, PoisonError) or stopped.handler:
+            return {}
+        # If nobody has got past the output, code with the messages of the catalogue would halt there too.
+        is_halt = follower.stops.passed_to is None and all(
+            one.is_unchanged for one in self._contract.found or ()
+        )
+        return {} if is_halt else {stopped.schema_id: stopped.position}
 
     def _await_base(self, version: int, position: int, now_s: float) -> None:
         self.trouble = (
             f"This code cannot decode the earlier output at {position}, so it waits for the state of a running "
-            "replica. If none runs, start one with the previous code. A state above 64 MiB needs an object store."
+            "replica. If none runs, start one with the code that has answered last. A state above 64 MiB needs a store."
         )
         self._follower.extent.skip()
         if now_s >= self._ask_s:

@@ -96,6 +96,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
         save_failure: Why it cannot save that snapshot, or another file of its state directory; empty if it can.
         contracts: Checks of its versions that are not active; None if it cannot make any, like code in Rust.
         declaration: Digest of the messages of its active code; None without such code in Python. The leader reads it.
+        waits_for: What its changed code waits for besides the contract, with the next step; empty for nothing.
     """
 
     version: int
@@ -124,6 +125,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
     save_failure: str = ""
     contracts: tuple[ContractCheck, ...] | None = None
     declaration: int | None = None
+    waits_for: str = ""
 
 
 class Terms(msgspec.Struct, frozen=True, kw_only=True):

@@ -92,13 +92,23 @@ def find_waiting_code(service: ServiceStatus) -> Problem | None:
         if check.version == service.version and check.conflicts
     }
     if not waiting:
-        return None
+        return _find_waiting_check(service)
     first, numbers = waiting[min(waiting)], sorted(waiting)
     text = (
         f"Service {service.name} has replicas with changed code that may not answer yet "
         f"({', '.join(map(str, numbers))}), because {first.text}."
     )
     return Problem("code_waits", text, {"service": service.name, "replicas": numbers}, (Step(first.advice),))
+
+
+def _find_waiting_check(service: ServiceStatus) -> Problem | None:
+    waiting = {one.replica: one.waits_for for one in _reports(service) if one.waits_for}
+    if not (numbers := sorted(waiting)):
+        return None
+    text = f"Service {service.name} has replicas whose changed code waits ({', '.join(map(str, numbers))})."
+    return Problem(
+        "check_waits", text, {"service": service.name, "replicas": numbers}, (Step(waiting[numbers[0]]),)
+    )
 
 
 def _reports(service: ServiceStatus) -> list[ReplicaReport]:

@@ -55,7 +55,7 @@ def _version_gap(facts: ServiceFacts, canary: CanaryStatus | None, claims: Mappi
     if claim is None:
         return None
     if image_canary_claim(facts) is not None:
-        is_cause = spec.kind is not ServiceKind.GATEWAY and claims["Available"].holds
+        is_cause = spec.kind is not ServiceKind.GATEWAY and bool(claims["Available"].holds)
         reason = UPDATING if is_cause and claim.reason in ("Starting", "Comparing") else claim.reason
         return Gap(reason, claim.message, needs_person=claim.reason not in WAITING, is_cause=is_cause)
     if claim.reason in _DEAD_ENDS:

@@ -168,15 +168,15 @@ pub(crate) fn whereabouts(core: &Core, id: u32) -> Option<Value> {
         SchemaOwner::Class(class) => json!([id, version, 1, class]),
     };
     let base = state.versions.base.map(|base| json!([base.position, base.epoch, base.version, base.request]));
-    let build =
-        core.ledger().builds(PartKind::Service, id).last().filter(|it| it.epoch == state.current.epoch);
+    let builds =
+        core.ledger().builds(PartKind::Service, id).iter().filter(|it| it.epoch == state.current.epoch);
     Some(json!({
         "outcome": "whereabouts",
         "end": core.status().end.position,
         "registered_at": state.verified,
         "cluster_version": core.ledger().version(),
         "base": base,
-        "build": build.map(|it| json!([it.build, it.checked_from])),
+        "builds": builds.map(|it| json!([it.build, it.checked_from])).collect::<Value>(),
         "start": state.versions.start.map(|it| json!([it.from, it.at, it.version])),
         "epochs": std::iter::once(&state.current).chain(&state.switches).map(epoch).collect::<Value>(),
         "strict": state.versions.strict,
