@@ -71,12 +71,14 @@ def test_the_extra_pod_answers_until_all_replicas_are_replaced(replicas):
     assert "Canary" not in {one["type"] for one in till.status["conditions"]}
 
 
-def test_the_extra_pod_has_a_number_of_its_own_and_no_volume():
-    till = Till().apply(2)
+@pytest.mark.parametrize("replicas", [1, 2])
+def test_the_extra_pod_has_a_number_of_its_own_and_no_volume_and_knows_of_other_replicas(replicas):
+    till = Till().apply(2, replicas=replicas)
     till.spec |= {"image": "bank:next", "state": {"type": "Claim", "size": "1Gi"}}
     (made,) = (one.manifest["spec"] for one in plan_service(till.facts()) if isinstance(one, ApplyObject))
     command = made["template"]["spec"]["containers"][0]["command"]
     assert command[command.index("--replica") + 1] == "127" and "volumeClaimTemplates" not in made
+    assert command[command.index("--replicas") + 1] == "2"
 
 
 def waiting(**changes):

@@ -209,5 +209,9 @@ def _canary_set(facts: ServiceFacts) -> JsonObject:
         ServiceKind.GATEWAY: ("--name", "canary"),
         ServiceKind.READER: ("--instance", "canary"),
     }[facts.spec.kind]
-    container["command"][container["command"].index(flag) + 1] = name
+    command = container["command"]
+    command[command.index(flag) + 1] = name
+    if facts.spec.kind is ServiceKind.MACHINE and facts.spec.replicas == 1:
+        # A replica that takes itself for the only one asks nobody for a digest.
+        command[command.index("--replicas") + 1] = "2"
     return built
