@@ -105,7 +105,7 @@ named! {
         /// An announced service was deleted before it registered, and holds no log.
         ExpectationWithdrawn "expectation_withdrawn" since 4, Carrier::Typed(21);
         /// A build of a service, reader or gateway begins to answer.
-        Build(body: Build<'a>) "build" since 5, Carrier::Typed(22);
+        Build(body: Build<'a>) "build" since 5, Carrier::Typed(24);
         /// A typed record that this release cannot decode. Readers skip it.
         Unknown(body: RecordEnvelope<'a>) "unknown_record" since 2,
             Carrier::Reserved(FrameKind::ClusterVersion, "version 0, with an envelope of any other type");
