@@ -214,7 +214,7 @@ def _find_trouble(
         case = "Unless it names a handler, start one" if silent else "Start one"
         waiting = None if silent else find_waiting_code(service)
         if waiting is not None and waiting.code == "check_waits":
-            why += f" {waiting.render()}"
+            why += " Changed code waits for a running replica."
             case = "Start one with the code that has answered last"
         elif waiting is not None:
             why += f" Changed code waits for another program. {waiting.advice()}"
