@@ -20,6 +20,8 @@ from sequencer.errors import RejectedError, SequencerError
 _LOG = logging.getLogger(__name__)
 _AGAIN_S: Final = 10.0
 _CHECK_EVERY_S: Final = 1.0
+_FULL_S: Final = 0.1
+"""Pause at a full log. Once it has room, a sender may switch, and its check sees only what is declared."""
 
 
 async def catalogue_pages(client: Client) -> list[dict[str, Any]]:
@@ -98,7 +100,7 @@ class Candidate:
         """
         body = declaration_body(self.part, epoch=role_epoch)
         while (reply := await self._send(body)).get("refusal") in ("not_finalized", "log_full"):  # noqa: ASYNC110  # only the leader knows
-            await asyncio.sleep(_AGAIN_S)
+            await asyncio.sleep(_FULL_S if reply["refusal"] == "log_full" else _AGAIN_S)
         if "refusal" in reply:
             facts = {"why": reply["message"]}
             _LOG.debug("the catalogue lacks the messages of %s", self.part, extra={"facts": facts})
