@@ -70,7 +70,7 @@ MUTATIONS = {
         2, "deploy", ("announcement:awaits_announcement", "", "return False"), of="service"
     ),
     "reader-is-deleted-while-a-pod-runs": _mutation(
-        6, "retire", ("readers:plan_release", "if facts.pods and not is_overdue", "if False"), of="service"
+        6, "retire", ("readers:plan_release", "facts.pods or facts.canary_pods", "False"), of="service"
     ),
 }
 

@@ -154,6 +154,8 @@ LIVING = {"set": running().set, "pods": running().pods, "reader": WORKING}
 DELETIONS = {
     "its pods run": (replace(deleted(), **LIVING), [{"replicas": 0}]),
     "its pods are ending": (replace(deleted(), pods=running().pods), []),
+    "a new image is tried": (replace(deleted(), canary_set=running().set), [{"replicas": 0}]),
+    "the pod of that image is ending": (replace(deleted(), canary_pods=running().pods), []),
     "a session has not expired": (replace(deleted(), reader=WORKING), []),
     "its pods have ended": (deleted(), [DELETE, "gone"]),
     "the leader does not list it": (replace(deleted(), reader=None), [DELETE, "gone"]),

@@ -44,21 +44,23 @@ def plan_finalizer(facts: ServiceFacts) -> list[Action]:
 
 def plan_release(facts: ServiceFacts) -> list[Action]:
     """Choose the next step for a resource that is being deleted."""
-    deleted_at, held = facts.owner.deleted_at, facts.set
+    deleted_at = facts.owner.deleted_at
     if deleted_at is None or READER_FINALIZER not in facts.owner.finalizers:
         return []
     done = SetFinalizer(name=READER_FINALIZER, is_present=False, reason=Reason.DELETED)
     if facts.spec.paused or facts.identity is None or facts.is_cluster_deleted or _is_orphaned(facts):
         return [done]
-    if held is not None and held.replicas:
+    if running := [one.name for one in (facts.set, facts.canary_set) if one is not None and one.replicas]:
         # Without their StatefulSet, the pods would no longer be among the facts.
         body = {"spec": {"replicas": 0}}
-        return [PatchObject(kind="StatefulSet", name=held.name, body=body, reason=Reason.DELETED)]
+        return [
+            PatchObject(kind="StatefulSet", name=one, body=body, reason=Reason.DELETED) for one in running
+        ]
     is_overdue = facts.now - deleted_at >= DELETION_MAX
     if facts.leader is None or (facts.reader is not None and facts.reader.holder):
         abandoned = SetFinalizer(name=READER_FINALIZER, is_present=False, reason=Reason.ABANDONED)
         return [abandoned] if is_overdue else []
-    if facts.pods and not is_overdue:
+    if (facts.pods or facts.canary_pods) and not is_overdue:
         return []
     is_retained = facts.spec.deletion_policy is not DeletionPolicy.DELETE
     kind, needed = ("retire", _VERSION_WITH_RETIREMENT) if is_retained else ("delete", VERSION_WITH_READERS)
