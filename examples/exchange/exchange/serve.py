@@ -225,7 +225,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     wishes = parser.parse_args(arguments)
     stopping = threading.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: stopping.set())
+        # A handler may interrupt `stopping.wait` while that holds the event's lock.
+        signal.signal(number, lambda *_: threading.Thread(target=stopping.set).start())
     directory = wishes.dir or Path(tempfile.mkdtemp(prefix="exchange-"))
     if wishes.output == "text":
         sys.stdout.write("Starting nodes, services and gateways.\n")

@@ -36,6 +36,22 @@ def hangup_signals() -> tuple[signal.Signals, ...]:
     return ()
 
 
+@contextlib.contextmanager
+def stop_event() -> Iterator[threading.Event]:
+    """Set an event at each signal that stops a process, while the body runs; for processes with several threads."""
+    event = threading.Event()
+    taken = (signal.SIGINT, signal.SIGTERM, *hangup_signals())
+    # A handler may interrupt `event.wait` while that holds the event's lock. So another thread sets the event.
+    before = [
+        signal.signal(number, lambda *_: threading.Thread(target=event.set).start()) for number in taken
+    ]
+    try:
+        yield event
+    finally:
+        for number, handler in zip(taken, before, strict=True):
+            signal.signal(number, handler)
+
+
 class _Interrupted(BaseException):
     """A request to stop has ended a wait in `interruptibly`."""
 

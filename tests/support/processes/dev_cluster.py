@@ -87,14 +87,22 @@ class DevCluster:
         return self.events(name)[0]
 
     def events(self, *names: str) -> list[dict[str, Any]]:
-        """Wait for the next event of each name, in any order; other events are skipped."""
+        """Wait for the next event of each name, in any order; other events are skipped.
+
+        Each new kind of event is a step on the way, such as the election before a start, and gets its own time.
+        """
         deadline = time.monotonic() + WAIT_S
         found: dict[str, dict[str, Any]] = {}
+        last: dict[str, dict[str, Any]] = {}
         while len(found) < len(names):
             try:
                 event = self._events.get(timeout=max(0.0, deadline - time.monotonic()))
             except queue.Empty:
-                raise AssertionError(f"of {names} only {list(found)} within {WAIT_S:.0f} s") from None
+                text = f"of {names} only {list(found)} within {WAIT_S:.0f} s, after {list(last.values())}"
+                raise AssertionError(f"{text}\n{self._log_ends()}") from None
+            if event["event"] not in last:
+                deadline = time.monotonic() + WAIT_S
+            last[event["event"]] = event
             if event["event"] == "restarted":
                 self.pids[event["node"]] = event["pid"]
             if event["event"] in names:
@@ -167,6 +175,10 @@ class DevCluster:
         if self.process.stdout is not None:
             self.process.stdout.close()
         return code
+
+    def _log_ends(self) -> str:
+        logs = sorted(self.directory.glob("*.log"))
+        return "\n".join(f"{log.name}: {log.read_text(errors='replace')[-600:]}" for log in logs)
 
     def _read(self) -> None:
         assert self.process.stdout is not None

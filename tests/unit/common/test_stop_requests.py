@@ -53,3 +53,13 @@ def test_a_hangup_is_a_request_to_stop_only_on_a_terminal(program, has_terminal,
         for end in ends:
             os.close(end)
     assert (done.returncode, done.stdout) == (0, f"{stops}\n"), done.stderr
+
+
+def test_a_signal_sets_the_event_while_the_main_thread_holds_its_lock():
+    program = (
+        "import signal; from sequencer._stop_requests import stop_event\n"
+        "with stop_event() as event:\n"
+        "    with event._cond: signal.raise_signal(signal.SIGTERM)\n"
+        "    event.wait()"
+    )
+    subprocess.run([sys.executable, "-c", program], check=True, timeout=60)

@@ -2,9 +2,6 @@
 
 import contextlib
 import os
-import signal
-import threading
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated
 
@@ -12,7 +9,7 @@ import typer
 
 from sequencer._cluster_file import DEFAULT_DIRECTORY
 from sequencer._project import read_project
-from sequencer._stop_requests import hangup_signals
+from sequencer._stop_requests import stop_event
 from sequencer.cli.dev_events import EventPrinter
 from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.output import Output, OutputOption, print_note
@@ -182,7 +179,7 @@ def dev(
         gateways = DevGateway(gateway=gateway, config=config)
     settings = ClusterSettings(nodes=nodes, durability=durability, idle=idle, base_port=base_port)
     with (
-        _stopping() as stopping,
+        stop_event() as stopping,
         contextlib.closing(EventPrinter(directory, output, is_listed=project is not None)) as printer,
     ):
         run_dev(
@@ -195,16 +192,3 @@ def dev(
             stopping=stopping,
             on_event=printer.print,
         )
-
-
-@contextlib.contextmanager
-def _stopping() -> Iterator[threading.Event]:
-    """Convert the signals that stop a process to an event, so that the nodes are always stopped in an orderly way."""
-    event = threading.Event()
-    taken = (signal.SIGINT, signal.SIGTERM, *hangup_signals())
-    before = [signal.signal(number, lambda *_: event.set()) for number in taken]
-    try:
-        yield event
-    finally:
-        for number, handler in zip(taken, before, strict=True):
-            signal.signal(number, handler)

@@ -20,8 +20,7 @@ class SupervisedProcess:
         self._started_s = time.monotonic()
         self._ended_s: float | None = None
         self._quick_ends = 0
-        # The log may contain an earlier run. The new process has not even imported its modules yet.
-        self._read = process.log.stat().st_size
+        self._read = process._log_start
 
     @property
     def has_ended(self) -> bool:

@@ -47,6 +47,8 @@ class Process:
         self._is_isolated = isolated
         self._on_line = on_line
         self._reader: threading.Thread | None = None
+        self._log_start = log.stat().st_size if log.exists() else 0
+        """The log may contain an earlier run."""
         self._popen = self._start()
 
     @property
