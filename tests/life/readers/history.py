@@ -54,7 +54,7 @@ class History:
         self.ground, self.setting, self.target = ground, ground.setting, Target(ground)
         self.cluster = Cluster(ground, "cluster-0")
         self.instances, self.outputs, self.earlier = [], {}, []
-        self.numbers = self.restores = self.since = 0
+        self.numbers = self.restores = self.since = self.order = 0
         self.may_stop = {"skip"}
         """Reasons for a stop that this history has given."""
 
@@ -261,6 +261,12 @@ class History:
         for _, process, _, task in before:
             process.freeze()
             task.cancel()
+        if (checkpoint := self.target.checkpoint) and self.order not in (
+            new.ledger.rewind,
+            *self.target.obeyed,
+        ):
+            # The restore has lost an order that no instance has obeyed.
+            self.since, self.order = checkpoint.since, checkpoint.rewind
 
     async def advice(self, dice):
         """Do what a stopped reader asks for, if it has a reason to stop. Return whether it had stopped."""
@@ -298,4 +304,4 @@ class History:
 
     def _rewind(self, position):
         self.cluster.order("rewind", position)
-        self.since = position
+        self.since, self.order = position, self.cluster.ledger.rewind

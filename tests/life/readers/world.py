@@ -65,6 +65,7 @@ class Target:
     Attributes:
         rows: Number and key of each effect since the last rebuild.
         delivered: Positions of all messages that have ever had an effect.
+        obeyed: Orders for which the effects were removed.
         skipped: Positions that an administrator has skipped.
         traps: Function to call when an instance begins with a request, by the name of the request.
     """
@@ -74,7 +75,7 @@ class Target:
         self.down_until_s = self.mute_until_s = 0.0
         self.skipped, self.traps, self.keys = set(), {}, {}
         self.is_mended = False
-        self.delivered = set()
+        self.delivered, self.obeyed = set(), {0}
 
     async def request(self, name, process, act):
         """Handle a request. A mute target acts, but its answer is lost."""
@@ -103,6 +104,8 @@ class Target:
             raise Violation("effects are removed once for each order", f"{expected} is followed by {new}")
         self.rows = [*([] if clear else self.rows), *(self._row(cluster, *one) for one in effects)]
         self.checkpoint = new
+        if clear:
+            self.obeyed.add(new.rewind)
         self.ground.counts["transactions"] += 1
         found, due = [number for number, _ in self.rows], self.due(cluster, new.since, new.position)
         if found != due:
