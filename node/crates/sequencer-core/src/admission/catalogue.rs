@@ -46,7 +46,8 @@ impl Core {
         let programs = self.ledger.builds.len() + usize::from(newest.is_none());
         check_range("number of programs with builds", programs as u64, 0, PARTS_MAX as u64)?;
         if !entries.is_empty() {
-            self.admit_declaration(id, &declared, now)?;
+            // New code may be what ends a full log, and must not act undeclared.
+            self.append_declaration(id, &declared, false, now)?;
         }
         // A role gets a new epoch at each takeover, and a service only at a switch.
         match newest.filter(|it| it.build == record.build && (part != PartKind::Service || it.epoch == epoch))
@@ -75,6 +76,10 @@ impl Core {
 
     pub(super) fn admit_declaration(&mut self, id: u32, record: &Declared<'_>, now: Now) -> Ruling {
         self.check_active(id, record)?;
+        self.append_declaration(id, record, true, now)
+    }
+
+    fn append_declaration(&mut self, id: u32, record: &Declared<'_>, is_ingress: bool, now: Now) -> Ruling {
         check_range("bytes of the declaration", record.entries.len() as u64, 0, PART_BYTES_MAX as u64)?;
         let cut_off =
             Refusal::OutOfRange { field: "number of incomplete entries", found: 1, least: 0, most: 0 };
@@ -97,7 +102,7 @@ impl Core {
         check_range("bytes of the declaration", bytes as u64, 0, PART_BYTES_MAX as u64)?;
         check_range("bytes of the catalogue", (others + bytes) as u64, 0, CATALOGUE_BYTES_MAX as u64)?;
         check_range("number of declarations", parts as u64, 0, PARTS_MAX as u64)?;
-        self.append_record(id, &Record::Declared(*record), true, now)
+        self.append_record(id, &Record::Declared(*record), is_ingress, now)
     }
 
     pub(super) fn admit_undeclared(&mut self, id: u32, record: Undeclared, now: Now) -> Ruling {

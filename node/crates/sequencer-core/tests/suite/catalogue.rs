@@ -48,6 +48,11 @@ fn declare(desk: &mut LeaderRequests, digest: u64, entries: &[Entry<'_>]) -> Rul
     declare_as(desk, (PartKind::Service, 7, 1), digest, entries)
 }
 
+fn append(term: u32, position: u64, frames: &[u8]) -> PeerMessage<'_> {
+    let previous = LogEnd { term: Term(term), position: Position(position) };
+    PeerMessage::Append { previous, commit: Position(0), round: 1, frames }
+}
+
 fn is_new(ruling: Ruling) -> bool {
     matches!(ruling.expect("the request is valid"), Outcome::Admitted { .. })
 }
@@ -146,12 +151,6 @@ fn snapshots_and_truncations_give_the_catalogue_of_the_log() {
 
     send(&mut desk, 7, Record::Undeclared(Undeclared { part: PartKind::Service })).expect("valid");
     let (stored, mut follower) = (&desk.node.stored, Node::new(config(2, 3)));
-    let append = |term, position, frames| PeerMessage::Append {
-        previous: LogEnd { term: Term(term), position: Position(position) },
-        commit: Position(0),
-        round: 1,
-        frames,
-    };
     follower.hear(1, 1, append(0, 0, stored), at(1));
     assert_eq!(follower.core.ledger().digest(), desk.node.core.ledger().digest());
     let later = Image::parse(&stored[..cut]).new_term(5);
@@ -193,6 +192,15 @@ fn a_build_begins_only_with_the_catalogue_that_it_has_checked() {
 }
 
 #[test]
+fn a_build_declares_its_messages_in_a_full_log() {
+    let mut desk = finalized();
+    desk.get(Request::Finalize(ClusterVersion::STRICT)).expect("the only member supports it");
+    desk.node.core.note_space(true);
+    assert!(is_new(begin(&mut desk, 1, Position(0), "a")));
+    assert!(page(&desk, false).contains(r#"[(5, 1, 1, "a")]"#));
+}
+
+#[test]
 fn builds_are_bounded_and_follow_the_log() {
     let mut desk = finalized();
     desk.get(Request::Finalize(ClusterVersion::STRICT)).expect("the only member supports it");
@@ -205,12 +213,6 @@ fn builds_are_bounded_and_follow_the_log() {
     assert_eq!(builds(&loaded), Vec::from_iter(5..=20));
 
     let (stored, mut follower) = (&desk.node.stored, Node::new(config(2, 3)));
-    let append = |term, position, frames| PeerMessage::Append {
-        previous: LogEnd { term: Term(term), position: Position(position) },
-        commit: Position(0),
-        round: 1,
-        frames,
-    };
     follower.hear(1, 1, append(0, 0, stored), at(1));
     let later = Image::parse(&stored[..cut]).new_term(5);
     follower.hear(3, 5, append(1, cut as u64, later.from(cut as u64)), at(2));
