@@ -361,29 +361,32 @@ def test_a_reverted_reader_takes_no_role_before_its_sender_has_gone_back():
     play(story)
 
 
+def start_gateway(scene, name, image):
+    # The name of the class makes its code another build.
+    members = {"messages": (module_of(image).Paid,), "needs_history": False}
+    gateway = type(f"Window{image.kinds}", (Gateway,), members)()
+    found, loop = scene.ground.cluster.connection, SteppedLoop(scene.ground.cluster.program(name))
+    scene.ground.at_exit(loop.kill)
+    settings = GatewaySettings(
+        cluster=found.cluster, addresses=found.addresses, group="windows", name=name, check_code=False
+    )
+    hosts = []
+
+    async def run():
+        snapshots = GatewaySnapshots(settings, gateway, None)
+        hosts.append(GatewayHost(settings, gateway, snapshots, connect(scene.ground, loop)))
+        await hosts[0].run(asyncio.Event())
+
+    task = loop.create_task(run())
+    scene.ground.run(0.5)
+    assert not task.done(), task.result()
+    return hosts[0]
+
+
 def test_a_gateway_whose_code_reads_less_stays_out_of_its_group():
-    def start(scene, name, image):
-        gateway = type("Window", (Gateway,), {"messages": (module_of(image).Paid,), "needs_history": False})()
-        found, loop = scene.ground.cluster.connection, SteppedLoop(scene.ground.cluster.program(name))
-        scene.ground.at_exit(loop.kill)
-        settings = GatewaySettings(
-            cluster=found.cluster, addresses=found.addresses, group="windows", name=name
-        )
-        hosts = []
-
-        async def run():
-            snapshots = GatewaySnapshots(settings, gateway, None)
-            hosts.append(GatewayHost(settings, gateway, snapshots, connect(scene.ground, loop)))
-            await hosts[0].run(asyncio.Event())
-
-        task = loop.create_task(run())
-        scene.ground.run(0.5)
-        assert not task.done(), task.result()
-        return hosts[0]
-
     def story(scene):
-        start(scene, "east", FIRST)
-        narrow = start(scene, "west", Image(kinds=1))
+        start_gateway(scene, "east", FIRST)
+        narrow = start_gateway(scene, "west", Image(kinds=1))
         assert narrow.state is GatewayState.CANARY and "Deploy service wallets first" in narrow.waits_for
         scene.replace_reader(MEMBER)
         scene.start(SHOP, 2, MEMBER)
@@ -394,6 +397,25 @@ def test_a_gateway_whose_code_reads_less_stays_out_of_its_group():
         assert scene.ground.run(3.0, lambda: narrow.state is not GatewayState.CANARY)
         scene.ground.run(4.0)
         scene.succeeds("promote", WALLETS)
+
+    play(story)
+
+
+def test_a_warm_gateway_takes_no_role_once_a_sender_has_gone_beyond_it():
+    def story(scene):
+        new = start_gateway(scene, "east", MEMBER)
+        old = start_gateway(scene, "west", FIRST)
+        assert scene.ground.run(
+            3.0, lambda: (new.state, old.state) == (GatewayState.ACTIVE, GatewayState.WARM)
+        )
+        scene.replace_reader(MEMBER)
+        for service in (SHOP, AUDIT, WALLETS):
+            scene.start(service, 2, MEMBER)
+            scene.succeeds("promote", service)
+        new._ended.get_loop().call_soon(new.hand_over)
+        assert scene.ground.run(5.0, lambda: old.waits_for and new.member.counts["promotions"] == 2)
+        assert "Deploy service wallets first" in old.waits_for and not old.member.counts["promotions"]
+        scene.pay_newest(MEMBER)
 
     play(story)
 

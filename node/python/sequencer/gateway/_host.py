@@ -128,7 +128,7 @@ class GatewayHost:
             self._client, part, build=int(self.member.code, 16), group=group_id(settings.group)
         )
         self._declaring: asyncio.Task[None] | None = None
-        self.member.on_active = self._declare
+        self.member.on_granted, self.member.on_active = self._on_granted, self._declare
         self._canary = Canary(
             settings,
             gateway,
@@ -249,8 +249,11 @@ class GatewayHost:
 
     def hand_over(self, *, stays_back: bool = False) -> None:
         """Hand over the role to the next gateway of the group, and continue as a warm one."""
+        self._start_leaving(partial(self._leave, stays_back=stays_back))
+
+    def _start_leaving(self, leave: Callable[[], Coroutine[Any, Any, None]]) -> None:
         if self._leaving is None and self.state not in _NOT_IN_LINE and not self._ended.done():
-            self._leaving = self.spawn(self._leave(stays_back=stays_back))
+            self._leaving = self.spawn(leave())
             self._leaving.add_done_callback(self._on_left)
 
     async def _leave(self, *, stays_back: bool) -> None:
@@ -417,6 +420,32 @@ class GatewayHost:
                 self._on_batch(batch)
                 await asyncio.sleep(0)
 
+    def _become_canary(self) -> None:
+        self.member.wait_for_proof()
+        self._proving = self.spawn(self._prove())
+
+    def _on_granted(self, role_epoch: int) -> bool:
+        """Check the contract again if other code has held the role: others may have changed while this one was warm."""
+        role = self._role
+        is_due = role.versions.holder != self.member.code and role.cluster_version >= STRICT_CLUSTER_VERSION
+        if is_due:
+            self.spawn(self._begin(role_epoch))
+        return is_due
+
+    async def _begin(self, role_epoch: int) -> None:
+        has_passed = await self._candidate.begin(role_epoch)
+        if self.member.role_epoch != role_epoch:
+            return
+        if has_passed:
+            self.member.begin()
+        else:
+            self._start_leaving(self._step_back)
+
+    async def _step_back(self) -> None:
+        await self.member.leave(is_final=True)
+        if not self._ended.done():
+            self._become_canary()
+
     async def _prove(self) -> None:
         await self._canary.prove(lambda: self._client.open_session(self.settings.canary_session))
         await self._candidate.wait(self._wait_for)
@@ -448,8 +477,7 @@ class GatewayHost:
             self.member.stand_in_line()
         else:
             self._waits_for = trouble
-            self.member.wait_for_proof()
-            self._proving = self.spawn(self._prove())
+            self._become_canary()
         async with contextlib.aclosing(self._subscribe(self.position, self._anchor, live=True)) as batches:
             async for batch in batches:
                 self._on_batch(batch)

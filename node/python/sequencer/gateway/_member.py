@@ -93,6 +93,8 @@ class Member:
         problem: Why the gateway has halted; None if it has not.
         code: Version of the gateway.
         role_epoch: Epoch of the role while this gateway holds it, otherwise 0.
+        on_granted: Is called with that epoch at a grant. If it returns True, the gateway does nothing under the role
+            until `begin` is called.
         on_active: Is called with that epoch when the gateway becomes active.
         counts: Event counters by name.
         relay: Address at which this gateway accepts clients of other gateways; empty for none.
@@ -130,6 +132,8 @@ class Member:
         self.problem: Problem | None = None
         self.code = code_of(type(gateway))
         self.role_epoch = 0
+        self.on_granted: Callable[[int], bool] = lambda _: False
+        self._is_held_back = False
         self.on_active: Callable[[int], None] = lambda _: None
         self.counts: Counter[str] = Counter()
         self.relay = ""
@@ -328,7 +332,7 @@ class Member:
         role_epoch = 0 if session is None else self._role.own(session.id, session.epoch)
         if role_epoch != self.role_epoch:
             self._on_role(role_epoch)
-        if not role_epoch or session is None:
+        if not role_epoch or session is None or self._is_held_back:
             return
         if now_s >= self._sign_due_s:
             self._send_sign(session, now_s)
@@ -343,6 +347,11 @@ class Member:
             if now_s - self._unusable_since_s >= self._settings.timeout_s:
                 self._give_up(session)
 
+    def begin(self) -> None:
+        """Use the role that `on_granted` has held back."""
+        self._is_held_back = False
+        self.look()
+
     def _on_role(self, role_epoch: int) -> None:
         self._demote(DemoteReason.TAKEN, GatewayState.WARM)
         self.role_epoch = role_epoch
@@ -353,6 +362,7 @@ class Member:
             self._session.set_role(role_epoch)
         if role_epoch:
             self._to(GatewayState.GRANTED)
+            self._is_held_back = self.on_granted(role_epoch)
             self._spawn(self._look_again())
         elif self.state is GatewayState.GRANTED or self.state is GatewayState.SILENT:
             self._to(GatewayState.WARM)
