@@ -7,7 +7,7 @@ nothing.
 
 import asyncio
 import logging
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import assert_never
 
 import aiohttp
@@ -16,7 +16,7 @@ from sequencer_operator.api.common import JsonObject
 from sequencer_operator.channel import PLAIN, Channel, Way
 from sequencer_operator.node_answers import backup_facts, canary_facts, node_facts
 from sequencer_operator.plan.actions import ChangeMember, LogOrder, MemberChange, ServiceOrder, SwitchVersion
-from sequencer_operator.plan.facts import BackupFacts, NodeFacts
+from sequencer_operator.plan.facts import BackupFacts, NodeFacts, PodFacts
 from sequencer_operator.plan.log_facts import CanaryFacts
 
 logger = logging.getLogger(__name__)
@@ -235,16 +235,21 @@ class NodeAdmin:
             logger.debug("the replica at %s answered with unknown uploads: %r", address, error)
             return None
 
-    async def read_role(self, address: str) -> tuple[bool | None, str, str]:
-        """Ask a pod for the fields `is_active`, `waits_for` and `port_trouble` of `PodFacts`.
+    async def with_role(self, pod: PodFacts, address: str) -> PodFacts:
+        """Add what a pod says about its role, and about what its new code waits for.
 
         Args:
             address: Endpoint of its metrics, as host:port.
         """
         found = await self._get(f"{address}/role", {}) or {}
         is_active = found.get("is_active")
-        waits_for, port_trouble = (str(found.get(key) or "") for key in ("waits_for", "port_trouble"))
-        return is_active if isinstance(is_active, bool) else None, waits_for, port_trouble
+        return replace(
+            pod,
+            is_active=is_active if isinstance(is_active, bool) else None,
+            waits_for=str(found.get("waits_for") or ""),
+            wait_reason=str(found.get("wait_reason") or ""),
+            port_trouble=str(found.get("port_trouble") or ""),
+        )
 
     async def _read(self, address: str, token: str) -> NodeFacts | None:
         found = await self.read_path(address, token, "/v1/status")

@@ -4,6 +4,7 @@ Fields that a release lacks have defaults. Each function raises `ValueError`, `K
 """
 
 import math
+from dataclasses import replace
 from datetime import UTC, datetime
 
 from sequencer_operator.api.common import JsonObject
@@ -173,7 +174,6 @@ def verdict_facts(found: JsonObject) -> VerdictFacts:
         return VerdictFacts(version=int(found["version"]), epoch=int(found["epoch"]), unmet=unmet)
     if not unmet and found["is_ready"] is not True:
         raise ValueError("the verdict is not ready, and gives no reason")
-    trials = (one.get("canary") for one in found["reports"])
     return VerdictFacts(
         version=int(found["version"]),
         epoch=int(found["epoch"]),
@@ -183,8 +183,20 @@ def verdict_facts(found: JsonObject) -> VerdictFacts:
         needs_rehearsal=bool(found["may_rehearse"]) and found["rehearsed_at"] is None,
         lost=tuple(map(str, found["lost"])),
         pause_s=None if found["pause_s"] is None else float(found["pause_s"]),
-        reports=tuple(canary_facts({"report": one, "unmet": ()}) for one in trials if one is not None),
+        reports=tuple(_trial_facts(one) for one in found["reports"] if one.get("canary") is not None),
     )
+
+
+def _trial_facts(report: JsonObject) -> CanaryFacts:
+    """Convert the report of a replica. A raised output counts as newer even if it has not occurred."""
+    facts = canary_facts({"report": report["canary"], "unmet": ()})
+    declared = (
+        NewerSchema(id=int(one["schema"]), name=str(one["message"]), version=int(one["version"]))
+        for check in report.get("contracts") or ()
+        for one in check.get("conflicts", ())
+        if one.get("is_newer") and one.get("is_assumed") and one["other"] == one["reader"]
+    )
+    return replace(facts, newer=tuple(dict.fromkeys((*facts.newer, *declared))))
 
 
 def _rollback_check(found: JsonObject) -> RollbackCheck | None:

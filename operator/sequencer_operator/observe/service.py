@@ -250,8 +250,7 @@ async def _with_roles(
     async def look(pod: PodFacts) -> PodFacts:
         if not addresses[pod.name] or pod.trouble:
             return pod
-        is_active, waits_for, port_trouble = await admin.read_role(addresses[pod.name])
-        return replace(pod, is_active=is_active, waits_for=waits_for, port_trouble=port_trouble)
+        return await admin.with_role(pod, addresses[pod.name])
 
     return tuple(await asyncio.gather(*map(look, pods)))
 
@@ -264,7 +263,8 @@ async def _with_waits(
     async def look(pod: PodFacts) -> PodFacts:
         if pod.is_ready or pod.trouble or pod.is_deleting or not addresses[pod.name]:
             return pod
-        return replace(pod, waits_for=(await admin.read_role(addresses[pod.name]))[1])
+        # The log says which reader is active.
+        return replace(await admin.with_role(pod, addresses[pod.name]), is_active=pod.is_active)
 
     return tuple(await asyncio.gather(*map(look, pods)))
 

@@ -145,6 +145,8 @@ class PodFacts:
     """Whether it is the active gateway or reader; None if it does not say so, as gateways of the first release."""
     waits_for: str = ""
     """What its new code still needs before it may answer or get the role, in its own words; otherwise empty."""
+    wait_reason: str = ""
+    """The kind of that wait, from a replica or reader: `conflict`, `stopped` or `comparing`."""
     port_trouble: str = ""
     """Why clients cannot reach a gateway at the port of its resource, in its own words; otherwise empty."""
     killed: str = ""
@@ -159,18 +161,6 @@ class PodFacts:
     def is_older(self, change: datetime | None) -> bool:
         """Return whether the pod may have started before a change. Kubernetes records whole seconds."""
         return change is not None and self.created_at is not None and self.created_at <= change
-
-    @property
-    def has_conflict(self) -> bool:
-        """Whether its new code waits for another program."""
-        return bool(self.waits_for) and not self.waits_for.startswith(
-            ("This code is compared", "This code cannot", "This code stops")
-        )
-
-    @property
-    def has_stopped(self) -> bool:
-        """Whether its new code cannot handle an input."""
-        return self.waits_for.startswith("This code stops")
 
     @property
     def acts(self) -> bool:

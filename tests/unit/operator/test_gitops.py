@@ -104,7 +104,9 @@ def test_an_image_that_does_not_exist_fails_the_release_and_its_correction_does_
 
 def test_code_that_waits_for_another_program_says_so_and_is_in_progress():
     facts = Till().settle().facts()
-    waiting = replace(facts.pods[-1], is_ready=False, waits_for="Deploy service shop first.")
+    waiting = replace(
+        facts.pods[-1], is_ready=False, wait_reason="conflict", waits_for="Deploy service shop first."
+    )
     status = judge_service(replace(facts, pods=(*facts.pods[:-1], waiting)))
     ready = said(status, "Ready")
     assert (seen(status)[0], ready.reason) == (BUSY, "Conflict")

@@ -6,8 +6,11 @@ promoted without the conditions and the approval, and that a repeated round repe
 
 from dataclasses import replace
 
+import msgspec
 import pytest
 from sequencer._bodies import NO_SKIP
+from sequencer.catalogue.contract import Conflict
+from sequencer.verdict._values import ContractCheck
 from sequencer_operator.api.cluster import Backup
 from sequencer_operator.api.service import (
     Approval,
@@ -15,6 +18,7 @@ from sequencer_operator.api.service import (
     ExpectedDifference,
     StateMachineServiceSpec,
 )
+from sequencer_operator.node_answers import verdict_facts
 from sequencer_operator.plan import judge_service, plan_service
 from sequencer_operator.plan.actions import ApplyObject, DeleteObject
 from sequencer_operator.plan.facts import OtherVersion
@@ -243,6 +247,27 @@ def test_a_version_whose_outputs_other_services_would_skip_waits_until_they_are_
         "audit reads Balance only up to schema version 1, and would skip version 2: update audit first"
     ]
     assert len(switches(replace(facts, readers=readers | {"audit": {401: 2, 402: 3}}))) == 1
+
+
+def test_a_raised_output_counts_for_undeclared_readers_before_it_has_occurred() -> None:
+    conflict = {"schema": 401, "message": "Balance", "version": 2, "sender": "service ledger", "reason": ""}
+    unknown = Conflict(
+        **conflict, reader="service rust", other="service rust", is_newer=True, is_assumed=True
+    )
+    check = ContractCheck(version=2, catalogue_at=1, conflicts=(unknown,))
+    report = {"canary": {"state": "comparing", "messages": {}, "differences": []}, "contracts": [check]}
+    answer = {
+        "version": 2,
+        "epoch": 1,
+        "code": "",
+        "unmet": [],
+        "is_ready": True,
+        "is_blocked": False,
+        "lost": [],
+    }
+    answer |= {"may_rehearse": False, "pause_s": None, "reports": [report]}
+    (facts,) = verdict_facts(msgspec.to_builtins(answer)).reports
+    assert facts.newer == (NewerSchema(id=401, name="Balance", version=2),)
 
 
 def test_nothing_is_promoted_while_the_members_of_the_cluster_restart() -> None:

@@ -91,15 +91,16 @@ def waiting(**changes):
 
 
 @pytest.mark.parametrize(
-    ("text", "reason", "progress"),
+    ("wait", "reason", "progress"),
     [
-        ("This code is compared with the log; 3 MiB of log are left.", "Updating", "Reconciling"),
-        ("This code may not answer yet, because ... Deploy service shop first.", "Conflict", "Reconciling"),
-        ("This code stops at an input: KeyError", "Failed", "Stalled"),
+        ("comparing", "Updating", "Reconciling"),
+        ("conflict", "Conflict", "Reconciling"),
+        ("stopped", "Failed", "Stalled"),
     ],
 )
-def test_the_status_says_what_the_extra_pod_waits_for(text, reason, progress):
-    facts = waiting(waits_for=text)
+def test_the_status_says_what_the_extra_pod_waits_for(wait, reason, progress):
+    text = "The words of the replica."
+    facts = waiting(wait_reason=wait, waits_for=text)
     assert not plan_service(facts)
     assert condition(facts, progress).reason == reason and text in condition(facts, "Ready").message
 

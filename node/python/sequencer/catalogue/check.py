@@ -224,7 +224,7 @@ def _clients(part: Part, entry: Entry, before: Part) -> Iterator[Finding]:
             yield Finding(
                 **facts,  # type: ignore[arg-type]  # by name
                 text=f"{part} will send version {entry.version} instead of {old.version}",
-                advice="Update the clients that decode this message first.",
+                advice="Update the clients that decode this message first. `canary promote` then needs --readers-know.",
                 is_break=False,
             )
             continue

@@ -44,7 +44,7 @@ class ReaderHost:
 
     Attributes:
         state: `starting`, `unfinalized`, `off`, `warm` or `active`.
-        waits_for: Why its code may not take the role yet; empty if it may.
+        wait: Why its code may not take the role yet: `conflict` or `comparing`, and a text. Both are empty if it may.
         turn: The current turn; None while the instance is not active.
         counts: Event counters by name.
 
@@ -67,7 +67,7 @@ class ReaderHost:
         )
         self._candidate = ReaderCandidate(self._client, settings.name, type(reader))
         self._session: Session | None = None
-        self.state, self.waits_for = "starting", ""
+        self.state, self.wait = "starting", ("", "")
         self.turn: Turn | None = None
         self.counts: Counter[str] = Counter()
 
@@ -128,11 +128,11 @@ class ReaderHost:
 
     async def _await_checks(self) -> None:
         await self._candidate.wait(self._report_wait)
-        self.waits_for = ""
+        self.wait = "", ""
 
     async def _report_wait(self, trouble: str) -> None:
         """If no instance runs, put into the log why this one waits. It gives the role up again at once."""
-        self.waits_for = trouble
+        self.wait = "comparing" if self._candidate.catalogue is None else "conflict", trouble
         if self._candidate.catalogue is None:
             return
         with contextlib.suppress(TimeoutError, TurnOver, RetryableError):

@@ -71,8 +71,14 @@ def serve_metrics(host: ReaderHost, address: str) -> None:
         return ProbeAnswer(host.state not in ("starting", "unfinalized"), host.state)
 
     def role(_: str) -> bytes:
+        reason, text = host.wait
         return msgspec.json.encode(
-            {"is_active": host.turn is not None, "state": host.state, "waits_for": host.waits_for}
+            {
+                "is_active": host.turn is not None,
+                "state": host.state,
+                "wait_reason": reason,
+                "waits_for": text,
+            }
         )
 
     beat()

@@ -79,15 +79,20 @@ class ReplicaView:
         return (self._past.trouble or self._acceptance.trouble) if self.snapshots.code.is_new else ""
 
     @property
-    def waits_for(self) -> str:
-        """What changed code still needs before it answers, with the next step; empty for any other code."""
+    def wait(self) -> tuple[str, str]:
+        """Why changed code does not answer yet: `conflict`, `stopped` or `comparing`, and a text with the next step.
+
+        Both are empty for any other code.
+        """
         if not self.snapshots.code.is_new:
-            return ""
+            return "", ""
+        if trouble := self.contract.trouble:
+            return "conflict", trouble
         if (halt := self.halt) is not None and not self._past.is_waiting:
-            return self.contract.trouble or f"This code stops at an input: {halt}"
+            return "stopped", f"This code stops at an input: {halt}"
         lag_mib = self.lag_bytes >> 20
         progress = f"{lag_mib} MiB of log are left" if lag_mib else "it is at the end of the log"
-        return self.contract.trouble or self.obstacle or f"This code is compared with the log; {progress}."
+        return "comparing", self.obstacle or f"This code is compared with the log; {progress}."
 
     @property
     def declaration(self) -> int | None:

@@ -206,9 +206,13 @@ def serve_metrics(host: Host, address: str) -> WSGIServer:
     def schemas(_: str) -> bytes:
         return msgspec.json.encode({"reads": host.reads})
 
+    def role(_: str) -> bytes:
+        reason, text = host.wait
+        return msgspec.json.encode({"wait_reason": reason, "waits_for": text})
+
     pages = {
         "/canary": canary,
-        "/role": lambda _: msgspec.json.encode({"waits_for": host.waits_for}),
+        "/role": role,
         "/schemas": schemas,
         "/uploads": lambda _: uploads_page(host.snapshots.uploads, host.snapshots.failures.why),
     }

@@ -176,9 +176,9 @@ def canary_claims(facts: ServiceFacts) -> list[Claim]:
         is_fine = canary.phase in {"AwaitingApproval", "Promoting"}
         text = f"{_describe(facts, canary)} {canary.warning or ''}".rstrip()
         return [Claim("Canary", is_fine, canary.phase, text)]
-    # The trial of an image leaves no condition behind.
-    had_others = any(
-        one.type == "Canary" and "previous image" not in one.message for one in facts.status.conditions
+    # The trial of an image has no `status.canary`, and never makes the condition true. So it leaves none behind.
+    had_others = facts.status.canary is not None or any(
+        one.type == "Canary" and one.status == "True" for one in facts.status.conditions
     )
     if active is None or not (had_others or facts.others or active.epoch > 1):
         return []

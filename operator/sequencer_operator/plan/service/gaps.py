@@ -43,7 +43,7 @@ def service_gaps(
     if not ready.holds and (_cannot_start(active) or (ready.reason in _HALTS and not is_changing)):
         yield Gap(ready.reason, ready.message)
     for pod in _current(active) if facts.spec.kind is not ServiceKind.GATEWAY else ():
-        if pod.has_conflict:
+        if pod.wait_reason == "conflict":
             # The other program may be part of the same release.
             yield Gap("Conflict", f"{pod.name}: {pod.waits_for}", needs_person=False, is_cause=True)
     if of_version is not None:

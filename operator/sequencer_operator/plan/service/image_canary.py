@@ -126,8 +126,8 @@ def _describe(facts: ServiceFacts, pod: PodFacts | None) -> tuple[str, str]:
             return "Starting", text
         return "Failed" if advice is None else advice.reason, text
     if pod.waits_for:
-        reason = "Conflict" if pod.has_conflict and not is_gateway else "Comparing"
-        return "Failed" if pod.has_stopped else reason, f"{pod.name}: {pod.waits_for}{variables}"
+        reason = {"conflict": "Conflict", "stopped": "Failed"}.get(pod.wait_reason, "Comparing")
+        return reason, f"{pod.name}: {pod.waits_for}{variables}"
     return "Starting", f"{pod.name} starts, and reads the log."
 
 

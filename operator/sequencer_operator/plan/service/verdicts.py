@@ -28,7 +28,7 @@ _WAY_BACK_ADVICE: Final = "; add `@migrates(to_version=...)`, or set spec.canary
 
 def canary_gates(trial: ServiceFacts) -> JsonObject:
     """Return the conditions for a switch to a version. Those of `spec.canary` never delay a rollback."""
-    # The operator asks the readers itself.
+    # The contract covers declared programs, and the operator asks the other services which versions they read.
     always = {"readers_know": True}
     if trial.log is not None and trial.spec.version < trial.log.version:
         return always | {"min_messages": 0, "needs_way_back": False}
