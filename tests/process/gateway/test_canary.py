@@ -199,6 +199,17 @@ def test_a_differing_version_never_gets_the_role_unless_it_is_accepted(group, ol
     asyncio.run(story())
 
 
+def test_a_result_does_not_wait_for_the_rest_after_a_large_state(group, monkeypatch):
+    monkeypatch.setattr(_canary, "_REST_FACTOR", 10**12)
+
+    async def story():
+        async with group() as start:
+            await start(Counts).becomes(GatewayState.ACTIVE)
+            await start(CountsToo).becomes(GatewayState.WARM)
+
+    asyncio.run(story())
+
+
 def test_a_version_that_cannot_be_compared_waits_and_says_why(group):
     async def story():
         async with group() as start:

@@ -42,7 +42,7 @@ from sequencer.gateway._versions import RELEASED, Finding
 
 _LOG = logging.getLogger(__name__)
 _LOOK_S: Final = 0.02
-_ASK_EVERY_S: Final = 0.25
+_SEND_EVERY_S: Final = 0.25
 _REST_FACTOR: Final = 10
 """After an answer, the holder ignores questions for this many times as long as the answer took."""
 _PENDING_MAX: Final = 16
@@ -89,7 +89,7 @@ class Canary:
         self.routes = Routes()
         self._messages = messages
         self._is_busy = False
-        self._rest_until_s = self._ask_at_s = float("-inf")
+        self._rest_until_s = self._send_at_s = float("-inf")
         self._own: dict[int, tuple[Evidence, int]] = {}
         """Evidence of this canary, and `messages` at that point, by position."""
         self._answers: dict[int, Evidence] = {}
@@ -176,7 +176,7 @@ class Canary:
                 if (difference := self._role.versions.differing.get(self._code)) is not None:
                     raise self._error(difference)
                 if (message := self._next_message()) is not None:
-                    self._ask_at_s = max(self._ask_at_s, self._clock() + _ASK_EVERY_S)
+                    self._send_at_s = self._clock() + _SEND_EVERY_S
                     with contextlib.suppress(RetryableError, SessionClosedError):
                         if session is None or session.end is not None:
                             session = await open_session()
@@ -199,7 +199,7 @@ class Canary:
         for position in sorted(self._own.keys() & self._answers.keys()):
             self._compare(*self._own.pop(position), self._answers.pop(position))
         versions = self._role.versions
-        if self._clock() < self._ask_at_s or self._is_busy:
+        if self._clock() < self._send_at_s:
             return None
         if self._failure is not None:
             return self._failure
@@ -207,7 +207,9 @@ class Canary:
         if last is not None and self._covered >= self._settings.check_messages:
             return Finding(self._group, self._code, last[0].code, "")
         if self._role.grant is not None and versions.holder != RELEASED:
-            return Question(self._group) if last is None or self._messages() > last[1] else None
+            has_rested = not self._is_busy and self._clock() >= self._rest_until_s
+            has_news = last is None or self._messages() > last[1]
+            return Question(self._group) if has_rested and has_news else None
         found = self._by_snapshot
         return found if found is not None and found.reference in versions.equal else None
 
@@ -257,7 +259,6 @@ class Canary:
             evidence = msgspec.structs.replace(evidence, state=await self._digests(state))
         now_s = self._clock()
         self._is_busy, self._rest_until_s = False, now_s + _REST_FACTOR * (now_s - began_s)
-        self._ask_at_s = max(self._ask_at_s, self._rest_until_s)
         if self._member.state is GatewayState.CANARY:
             _keep(self._own, evidence.position, (evidence, messages))
         else:

@@ -1,7 +1,7 @@
 """Runs one gateway of a group: follows the log, and reports messages and role changes to the gateway.
 
 1. The host restores a snapshot and reads the existing log. Then it waits for the role (see _member.py). A new
-   version must first prove that it behaves like the active gateway (see _canary.py).
+   version must first prove that it behaves like the active gateway (see _admission.py).
 2. The native reader calls the gateway's handlers, as soon as a batch is received. The host sees only the frames about
    roles and restores. If much is to be read, batches wait in a queue, and other tasks run between two of them, so that
    heartbeats and timers are on time.
@@ -21,18 +21,15 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from sequencer._anchors import OTHER_HISTORY, Anchor
-from sequencer._native import GatewayReader, decode_record
+from sequencer._native import GatewayReader
 from sequencer._problems import Problem
 from sequencer._starts import STRICT_CLUSTER_VERSION
-from sequencer.catalogue.contract import unread_outputs
-from sequencer.catalogue.declaring import edge_part
-from sequencer.catalogue.values import READS, WRITES, read_declaration
 from sequencer.client import Batch, Client
 from sequencer.client._restores import restore_in
 from sequencer.client.continuity import ContinuousSubscription
-from sequencer.client.declaring import Candidate
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import StartError, SubscriptionEndedError
+from sequencer.gateway._admission import Admission
 from sequencer.gateway._canary import Canary
 from sequencer.gateway._decoding import Decoder, HaltError
 from sequencer.gateway._gateway import Gateway, LogMessage
@@ -106,9 +103,7 @@ class GatewayHost:
         self._hours = Hours()
         self._is_live = False
         self._turned_s = now_s()
-        self._waits_for = ""
         self._leaving: asyncio.Task[None] | None = None
-        self._proving: asyncio.Task[None] | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._client = client or Client(
@@ -123,12 +118,6 @@ class GatewayHost:
         self.member = Member(
             settings, gateway, self._role, open_session=self._open_session, spawn=self.spawn, clock=now_s
         )
-        part = edge_part("gateway", settings.group, type(gateway), gateway.messages)
-        self._candidate = Candidate(
-            self._client, part, build=int(self.member.code, 16), group=group_id(settings.group)
-        )
-        self._declaring: asyncio.Task[None] | None = None
-        self.member.on_granted, self.member.on_active = self._on_granted, self._declare
         self._canary = Canary(
             settings,
             gateway,
@@ -137,6 +126,16 @@ class GatewayHost:
             messages=lambda: reader.messages,
             spawn=self.spawn,
             clock=now_s,
+        )
+        self._admission = Admission(
+            settings,
+            gateway,
+            self._role,
+            self.member,
+            canary=self._canary,
+            client=self._client,
+            spawn=self.spawn,
+            step_back=partial(self._start_leaving, self._step_back),
         )
         self._requests = Requests(settings.group, settings.name, gateway, self.member, self.spawn)
         self._lifeline = Lifeline(settings)
@@ -204,7 +203,7 @@ class GatewayHost:
     @property
     def waits_for(self) -> str:
         """What new code still needs before it may get the role; empty once it may."""
-        return self._waits_for if self.state in (GatewayState.STARTING, GatewayState.CANARY) else ""
+        return self._admission.waits_for if self.state in (GatewayState.STARTING, GatewayState.CANARY) else ""
 
     @property
     def still_s(self) -> float:
@@ -264,6 +263,11 @@ class GatewayHost:
                 await asyncio.sleep(self.settings.tick_s)
             self.member.stand_in_line()
 
+    async def _step_back(self) -> None:
+        await self.member.leave(is_final=True)
+        if not self._ended.done():
+            self._admission.prove()
+
     def _on_left(self, _: "asyncio.Task[None]") -> None:
         self._leaving = None
 
@@ -313,8 +317,7 @@ class GatewayHost:
             stop = self.spawn(self._await_stop(stopping))
             await self._ended
             stop.cancel()
-            if self._proving is not None:
-                self._proving.cancel()
+            self._admission.cancel()
             if self._leaving is not None:
                 await self._leaving
             await self.member.leave(is_final=True)
@@ -337,14 +340,8 @@ class GatewayHost:
 
     async def _find_start(self) -> tuple[Start | None, Reference | None]:
         """Choose a snapshot, if possible behind the last output that this code cannot decode, as after a revert."""
-        candidate, unread = self._candidate, {}
-        if self._snapshots.are_shared:
-            if await candidate.trouble() and candidate.catalogue is not None:
-                await candidate.wait(self._wait_for)
-                self._waits_for = ""
-            if candidate.catalogue is not None:
-                unread = unread_outputs(candidate.part, candidate.catalogue)
-        return await self._snapshots.find(self._can_read, self._is_lost, max(unread.values(), default=0))
+        readable = await self._admission.readable_from() if self._snapshots.are_shared else 0
+        return await self._snapshots.find(self._can_read, self._is_lost, readable)
 
     def _trouble(self) -> tuple[Problem | None, str]:
         return self.member.problem, f"{self.save_failure} {self.gateway._save_failure()}".strip()
@@ -420,49 +417,13 @@ class GatewayHost:
                 self._on_batch(batch)
                 await asyncio.sleep(0)
 
-    def _become_canary(self) -> None:
-        self.member.wait_for_proof()
-        self._proving = self.spawn(self._prove())
-
-    def _on_granted(self, role_epoch: int) -> bool:
-        """Check the contract again if other code has held the role: others may have changed while this one was warm."""
-        role = self._role
-        is_due = role.versions.holder != self.member.code and role.cluster_version >= STRICT_CLUSTER_VERSION
-        if is_due:
-            self.spawn(self._begin(role_epoch))
-        return is_due
-
-    async def _begin(self, role_epoch: int) -> None:
-        has_passed = await self._candidate.begin(role_epoch)
-        if self.member.role_epoch != role_epoch:
-            return
-        if has_passed:
-            self.member.begin()
-        else:
-            self._start_leaving(self._step_back)
-
-    async def _step_back(self) -> None:
-        await self.member.leave(is_final=True)
-        if not self._ended.done():
-            self._become_canary()
-
-    async def _prove(self) -> None:
-        await self._canary.prove(lambda: self._client.open_session(self.settings.canary_session))
-        await self._candidate.wait(self._wait_for)
-        if self.state is GatewayState.CANARY:
-            self.member.stand_in_line()
-
-    async def _wait_for(self, text: str) -> None:
-        self._waits_for = text
-
     async def _follow_until_halt(self, reference: Reference | None) -> None:
         try:
             await self._follow(reference)
         except HaltError as error:
             # Invariant: the process stays, reads nothing more and saves no snapshot. So its successor misses nothing.
             self.gateway.on_batch_end()
-            if self._proving is not None:
-                self._proving.cancel()
+            self._admission.cancel()
             await self.member.halt(error.problem)
 
     async def _follow(self, reference: Reference | None) -> None:
@@ -472,12 +433,7 @@ class GatewayHost:
         self._is_live = True
         self.spawn(self._snapshots.keep_stored(self._can_read))
         _LOG.info("caught up with the log", extra={"facts": {"position": self.position}})
-        trouble = await self._candidate.trouble() if self._canary.is_admitted else self._canary.waits_for
-        if not trouble:
-            self.member.stand_in_line()
-        else:
-            self._waits_for = trouble
-            self._become_canary()
+        await self._admission.enter()
         async with contextlib.aclosing(self._subscribe(self.position, self._anchor, live=True)) as batches:
             async for batch in batches:
                 self._on_batch(batch)
@@ -495,9 +451,7 @@ class GatewayHost:
             self._lifeline.tell(*self.member.session)
             if self._is_live:
                 self._save_if_due()
-            if self.state is GatewayState.CANARY and not self._canary.is_admitted:
-                # Probes read this text in another thread.
-                self._waits_for = self._canary.waits_for
+            self._admission.look()
             self.gateway.on_tick()
             due_s = max(due_s + step_s, loop.time())
             await asyncio.sleep(max(0.0, due_s - loop.time()))
@@ -527,21 +481,13 @@ class GatewayHost:
             role.cluster_version = max(role.cluster_version, epoch)
             if (restore := restore_in(found[AT], found[PAYLOAD], found[TIMESTAMP_NS])) is not None:
                 self.gateway.on_cluster_restored(restore)
-            elif self._is_live and self._changes_sender(found[PAYLOAD], epoch):
+            elif self._is_live and self._admission.changes_sender(found[PAYLOAD], epoch):
                 self._snapshots.require()
         else:
             # Handle role changes at their position in the log, before the frames after them.
             role.read(kind, source, epoch, found[PAYLOAD])
             self._requests.role.read(kind, source, epoch, found[PAYLOAD])
             self._look()
-
-    def _changes_sender(self, payload: bytes, epoch: int) -> bool:
-        """Return whether a record is the declaration of a service whose outputs the gateway reads."""
-        record = decode_record(FrameKind.CLUSTER_VERSION, payload, epoch=epoch, sequence=0)
-        if record is None or record[0] != "declared" or record[1]["part"] != "service":
-            return False
-        reads = {one.schema for one in self._candidate.part.current(READS)}
-        return any(one.schema in reads for one in read_declaration(record[1]).current(WRITES))
 
     def _on_hour(self, time_ns: int) -> None:
         """Take a snapshot for the stores in front of a frame, if one is due. The hours of old log get none."""
@@ -573,11 +519,6 @@ class GatewayHost:
             has_routes=self._canary.routes.is_used,
             is_last=is_last,
         )
-
-    def _declare(self, role_epoch: int) -> None:
-        if self._declaring is not None:
-            self._declaring.cancel()
-        self._declaring = self.spawn(self._candidate.declare(role_epoch))
 
     async def _open_session(self) -> RoleSession:
         settings = self.settings
