@@ -122,6 +122,23 @@ def test_a_consumer_returns_to_an_older_message_once_its_sender_has():
     play(story)
 
 
+def test_a_rollback_returns_to_the_last_build_of_a_version():
+    def story(scene):
+        later = Image(build=2)
+        scene.start(AUDIT, 2, FIRST)
+        scene.succeeds("promote", AUDIT)
+        for unit in scene.site.of(AUDIT, 2):
+            unit.process.stop()
+            unit.image = later
+            scene.site.start(unit)
+        scene.ground.run(5.0)
+        scene.start(AUDIT, 3, Image(build=3))
+        scene.succeeds("promote", AUDIT)
+        scene.succeeds("rollback", AUDIT)
+
+    play(story)
+
+
 def test_a_consent_names_the_message_and_both_programs():
     def story(scene):
         scene.replace_reader(Image(paid_memo=30))

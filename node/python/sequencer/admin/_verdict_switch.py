@@ -148,7 +148,7 @@ class VerdictSwitch:
         elif request.at and verdict.method is SwitchMethod.TRANSFER:
             unmet, advice = "a transfer of the state cannot be planned for a position", "Omit --at."
         elif (request.terms.rollback and verdict.run_by is None and not request.other_code) and (
-            before := had_other_code(self._routes.view(), verdict.version, verdict.code)
+            before := had_other_code(self._routes.view(), verdict)
         ):
             unmet = (
                 f"version {verdict.version} had the code {before[:8]}, but its replicas now have other code or "

@@ -102,6 +102,7 @@ class ReplicaReports:
             contracts=host.contract.found,
             declaration=host.declaration,
             waits_for=host.obstacle,
+            build=f"{host.snapshots.build:016x}",
         )
 
     def _p99_us(self, now_s: float) -> float | None:

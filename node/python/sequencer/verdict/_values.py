@@ -97,6 +97,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
         contracts: Checks of its versions that are not active; None if it cannot make any, like code in Rust.
         declaration: Digest of the messages of its active code; None without such code in Python. The leader reads it.
         waits_for: What its changed code waits for besides the contract, with the next step; empty for nothing.
+        build: Its build, as the history of the service names it; empty from earlier releases.
     """
 
     version: int
@@ -126,6 +127,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
     contracts: tuple[ContractCheck, ...] | None = None
     declaration: int | None = None
     waits_for: str = ""
+    build: str = ""
 
 
 class Terms(msgspec.Struct, frozen=True, kw_only=True):

@@ -11,7 +11,7 @@ from sequencer._switch_records import SwitchMethod
 from sequencer.node.service_view import OfferReport, ServiceView, SwitchEntry, SwitchOutcome
 from sequencer.node.status import ConnectedReplica, ServiceStatus
 from sequencer.types import service_id
-from sequencer.verdict._values import ReplicaReport
+from sequencer.verdict._values import ReplicaReport, Verdict
 
 REPORT_AGE_S_MAX: Final = 5.0
 """Age above which a report is stale; a running replica sends one each second."""
@@ -119,15 +119,23 @@ def continued_version(view: ServiceView) -> int:
     return named.pop() if len(named) == 1 else 0
 
 
-def had_other_code(view: ServiceView, version: int, code: str) -> str:
-    """Return the code digest of a version's last activation, if its code or packages differ from `code`.
+def had_other_code(view: ServiceView, verdict: Verdict) -> str:
+    """Return the code digest of the last activation of a verdict's version, if its replicas now run other code.
 
-    The result is empty if they are equal, or if the log names none, as for the first version. Declared differences,
-    which only the first half of a digest covers, do not count.
+    The result is empty if the log names no code, as for the first version, or if their build has answered since that
+    activation. Declared differences, which only the first half of a digest covers, do not count.
     """
     for entry in reversed(view.history):
-        if entry.outcome is SwitchOutcome.CONVERTED and entry.version == version and entry.run_by is None:
-            return entry.code if code and entry.code[16:] != code[16:] else ""
+        if (
+            entry.outcome is SwitchOutcome.CONVERTED
+            and entry.version == verdict.version
+            and entry.run_by is None
+        ):
+            builds = {one.build for one in view.builds if one.epoch == entry.epoch}
+            is_known = (
+                all(one.build in builds for one in verdict.reports) or entry.code[16:] == verdict.code[16:]
+            )
+            return "" if is_known or not verdict.code else entry.code
     return ""
 
 
