@@ -234,6 +234,30 @@ def beside(scene, service, image):
     return unit.process
 
 
+@pytest.mark.parametrize("seed", [1, 2])
+def test_an_old_replica_ends_in_front_of_a_message_that_only_the_new_build_reads(seed):
+    def story(scene):
+        wide = Image(pay_memo=30, paid_memo=30)
+        scene.replace_reader(wide)
+        for service in (SHOP, WALLETS):
+            scene.restart_all(service, wide)
+            assert scene.is_ready(service, 5.0)
+        (old,) = scene.site.of(AUDIT)
+        new = beside(scene, AUDIT, wide)
+        assert scene.ground.run(5.0, lambda: new.is_ready)
+        scene.customer.pay("garbage", 1)
+        scene.pay_newest(FIRST)
+        scene.ground.run(11.0)
+        assert old.process.is_ready
+        scene.customer.image = wide
+        scene.customer.pay("call", 7, memo="x" * 25)
+        scene.ground.run(1.0)
+        assert "but a newer build of service audit does" in old.process.error and new.is_ready
+        scene.site.units.remove(old)
+
+    play(story, seed, checks_code=True)
+
+
 def test_a_sender_waits_until_the_last_old_replica_of_its_consumer_is_gone():
     def story(scene):
         scene.replace_reader(WIDE)

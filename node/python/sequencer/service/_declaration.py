@@ -7,16 +7,18 @@ describe the code that runs.
 
 import logging
 import math
-from typing import Final
+from collections.abc import Mapping
+from typing import Any, Final
 
 from sequencer import _native
 from sequencer._switch_records import Whereabouts
 from sequencer.catalogue.declaring import entries_of, service_part
-from sequencer.catalogue.values import Use, declaration_body, declaration_digest
+from sequencer.catalogue.values import Use, declaration_body, declaration_digest, read_declaration
 from sequencer.service._contract_checks import ContractChecks
 from sequencer.service._handler_check import HandlerCheck
 from sequencer.service._record_sender import busy_pause_s, read_answer
 from sequencer.service._settings import ServiceSettings
+from sequencer.service._wider_build import WiderBuild
 from sequencer.service.machine_loader import Machines, Previous, python_machines
 from sequencer.state_machine import Kernel
 from sequencer.types import FrameKind, Position
@@ -34,6 +36,7 @@ class Declaration:
     Attributes:
         parts, digests: Declarations of its code, and their digests, by version.
         contract: Whether its code could become active beside the other programs.
+        wider: Messages that only other builds of its version read.
     """
 
     def __init__(
@@ -50,24 +53,46 @@ class Declaration:
         self.digests = {version: declaration_digest(part) for version, part in self.parts.items()}
         self._sent: tuple[int, int, int] | None = None
         self._tag: int | None = None
-        self._again_s = self._reclaim_s = math.inf
+        self._again_s = self._reclaim_s = self._alone_s = math.inf
         self._repeats = 0
         self._is_refused = False
         self._check = HandlerCheck(settings, self.parts)
+        self.wider = WiderBuild(settings)
         self.contract = ContractChecks(native, self.parts)
 
     def check(self, frames: bytes, at: Position, found: Whereabouts | None, now_s: float) -> None:
-        """Compare the code with the declarations in the log, until this replica has sent its own."""
+        """Compare the code with the declarations in a part of the log, before the kernel gets it.
+
+        Raises:
+            ProblemError: The code lacks a handler, or cannot read a message that another build answers.
+        """
         if self._tag is None and found is not None:
             self._check.read(frames, at, found)
         elif self._sent is not None:
-            for *_, name, fields in _native.find_records(frames, at=at, service=self._settings.service):
+            begin: int = at
+            for start, _, name, fields in _native.find_records(frames, at=at, service=self._settings.service):
                 if name == "declared" and fields["part"] == "service":
-                    is_own = fields["digest"] == self.digests.get(self._sent[1])
-                    self._reclaim_s = math.inf if is_own else min(self._reclaim_s, now_s + _RECLAIM_S)
+                    self.wider.read(frames[begin - at : start - at], begin)
+                    begin = start
+                    self._on_declared(fields, self._sent, now_s)
+            self.wider.read(frames[begin - at :], begin)
+
+    def _on_declared(self, fields: Mapping[str, Any], sent: tuple[int, int, int], now_s: float) -> None:
+        epoch, version, _ = sent
+        if fields["digest"] == self.digests[version]:
+            # A replica of another build would reclaim the declaration in that time.
+            self._reclaim_s, self._alone_s = math.inf, now_s + 2 * _RECLAIM_S
+            return
+        self._reclaim_s, self._alone_s = min(self._reclaim_s, now_s + _RECLAIM_S), math.inf
+        if fields["epoch"] == epoch:
+            self.wider.note(read_declaration(fields), self.parts[version])
+        else:
+            self.wider.forget()
 
     def turn(self, kernel: Kernel, now_s: float) -> None:
         """Declare, if there is news. The kernel must be that of the active version, whose epoch is open."""
+        if now_s >= self._alone_s:
+            self.wider.forget()
         emitted = kernel.emitted_schemas
         state = kernel.epoch, kernel.acting.version, len(emitted)
         is_due = state != self._sent or now_s >= min(self._again_s, self._reclaim_s)

@@ -294,7 +294,12 @@ class Host(ReplicaView):
     def _has_runs(self) -> bool:
         """Whether nothing but the kernel needs ordinary frames."""
         kernel = self.kernel
-        is_watched = self._canary_reads_always or self.switches.is_pending or kernel.reported
+        is_watched = (
+            self._canary_reads_always
+            or self.switches.is_pending
+            or kernel.reported
+            or self._declaration.wider
+        )
         return self._is_steady and not is_watched and kernel.awaited is None and not self.reader.unread
 
     @property

@@ -1,0 +1,93 @@
+"""Ends a running replica in front of a message that only a newer build of its version reads.
+
+Builds of one version answer side by side, and clients may send what the newer one has declared. This replica would pass
+such a message, or write a notice, and so contradict the other one.
+
+Invariant: behind the declaration of another build, a replica passes no message that this build reads and it does not.
+"""
+
+from collections.abc import Callable
+
+import msgspec
+
+from sequencer import _native
+from sequencer._problems import Problem, ProblemError, Step
+from sequencer.catalogue.classes import build_class
+from sequencer.catalogue.compatibility import differences
+from sequencer.catalogue.forms import Form
+from sequencer.catalogue.values import READS, Part
+from sequencer.client.messages import DECODING_ERRORS
+from sequencer.service._settings import ServiceSettings
+from sequencer.state_machine.inputs import AT, PAYLOAD, SCHEMA_ID, SCHEMA_VERSION
+from sequencer.types import FrameKind
+
+_INPUTS = 1 << FrameKind.MESSAGE | 1 << FrameKind.OUTPUT | 1 << FrameKind.SEQUENCED_QUERY
+_Reads = Callable[[bytes], bool]
+
+
+class WiderBuild:
+    """What other builds read beyond the code of one replica. It is true while there is any such message."""
+
+    def __init__(self, settings: ServiceSettings) -> None:
+        self._settings = settings
+        self._wider: dict[tuple[int, int], tuple[str, _Reads, _Reads]] = {}
+        """Name of the message, and whether the other build and this one read a payload, by schema id and version."""
+
+    def __bool__(self) -> bool:
+        return bool(self._wider)
+
+    def note(self, other: Part, own: Part) -> None:
+        """Compare the declaration of another build with that of this one."""
+        forms = {(one.schema, one.version): one.form for one in own.current(READS)}
+        for entry in other.current(READS):
+            key, form = (entry.schema, entry.version), entry.form
+            if key not in forms:
+                self._wider[key] = form.name, _reader_of(form), lambda _: False
+            elif any(not one.is_silent for one in differences(form, forms[key])):
+                self._wider[key] = form.name, _reader_of(form), _reader_of(forms[key])
+
+    def forget(self) -> None:
+        """Note that no other build runs any more."""
+        self._wider.clear()
+
+    def read(self, frames: bytes, at: int) -> None:
+        """Look at a part of the log before the kernel does.
+
+        Raises:
+            ProblemError: It has such a message.
+        """
+        if not self._wider:
+            return
+        schemas = frozenset(schema for schema, _ in self._wider)
+        inputs, _ = _native.decode_inputs(
+            frames, at=at, previous_term=0, kinds=_INPUTS, schemas=schemas, service=self._settings.service
+        )
+        for one in inputs:
+            if (found := self._wider.get((one[SCHEMA_ID], one[SCHEMA_VERSION]))) is not None:
+                name, other_reads, own_reads = found
+                if other_reads(one[PAYLOAD]) and not own_reads(one[PAYLOAD]):
+                    raise self._error(name, one[AT])
+
+    def _error(self, name: str, position: int) -> ProblemError:
+        service, replica = self._settings.name, self._settings.replica
+        text = (
+            f"This replica ({replica}) cannot read the message {name} at {position}, but a newer build of service "
+            f"{service} does, and answers it."
+        )
+        facts = {"service": service, "position": position}
+        return ProblemError(Problem("build_replaced", text, facts, (Step("Start it with the new code."),)))
+
+
+def _reader_of(form: Form) -> _Reads:
+    """Return whether a class of a form decodes a payload. A form from which no class can be built reads any."""
+    struct = build_class(form)
+    decode = msgspec.msgpack.Decoder(struct or msgspec.Raw).decode
+
+    def reads(payload: bytes) -> bool:
+        try:
+            decode(payload)
+        except DECODING_ERRORS:
+            return False
+        return True
+
+    return reads
