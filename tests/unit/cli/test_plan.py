@@ -163,6 +163,25 @@ def test_the_reader_of_a_new_member_goes_first_and_a_revert_goes_backwards(proje
     assert accepted["ok"] and turns(accepted["release"]) == turns(plan["release"])
 
 
+@pytest.mark.parametrize("is_halfway", [False, True])
+def test_the_revert_of_a_new_member_passes_the_plan_but_a_removed_member_does_not(project, is_halfway):
+    project.deploy()
+    narrow = project.catalogue.parts[0]
+    shutil.rmtree("../deployed")
+    project.deploy(CARD)
+    wide, post = project.catalogue.parts
+    project.edit(CARD[::-1])
+    assert not project.plan()["ok"]
+    now, before = (narrow, wide) if is_halfway else (wide, narrow)
+    past = [
+        msgspec.structs.replace(one, uses=one.uses | Use.PAST) for one in before.entries if one.schema == 2
+    ]
+    project.change_catalogue(parts=(msgspec.structs.replace(now, entries=(*now.entries, *past)), post))
+    plan = project.plan()
+    assert plan["ok"] and "needs the code of their time" in str(plan["notes"])
+    assert project.run("schema", "check", "--against", "catalogue.json")[0] == 1
+
+
 def test_a_reader_outside_of_the_project_holds_up_the_sender(project):
     project.deploy()
     project.edit(CARD, ('[tool.sequencer.services.post]\nentrypoints = ["planned:Post"]', ""))

@@ -12,6 +12,7 @@ change would fail every later check.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import Final
 
 from msgspec import Struct
 
@@ -20,6 +21,8 @@ from sequencer.catalogue.compatibility import differences
 from sequencer.catalogue.contract import CLIENTS, Conflict, unread
 from sequencer.catalogue.order import CYCLE_ADVICE, after_release, release_order, standing_conflicts
 from sequencer.catalogue.values import READS, WRITES, Catalogue, Entry, Part, Use
+
+_BEHIND_THEM: Final = "It takes over behind these messages. A replay of them needs the code of their time."
 
 
 class Finding(Struct, frozen=True, kw_only=True):
@@ -63,8 +66,14 @@ def check(new: Sequence[Part], catalogue: Catalogue, *, is_project: bool = False
     return Report(_ordered(findings), sorted(compared), unchecked_programs(new, catalogue))
 
 
-def beyond_contract(new: Sequence[Part], catalogue: Catalogue, *, is_project: bool) -> list[Finding]:
-    """Return the findings of rules 2 to 4."""
+def beyond_contract(
+    new: Sequence[Part], catalogue: Catalogue, *, is_project: bool, allows_revert: bool = False
+) -> list[Finding]:
+    """Return the findings of rules 2 to 4.
+
+    Args:
+        allows_revert: Whether the return of an output to an earlier form is only a note, as the cluster permits it.
+    """
     replaced = {(one.kind, one.name) for one in new}
     deployed = {(one.kind, one.name): one for one in catalogue.parts}
     others = [one for one in catalogue.parts if (one.kind, one.name) not in replaced]
@@ -72,12 +81,12 @@ def beyond_contract(new: Sequence[Part], catalogue: Catalogue, *, is_project: bo
     for part in new:
         before = deployed.get((part.kind, part.name), Part(part.kind, part.name))
         findings += _renumbered(part, before)
-        findings += _old_frames(part, before, catalogue)
+        findings += _old_frames(part, before, catalogue, allows_revert=allows_revert)
         findings += _dropped_inputs(part, before, [*new, *others], catalogue)
         for entry in part.current(WRITES):
             if catalogue.is_writer(part, entry):
                 findings += _ownership(part, entry, new, catalogue)
-                findings += _clients(part, entry, before)
+                findings += _clients(part, entry, before, allows_revert=allows_revert)
     return _ordered([*findings, *_lost_outputs(new, others, catalogue, is_project=is_project)])
 
 
@@ -188,7 +197,7 @@ def _renumbered(part: Part, before: Part) -> Iterator[Finding]:
             )
 
 
-def _old_frames(part: Part, before: Part, catalogue: Catalogue) -> Iterator[Finding]:
+def _old_frames(part: Part, before: Part, catalogue: Catalogue, *, allows_revert: bool) -> Iterator[Finding]:
     reads_already = {one.schema for one in before.current(READS)}
     own = [one for one in before.entries if one.uses & READS]
     for written in _logged(catalogue):
@@ -199,7 +208,15 @@ def _old_frames(part: Part, before: Part, catalogue: Catalogue) -> Iterator[Find
             and any(one.schema == written.schema for one in own)
         ):
             continue
-        known = unread(written, before)
+        known, owner = unread(written, before), catalogue.owners.get(written.schema)
+        is_passed = (
+            allows_revert
+            and owner is not None
+            and owner.service is not None
+            and all(
+                one.version <= written.version for one in part.current(READS) if one.schema == written.schema
+            )
+        )
         for field, reason in unread(written, part):
             # No old frame reaches a part that begins to read a message now, unless it asks for history.
             is_outdated = Use.PAST in written.uses and written.schema not in reads_already
@@ -209,13 +226,18 @@ def _old_frames(part: Part, before: Part, catalogue: Catalogue) -> Iterator[Find
                 who=str(part),
                 field=field,
                 text=f"{part} would not read messages of version {written.version} as they have been sent: {reason}",
-                advice=_advice(written, part, field),
-                is_break=(field, reason) not in known and not is_outdated,
+                advice=_BEHIND_THEM if is_passed else _advice(written, part, field),
+                is_break=(field, reason) not in known and not (is_outdated or is_passed),
                 is_deployed=(field, reason) in known,
             )
 
 
-def _clients(part: Part, entry: Entry, before: Part) -> Iterator[Finding]:
+def _clients(part: Part, entry: Entry, before: Part, *, allows_revert: bool) -> Iterator[Finding]:
+    is_revert = allows_revert and any(
+        Use.PAST in one.uses
+        and (one.schema, one.version, one.form) == (entry.schema, entry.version, entry.form)
+        for one in before.entries
+    )
     for old in before.current(WRITES) if part.kind == "service" else ():
         if old.schema != entry.schema:
             continue
@@ -228,14 +250,16 @@ def _clients(part: Part, entry: Entry, before: Part) -> Iterator[Finding]:
                 is_break=False,
             )
             continue
-        advice = _new_version(entry.version)
+        advice = (
+            "Return these clients to the earlier class too." if is_revert else _new_version(entry.version)
+        )
         for who, written, read in (
             (f"clients with the deployed class would not read what {part} sends", entry.form, old.form),
             ("clients with the new class would not read the messages in the log", old.form, entry.form),
         ):
             for one in differences(written, read):
                 text = f"{who}: `{one.field}` {one.text}"
-                yield Finding(**facts, field=one.field, text=text, advice=advice)  # type: ignore[arg-type]  # by name
+                yield Finding(**facts, field=one.field, text=text, advice=advice, is_break=not is_revert)  # type: ignore[arg-type]  # by name
 
 
 def _ownership(part: Part, entry: Entry, new: Sequence[Part], catalogue: Catalogue) -> Iterator[Finding]:

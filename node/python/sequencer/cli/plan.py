@@ -110,6 +110,10 @@ def _print_plan(found: "Plan") -> None:
         _print_course("Order of a revert", found.revert, programs, is_revert=True)
         if any(turn.waits for turn in found.revert.turns):
             print_text("  Revert each consumer only after it has passed the last message in a new form.")
+        if any(turn.waits and turn.program.startswith("gateway ") for turn in found.revert.turns):
+            print_text(
+                "  A gateway then needs a snapshot in a store. One without a state cannot be reverted."
+            )
     _print_problems(f"Cannot take over ({', '.join(found.release.stuck)})", found.release.problems, "red")
     _print_problems("Breaks", found.breaks, "red")
     _print_problems("Could not be checked", found.unchecked, "red")

@@ -130,7 +130,7 @@ def plan_release(
     told = {(one.schema, one.reader, one.field) for one in order.refused}
     findings = [
         one
-        for one in beyond_contract(new, catalogue, is_project=True)
+        for one in beyond_contract(new, catalogue, is_project=True, allows_revert=True)
         if (one.schema, one.who, one.field) not in told
     ]
     harmful = [one for one in findings if one.is_break and one.schema not in schemas]
