@@ -267,7 +267,10 @@ class Kernel(Switching):
         types = MessageTypes(self.emitted_schemas.values())
         types.add_modules(self._machines.modules())
         own, logged = found
-        return f"{'no output' if own is None else types.show(*own)} instead of {types.show(*logged)}"
+        computed, expected = "no output" if own is None else types.show(*own), types.show(*logged)
+        if computed == expected:
+            return f"{computed} in other bytes than the log has, as after a change of the fields of its class"
+        return f"{computed} instead of {expected}"
 
     def forget_differences(self) -> None:
         """Forget all differences found so far, and continue to compare outputs."""
