@@ -15,6 +15,7 @@ import json
 import os
 import signal
 import statistics
+import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -26,6 +27,7 @@ from e2e.bring_up import bring_up
 from e2e.cluster import choose_provider, programs, until
 from e2e.exchange import GATEWAY, NAMESPACE, READY_S, Exchange, Trading
 from e2e.images import IMAGES, image_named
+from e2e.images.variants import load_variant
 from e2e.installation import Installation
 from e2e.operated_cluster import KIND, Resource
 
@@ -37,8 +39,8 @@ _ALL = "sequencer.dev/part"
 class Events:
     """Events that clients should not notice. Each method causes one, and returns when everything is ready again."""
 
-    def __init__(self, exchange: Exchange) -> None:
-        self._exchange = exchange
+    def __init__(self, exchange: Exchange, images: list[str]) -> None:
+        self._exchange, self._images = exchange, images
         self._kubectl = exchange.namespace.kubectl
 
     def calm(self) -> None:
@@ -70,6 +72,20 @@ class Events:
     def restart_gateways(self) -> None:
         """Restart all gateways."""
         self._restart("statemachineservice", GATEWAY)
+
+    def new_gateway_env(self) -> None:
+        """Give the gateways another variable."""
+        resource = Resource(self._exchange.namespace, "statemachineservice", GATEWAY)
+        found = self._kubectl.get("statemachineservice", GATEWAY, "--namespace", NAMESPACE)["spec"]
+        kept = [one for one in found.get("env", ()) if one["name"] != "RELEASE"]
+        resource.patch({"env": [*kept, {"name": "RELEASE", "value": str(time.time_ns())}]})
+        resource.wait_for("Ready", limit_s=READY_S)
+
+    def new_gateway_image(self) -> None:
+        """Give the gateways an image with other code."""
+        resource = Resource(self._exchange.namespace, "statemachineservice", GATEWAY)
+        resource.patch({"image": self._images.pop()})
+        resource.wait_for("Ready", limit_s=READY_S)
 
     def drain_active(self) -> None:
         """Drain the Kubernetes node of the active gateway."""
@@ -158,6 +174,15 @@ def exchange_on_kubernetes() -> Iterator[Exchange]:
             provider.down()
 
 
+def load_build() -> str:
+    """Load an image of the exchange that is another build and behaves alike, and return its name."""
+    with tempfile.TemporaryDirectory() as folder:
+        tag = str(time.time_ns())
+        Path(folder, "sitecustomize.py").write_text(f"# {tag}\n", encoding="utf-8")
+        reference = f"localhost/sequencer-exchange:{tag}"
+        return load_variant(choose_provider(), "sequencer-exchange", reference, Path(folder))
+
+
 def observe(event: Callable[[], None], trading: Trading, *, has_profile: bool) -> dict[str, Any]:
     """Cause one event, and return what the clients have noticed."""
     with host_pauses() as pauses, cpu_profile() if has_profile else contextlib.nullcontext() as profile:
@@ -167,7 +192,10 @@ def observe(event: Callable[[], None], trading: Trading, *, has_profile: bool) -
         event()
         trading.wait_for_more()
         longest_ms = trading.longest_gap_ms
-        clients = [list(zip(load.dues_s, load.trips_s, strict=False)) for load in trading.loads.values()]
+        clients = [
+            list(zip(tuple(load.dues_s), tuple(load.trips_s), strict=False))
+            for load in trading.loads.values()
+        ]
     own_s = max(without(wait, pauses) for trips in clients for wait in _waits(trips))
     return {
         "longest_wait_ms": longest_ms,
@@ -191,7 +219,8 @@ def measure(
     exchange: Exchange, names: list[str], rounds: int, rate: float, *, has_profile: bool
 ) -> list[dict[str, Any]]:
     """Cause all events, several times in turn, while clients trade; return one result for each."""
-    events, found = Events(exchange), list[dict[str, Any]]()
+    images = [load_build() for _ in range(rounds * names.count("new_gateway_image"))]
+    events, found = Events(exchange, images), list[dict[str, Any]]()
 
     def disturb(trading: Trading) -> None:
         for number in range(rounds):

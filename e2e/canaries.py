@@ -94,7 +94,6 @@ def try_images(
     step("Correcting that rule: the image proves itself, and takes over")
     service.patch({"entrypoints": entrypoints})
     exchange.wait_until_whole()
-    say(f"$ kubectl sequencer service history {SERVICE}\n{plugin(exchange, 'service', 'history', SERVICE)}")
     say(f"all programs run the new image; longest wait of a client: {trading.longest_gap_ms} ms")
 
 

@@ -56,7 +56,7 @@ class Trading:
 
     def round_trips_us(self) -> dict[str, float]:
         """Return percentiles of the times from the due time of a command to its decision."""
-        return percentiles_us([trip_s for load in self.loads.values() for trip_s in load.trips_s])
+        return percentiles_us([trip_s for load in self.loads.values() for trip_s in tuple(load.trips_s)])
 
     def restart_clocks(self) -> None:
         """Start a new measurement interval."""
