@@ -146,7 +146,7 @@ class PodFacts:
     waits_for: str = ""
     """What its new code still needs before it may answer or get the role, in its own words; otherwise empty."""
     wait_reason: str = ""
-    """The kind of that wait, from a replica or reader: `conflict`, `stopped` or `comparing`."""
+    """The kind of that wait: `comparing`, `conflict`, `stopped` or `unprovable`; empty from earlier releases."""
     port_trouble: str = ""
     """Why clients cannot reach a gateway at the port of its resource, in its own words; otherwise empty."""
     killed: str = ""

@@ -216,6 +216,7 @@ def test_a_version_that_cannot_be_compared_waits_and_says_why(group):
             active = await start(Counts).becomes(GatewayState.ACTIVE)
             reshaped, patient = start(Reshaped), start(CountsToo, check_messages=10**6)
             await reshaped.until(lambda host: "no state of this `state_version`" in host.waits_for)
+            assert reshaped.host._wait[0] == "unprovable"
             await patient.until(lambda host: "of 1000000 messages were compared" in host.waits_for)
             reshaped.host.hand_over()
             await active.stop()
@@ -223,6 +224,18 @@ def test_a_version_that_cannot_be_compared_waits_and_says_why(group):
                 await canary.until(lambda host: "no gateway is active" in host.waits_for)
                 await canary.stop()
                 assert not canary.host.member.counts and not list_snapshots(canary.settings.state)
+
+    asyncio.run(story())
+
+
+def test_a_version_that_keeps_and_numbers_nothing_passes(group, cluster):
+    cluster.finalize()
+
+    async def story():
+        old, new = (type(name, (Gateway,), {"messages": (Word,)}) for name in ("Old", "New"))
+        async with group() as start:
+            await start(old).becomes(GatewayState.ACTIVE)
+            await start(new).becomes(GatewayState.WARM)
 
     asyncio.run(story())
 

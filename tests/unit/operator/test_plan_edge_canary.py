@@ -121,6 +121,11 @@ def test_a_waiting_canary_shows_what_it_needs():
         facts, canary_pods=(replace(facts.canary_pods[0], waits_for="3 of 10 routes were compared."),)
     )
     assert "3 of 10 routes" in canary_condition(facts).message
+    facts = replace(facts, pods=(replace(facts.pods[0], is_active=True),), status=judge_service(facts))
+    for reason, progress in (("comparing", "Reconciling"), ("unprovable", "Stalled")):
+        facts = replace(facts, canary_pods=(replace(facts.canary_pods[0], wait_reason=reason),))
+        found = {one.type: one.message for one in judge_service(facts).conditions}
+        assert "3 of 10 routes" in found["Ready"] and "3 of 10 routes" in found[progress]
 
 
 @pytest.mark.parametrize(

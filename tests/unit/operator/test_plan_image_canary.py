@@ -105,6 +105,20 @@ def test_the_status_says_what_the_extra_pod_waits_for(wait, reason, progress):
     assert condition(facts, progress).reason == reason and text in condition(facts, "Ready").message
 
 
+def test_a_refused_image_does_not_answer_after_the_loss_of_all_objects():
+    till, *_ = refusing()
+    found = images(till.recreate())
+    assert found.pop("till-canary-0") == "bank:bad" and len(found) == 2
+    assert all(one.startswith("bank:1") for one in found.values())
+    assert condition(till.facts(), "Available").status == "True"
+
+
+def test_a_divergence_during_the_trial_needs_a_person():
+    facts = waiting()
+    facts = replace(facts, log=replace(facts.log, diverged=(0,), is_down=True))
+    assert condition(facts, "Stalled").reason == "Diverged"
+
+
 def test_a_difference_stays_in_the_status_while_the_extra_pod_restarts():
     assert condition(waiting(last_error=DIFFERS), "Stalled").reason == "CodeDiffers"
 

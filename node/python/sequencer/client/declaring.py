@@ -48,6 +48,11 @@ class Candidate:
         self.part = part
         self.catalogue: Catalogue | None = None
 
+    @property
+    def reason(self) -> str:
+        """The kind of the last trouble: `conflict`, or `comparing` if the check had no result."""
+        return "comparing" if self.catalogue is None else "conflict"
+
     async def trouble(self) -> str:
         """Return why this code may not replace the code in the catalogue now, and the next step; empty if it may.
 

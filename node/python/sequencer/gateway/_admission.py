@@ -36,7 +36,8 @@ class Admission:
         step_back: Makes the host leave the group, and call `prove` afterwards.
 
     Attributes:
-        waits_for: What the code has needed at its last check. Probes read this text in another thread.
+        wait: What the code has needed at its last check: `comparing`, `unprovable` or `conflict`, and a text. Probes
+            read this in another thread.
     """
 
     def __init__(
@@ -57,7 +58,7 @@ class Admission:
         self._candidate = Candidate(client, part, build=int(member.code, 16), group=group_id(settings.group))
         self._proving: asyncio.Task[None] | None = None
         self._declaring: asyncio.Task[None] | None = None
-        self.waits_for = ""
+        self.wait = "", ""
         member.on_granted, member.on_active = self._on_granted, self._declare
 
     async def readable_from(self) -> int:
@@ -65,15 +66,17 @@ class Admission:
         candidate = self._candidate
         if await candidate.trouble() and candidate.catalogue is not None:
             await candidate.wait(self._tell)
-            self.waits_for = ""
+            self.wait = "", ""
         unread = {} if candidate.catalogue is None else unread_outputs(candidate.part, candidate.catalogue)
         return max(unread.values(), default=0)
 
     async def enter(self) -> None:
         """Stand in line, or begin to prove the code. The gateway must have read the existing log."""
-        canary = self._canary
-        self.waits_for = await self._candidate.trouble() if canary.is_admitted else canary.waits_for
-        if self.waits_for:
+        if not self._canary.is_admitted:
+            self.prove()
+            self.look()
+        elif trouble := await self._candidate.trouble():
+            await self._tell(trouble)
             self.prove()
         else:
             self._member.stand_in_line()
@@ -89,9 +92,11 @@ class Admission:
             self._proving.cancel()
 
     def look(self) -> None:
-        """Update `waits_for` during the comparison."""
-        if self._member.state is GatewayState.CANARY and not self._canary.is_admitted:
-            self.waits_for = self._canary.waits_for
+        """Update `wait` during the comparison."""
+        canary = self._canary
+        if self._member.state is GatewayState.CANARY and not canary.is_admitted:
+            is_lasting = canary.is_unprovable and bool(self._settings.check_code)
+            self.wait = "unprovable" if is_lasting else "comparing", canary.waits_for
 
     def changes_sender(self, payload: bytes, epoch: int) -> bool:
         """Return whether a record is the declaration of a service whose outputs the gateway reads."""
@@ -108,7 +113,7 @@ class Admission:
             self._member.stand_in_line()
 
     async def _tell(self, text: str) -> None:
-        self.waits_for = text
+        self.wait = self._candidate.reason, text
 
     def _on_granted(self, role_epoch: int) -> bool:
         role = self._role

@@ -96,6 +96,7 @@ class Canary:
         self._last: tuple[Evidence, int] | None = None
         """Newest answer that was compared, and `messages` at its position."""
         self._covered = 0
+        self._is_stateless = False
         self._by_snapshot: Finding | None = None
         self._failure: Finding | None = None
         self._ends_s = float("inf")
@@ -118,6 +119,20 @@ class Canary:
         return settings.check_code is None and (role.grant is None or self._clock() >= self._ends_s)
 
     @property
+    def is_unprovable(self) -> bool:
+        """Whether further messages would not prove this version, so that it needs a person."""
+        if self._role.grant is not None and self._role.versions.holder == RELEASED:
+            return self._by_snapshot is None
+        if self._last is None or self._is_stateless:
+            return False
+        answer, messages = self._last
+        return (
+            answer.routes is None
+            and not self._has_same_form(answer)
+            and messages >= self._settings.check_messages
+        )
+
+    @property
     def waits_for(self) -> str:
         """What this canary still needs, and how to go on without it."""
         needed = self._settings.check_messages
@@ -130,7 +145,7 @@ class Canary:
             why = "the active gateway has not answered yet"
         elif self._last[0].routes is not None:
             why = f"{self._covered} of {needed} routes were compared"
-        elif self._has_same_form(self._last[0]):
+        elif self._has_same_form(self._last[0]) or self._is_stateless:
             why = f"{self._covered} of {needed} messages were compared"
         else:
             why = "the active gateway has recorded no route, and has no state of this `state_version` to compare"
@@ -223,6 +238,13 @@ class Canary:
         if answer.routes is not None and own.since == answer.since:
             difference = route_difference(own.routes or [], answer.routes)
             self._covered += len(answer.routes)
+        is_strict = self._role.cluster_version >= STRICT_CLUSTER_VERSION
+        self._is_stateless = is_strict and all(
+            one.state is None and one.routes is None for one in (own, answer)
+        )
+        if self._is_stateless:
+            # Neither code keeps or numbers anything that could differ. Only a message would show a first route.
+            self._covered = messages if self._gateway.messages else self._settings.check_messages
         if answer.state is not None and self._has_same_form(answer):
             difference = difference or state_difference(own.state or {}, answer.state, own.position)
             if answer.routes is None:

@@ -203,7 +203,13 @@ class GatewayHost:
     @property
     def waits_for(self) -> str:
         """What new code still needs before it may get the role; empty once it may."""
-        return self._admission.waits_for if self.state in (GatewayState.STARTING, GatewayState.CANARY) else ""
+        return self._wait[1]
+
+    @property
+    def _wait(self) -> tuple[str, str]:
+        return (
+            self._admission.wait if self.state in (GatewayState.STARTING, GatewayState.CANARY) else ("", "")
+        )
 
     @property
     def still_s(self) -> float:

@@ -146,8 +146,10 @@ def serve_metrics(host: GatewayHost, address: str, *, check_port: int = 0) -> WS
 
     def role(_: str) -> bytes:
         facts = {"is_active": host.state in _IN_ROLE, "state": host.state, "code": host.member.code}
+        reason, text = host._wait
+        trouble = unreachable() or start_trouble()
         return msgspec.json.encode(
-            {**facts, "waits_for": host.waits_for, "port_trouble": unreachable() or start_trouble()}
+            {**facts, "wait_reason": reason, "waits_for": text, "port_trouble": trouble}
         )
 
     pages = {"/role": role, "/uploads": lambda _: uploads_page(host.uploads, host.save_failure)}

@@ -132,7 +132,7 @@ class ReaderHost:
 
     async def _report_wait(self, trouble: str) -> None:
         """If no instance runs, put into the log why this one waits. It gives the role up again at once."""
-        self.wait = "comparing" if self._candidate.catalogue is None else "conflict", trouble
+        self.wait = self._candidate.reason, trouble
         if self._candidate.catalogue is None:
             return
         with contextlib.suppress(TimeoutError, TurnOver, RetryableError):

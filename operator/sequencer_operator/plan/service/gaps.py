@@ -12,7 +12,7 @@ from sequencer_operator.plan.advice import find_advice
 from sequencer_operator.plan.conditions import Claim
 from sequencer_operator.plan.facts import PodFacts, ServiceFacts
 from sequencer_operator.plan.progress import UPDATING, Gap
-from sequencer_operator.plan.service.image_canary import WAITING, image_canary_claim
+from sequencer_operator.plan.service.image_canary import WAITING, image_canary_claim, is_unproved
 from sequencer_operator.plan.service.rollback import is_rollback_open
 from sequencer_operator.plan.service.rollout import is_outdated
 from sequencer_operator.plan.service.stateful_set import service_template_hash
@@ -39,6 +39,9 @@ def service_gaps(
         or is_rollback_open(facts)
         or (of_version is not None and not of_version.needs_person)
     )
+    if ready.reason == "Diverged" and is_unproved(facts):
+        # New code has nothing to be compared with.
+        is_changing = is_rollback_open(facts)
     # A change may be the way out of a halt. One that cannot end is reported as a failing pod, or as a gap of its own.
     if not ready.holds and (_cannot_start(active) or (ready.reason in _HALTS and not is_changing)):
         yield Gap(ready.reason, ready.message)
@@ -55,7 +58,7 @@ def _version_gap(facts: ServiceFacts, canary: CanaryStatus | None, claims: Mappi
     if claim is None:
         return None
     if image_canary_claim(facts) is not None:
-        is_cause = spec.kind is not ServiceKind.GATEWAY and bool(claims["Available"].holds)
+        is_cause = bool(claims["Available"].holds)
         reason = UPDATING if is_cause and claim.reason in ("Starting", "Comparing") else claim.reason
         return Gap(reason, claim.message, needs_person=claim.reason not in WAITING, is_cause=is_cause)
     if claim.reason in _DEAD_ENDS:

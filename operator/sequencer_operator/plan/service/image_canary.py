@@ -30,6 +30,8 @@ from sequencer_operator.plan.service.versions import REPLICAS_MAX, serving
 
 WAITING: Final = ("Starting", "Comparing", "Conflict")
 """Reasons of the condition `Canary` for which nobody needs to act."""
+_REASONS: Final = {"conflict": "Conflict", "stopped": "Failed", "unprovable": "Unproved"}
+"""Reasons of that condition, by those of a pod."""
 _ROOM_WAIT: Final = timedelta(minutes=1)
 """Time for the scheduler, or an autoscaler, to find a Kubernetes node for the extra pod."""
 _OFF: Final = frozenset({"", "0", "false", "f", "no", "n", "off"})
@@ -94,7 +96,7 @@ def image_canary_claim(asked: ServiceFacts) -> Claim | None:
     if not is_unproved(asked):
         pods = _current(facts, facts.pods) if facts.spec.kind is ServiceKind.GATEWAY else []
         waits = (
-            Claim("Canary", False, "Comparing", f"{pod.name}: {pod.waits_for}")
+            Claim("Canary", False, _REASONS.get(pod.wait_reason, "Comparing"), f"{pod.name}: {pod.waits_for}")
             for pod in pods
             if pod.waits_for
         )
@@ -126,8 +128,7 @@ def _describe(facts: ServiceFacts, pod: PodFacts | None) -> tuple[str, str]:
             return "Starting", text
         return "Failed" if advice is None else advice.reason, text
     if pod.waits_for:
-        reason = {"conflict": "Conflict", "stopped": "Failed"}.get(pod.wait_reason, "Comparing")
-        return reason, f"{pod.name}: {pod.waits_for}{variables}"
+        return _REASONS.get(pod.wait_reason, "Comparing"), f"{pod.name}: {pod.waits_for}{variables}"
     return "Starting", f"{pod.name} starts, and reads the log."
 
 

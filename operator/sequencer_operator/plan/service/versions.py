@@ -30,6 +30,9 @@ def serving(facts: ServiceFacts) -> ServiceFacts | None:
     found = version_facts(facts, log.runner, logged)
     if found is None:
         return None
+    if found.set is None and logged is not None and not logged.is_of(found.spec):
+        # The resource may name an image that has never passed. It gets its trial once this one runs.
+        found = replace(found, spec=logged_spec(found, log.runner, logged), pinned_image=logged.pinned)
     last = log.last_switch
     if last is not None and last.method == "in_process" and log.base_epoch < last.epoch:
         # Until the base has moved, a new pod must make that switch again.
