@@ -12,6 +12,8 @@ from life.story import require
 
 WALLETS, SHOP, AUDIT, READER = "wallets", "shop", "audit", "statement"
 SERVICES = (WALLETS, SHOP, AUDIT)
+ANSWER = 298
+"""Schema of the answer to a query, which books nothing."""
 PAY, ACCEPTED, PAID, SETTLED, CLOSED, NOTED = range(201, 207)
 NEVER = 10**12
 """The delay of a payment that is due in the year 9999."""
@@ -114,7 +116,7 @@ class Books:
             self._pay(entry)
         elif entry.schema == 0:
             self._notice(entry)
-        else:
+        elif entry.schema != ANSWER:
             is_valid = isinstance(entry.fields["key"], int) and SPOILED not in entry.fields.get("memo", "")
             require(is_valid, "outputs are valid", f"{entry} does not match its sender's class")
             self._output(entry, entry.fields["key"])

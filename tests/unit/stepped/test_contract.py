@@ -12,7 +12,7 @@ import pytest
 from life import search
 from life.application.history import History
 from life.application.images import Image
-from life.application.oracle import AUDIT, PAID, READER, SHOP, WALLETS
+from life.application.oracle import ANSWER, AUDIT, PAID, READER, SHOP, WALLETS
 from life.application.site import Unit, connect, module_of
 from life.application.steps import Setting, Step, parse
 from sequencer._switch_records import Withdrawal
@@ -247,7 +247,8 @@ def test_an_old_replica_ends_in_front_of_a_message_that_only_the_new_build_reads
         assert scene.ground.run(5.0, lambda: new.is_ready)
         scene.customer.pay("garbage", 1)
         scene.pay_newest(FIRST)
-        scene.ground.run(11.0)
+        # The old replica declares its own messages again after 30 s.
+        scene.ground.run(35.0)
         assert old.process.is_ready
         scene.customer.image = wide
         scene.customer.pay("call", 7, memo="x" * 25)
@@ -256,6 +257,34 @@ def test_an_old_replica_ends_in_front_of_a_message_that_only_the_new_build_reads
         scene.site.units.remove(old)
 
     play(story, seed, checks_code=True)
+
+
+def test_an_old_replica_ends_in_front_of_a_sequenced_query_that_only_the_new_build_answers():
+    class Asked(Image):
+        source = FIRST.source.replace(
+            "class Audit(StateMachine):\n",
+            "from sequencer.state_machine import answers\n"
+            "@message(schema=299)\nclass Ask(Struct, frozen=True): pass\n"
+            f"@message(schema={ANSWER})\nclass Told(Struct, frozen=True): pass\n"
+            "class Audit(StateMachine):\n"
+            "    @answers(Ask)\n    def ask(self, ask, moment) -> Told: return Told()\n",
+        )
+
+    def story(scene):
+        (old,), image = scene.site.of(AUDIT), Asked(build=2)
+        scene.site.install(new := Unit(AUDIT, 1, 19, image, ["run", "MODULE:CLASS", "--client-schema", 299]))
+        assert scene.ground.run(5.0, lambda: new.process.is_ready)
+        app = module_of(image)
+
+        async def ask():
+            return await (await scene.customer._opening).ask(AUDIT, app.Ask(), app.Told)
+
+        task = scene.customer._loop.create_task(ask())
+        assert scene.ground.run(2.0, task.done) and task.result().value == app.Told()
+        assert scene.ground.run(1.0, lambda: "a newer build of service audit does" in old.process.error)
+        scene.site.units.remove(old)
+
+    play(story, checks_code=True)
 
 
 def test_a_sender_waits_until_the_last_old_replica_of_its_consumer_is_gone():

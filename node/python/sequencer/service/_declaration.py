@@ -2,7 +2,8 @@
 
 Invariant: only a replica of the active version declares, and only when its epoch, its code or its known outputs have
 changed, or `_RECLAIM_S` after a replica with other messages has. That one may be gone by then, and the catalogue must
-describe the code that runs.
+describe the code that runs. The build that has begun last declares again at once, so its declaration stands
+while it runs.
 """
 
 import logging
@@ -40,9 +41,17 @@ class Declaration:
     """
 
     def __init__(
-        self, native: _native.Client, settings: ServiceSettings, machines: Machines, previous: Previous
+        self,
+        native: _native.Client,
+        settings: ServiceSettings,
+        machines: Machines,
+        previous: Previous,
+        build: int,
     ) -> None:
-        self._native, self._settings = native, settings
+        self._native, self._settings, self._build = native, settings, build
+        self._last_build: int | None = None
+        """The build that the log has named last, once this replica has read that."""
+        self._calm_s = -math.inf
         codes = {**previous, settings.version: python_machines(machines)}
         # Code in Rust has no classes. An empty declaration would claim that it handles and emits nothing.
         self.parts = {
@@ -68,14 +77,17 @@ class Declaration:
         """
         if self._tag is None and found is not None:
             self._check.read(frames, at, found)
-        elif self._sent is not None:
-            begin: int = at
-            for start, _, name, fields in _native.find_records(frames, at=at, service=self._settings.service):
-                if name == "declared" and fields["part"] == "service":
-                    self.wider.read(frames[begin - at : start - at], begin)
-                    begin = start
-                    self._on_declared(fields, self._sent, now_s)
-            self.wider.read(frames[begin - at :], begin)
+        if self._last_build is None and found is not None and found.builds:
+            self._last_build = found.builds[-1].build
+        begin: int = at
+        for start, _, name, fields in _native.find_records(frames, at=at, service=self._settings.service):
+            if name == "build" and fields["part"] == "service":
+                self._last_build = fields["build"]
+            elif name == "declared" and fields["part"] == "service" and self._sent is not None:
+                self.wider.read(frames[begin - at : start - at], begin)
+                begin = start
+                self._on_declared(fields, self._sent, now_s)
+        self.wider.read(frames[begin - at :], begin)
 
     def _on_declared(self, fields: Mapping[str, Any], sent: tuple[int, int, int], now_s: float) -> None:
         epoch, version, _ = sent
@@ -95,6 +107,9 @@ class Declaration:
             self.wider.forget()
         emitted = kernel.emitted_schemas
         state = kernel.epoch, kernel.acting.version, len(emitted)
+        if self._reclaim_s < math.inf and self._last_build == self._build and now_s >= self._calm_s:
+            # Replicas of one build differ if their options do, so this must not repeat quickly.
+            self._reclaim_s, self._calm_s = now_s, now_s + _RECLAIM_S / 2
         is_due = state != self._sent or now_s >= min(self._again_s, self._reclaim_s)
         if not is_due or kernel.acting.version not in self.parts:
             return

@@ -139,7 +139,7 @@ class Host(ReplicaView):
         native = self._native = connect(settings) if connect else connect_replica(settings, environment)
         self.reads = handled_schemas(machines)
         self.records = RecordSender(native, settings)
-        self._declaration = Declaration(native, settings, machines, keeper.previous)
+        self._declaration = Declaration(native, settings, machines, keeper.previous, keeper.build)
         self.contract = self._declaration.contract
         archived = archived or ArchivedLog(
             [LogArchive(one, cluster=settings.cluster) for one in keeper.stores], silent_last

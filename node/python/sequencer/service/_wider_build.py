@@ -11,6 +11,7 @@ from collections.abc import Callable
 import msgspec
 
 from sequencer import _native
+from sequencer._bodies import read_query
 from sequencer._problems import Problem, ProblemError, Step
 from sequencer.catalogue.classes import build_class
 from sequencer.catalogue.compatibility import differences
@@ -18,10 +19,9 @@ from sequencer.catalogue.forms import Form
 from sequencer.catalogue.values import READS, Part
 from sequencer.client.messages import DECODING_ERRORS
 from sequencer.service._settings import ServiceSettings
-from sequencer.state_machine.inputs import AT, PAYLOAD, SCHEMA_ID, SCHEMA_VERSION
+from sequencer.state_machine.inputs import AT, KIND, KINDS_OF_INPUT, PAYLOAD, SCHEMA_ID, SCHEMA_VERSION
 from sequencer.types import FrameKind
 
-_INPUTS = 1 << FrameKind.MESSAGE | 1 << FrameKind.OUTPUT | 1 << FrameKind.SEQUENCED_QUERY
 _Reads = Callable[[bytes], bool]
 
 
@@ -60,19 +60,25 @@ class WiderBuild:
             return
         schemas = frozenset(schema for schema, _ in self._wider)
         inputs, _ = _native.decode_inputs(
-            frames, at=at, previous_term=0, kinds=_INPUTS, schemas=schemas, service=self._settings.service
+            frames,
+            at=at,
+            previous_term=0,
+            kinds=KINDS_OF_INPUT,
+            schemas=schemas,
+            service=self._settings.service,
         )
         for one in inputs:
             if (found := self._wider.get((one[SCHEMA_ID], one[SCHEMA_VERSION]))) is not None:
                 name, other_reads, own_reads = found
-                if other_reads(one[PAYLOAD]) and not own_reads(one[PAYLOAD]):
+                payload = read_query(one[PAYLOAD]) if one[KIND] == FrameKind.SEQUENCED_QUERY else one[PAYLOAD]
+                if other_reads(payload) and not own_reads(payload):
                     raise self._error(name, one[AT])
 
     def _error(self, name: str, position: int) -> ProblemError:
         service, replica = self._settings.name, self._settings.replica
         text = (
             f"This replica ({replica}) cannot read the message {name} at {position}, but a newer build of service "
-            f"{service} does, and answers it."
+            f"{service} does."
         )
         facts = {"service": service, "position": position}
         return ProblemError(Problem("build_replaced", text, facts, (Step("Start it with the new code."),)))
