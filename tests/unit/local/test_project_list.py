@@ -236,7 +236,7 @@ def test_a_gateway_with_new_code_finds_no_stored_snapshot(shop):
     store = ObjectStore((shop / "store").as_uri())
     stored = SnapshotStore(store, cluster="c", service=group_id("door"), is_gateway=True)
     cluster = SimpleNamespace(directory=shop, description=SimpleNamespace(cluster="c"))
-    cluster.start_gateway = lambda *_, **__: SimpleNamespace(log=Path("door.py"))
+    cluster.start_gateway = lambda *_, **__: SimpleNamespace(log=Path("door.py"), _log_start=0)
     leader = SimpleNamespace(
         positions=SimpleNamespace(start=0), retention=Retention(), cluster=cluster.description.cluster
     )

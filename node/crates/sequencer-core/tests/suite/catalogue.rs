@@ -48,7 +48,7 @@ fn declare(desk: &mut LeaderRequests, digest: u64, entries: &[Entry<'_>]) -> Rul
     declare_as(desk, (PartKind::Service, 7, 1), digest, entries)
 }
 
-fn append(term: u32, position: u64, frames: &[u8]) -> PeerMessage<'_> {
+fn append(term: u64, position: u64, frames: &[u8]) -> PeerMessage<'_> {
     let previous = LogEnd { term: Term(term), position: Position(position) };
     PeerMessage::Append { previous, commit: Position(0), round: 1, frames }
 }
