@@ -17,17 +17,17 @@ def test_both_gateways_of_a_new_group_start_in_a_trimmed_log_and_agree_on_the_nu
     with Cluster(tmp_path, limits=LIMITS) as cluster:
         cluster.finalize()
         addresses = list(cluster.addresses.values())
-        with Client(addresses, cluster=cluster.name) as client, client.open_session("filler") as session:
-            floor = [session.publish(bytes(40_000)) for _ in range(14)][7]
         admin = Admin(Connection(admin_endpoints=[config.admin for config in cluster.configs.values()]))
-        wait_for(lambda: admin.leader().positions.snapshot >= floor or None, "a snapshot of the core")
-        admin.trim(floor)
-        wait_for(
-            lambda: (
-                all((one := cluster.status(node)) and one.positions.start for node in cluster.configs) or None
-            ),
-            "a trimmed log on each node",
-        )
+        with Client(addresses, cluster=cluster.name) as client, client.open_session("filler") as session:
+
+            def is_trimmed():
+                """A node trims only up to a snapshot of its own, and a slow disk makes it leave some out."""
+                floor = [session.publish(bytes(40_000)) for _ in range(14)][7]
+                wait_for(lambda: admin.leader().positions.snapshot >= floor or None, "a snapshot of the core")
+                admin.trim(floor)
+                return all((one := cluster.status(node)) and one.positions.start for node in cluster.configs)
+
+            wait_for(lambda: is_trimmed() or None, "a trimmed log on each node")
         with Venue(cluster, counterparties(Terms("ACME")), finalizes=False) as venue:
             first = venue.active()
             with Peer(venue.port, "ACME") as peer:
