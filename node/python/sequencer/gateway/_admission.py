@@ -1,7 +1,7 @@
 """Decides when the code of a gateway may wait for the role, and when it may use it.
 
-1. New code is compared with the active gateway (see _canary.py), and must keep the contract. Until then it has no
-   session in the group.
+1. New code is compared with the active gateway (see _canary.py), and must keep the contract. The gateway opens its
+   session in the group only after both checks have passed.
 2. Other programs may change while it is warm. So if other code has held the role last, the gateway checks the contract
    again at its grant, and lets the log order that check. After a conflict it gives the role back, and returns to 1.
 

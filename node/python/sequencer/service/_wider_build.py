@@ -26,7 +26,7 @@ _Reads = Callable[[bytes], bool]
 
 
 class WiderBuild:
-    """What other builds read beyond the code of one replica. It is true while there is any such message."""
+    """The messages that other builds read and this replica cannot. An instance without such messages is falsy."""
 
     def __init__(self, settings: ServiceSettings) -> None:
         self._settings = settings
