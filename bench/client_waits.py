@@ -42,13 +42,13 @@ class Events:
     def __init__(self, exchange: Exchange, images: list[str]) -> None:
         self._exchange, self._images = exchange, images
         self._kubectl = exchange.namespace.kubectl
+        self.took_s = 0.0
 
     def calm(self) -> None:
-        """Do nothing, for comparison."""
-        began_s = time.monotonic()
-        until(
-            "the calm time is over", lambda: time.monotonic() - began_s > CALM_S, limit_s=2 * CALM_S, look=""
-        )
+        """Do nothing, for as long as the event before has taken. A longer window has longer waits by chance alone."""
+        calm_s = max(CALM_S, self.took_s)
+        end_s = time.monotonic() + calm_s
+        until("the calm time is over", lambda: time.monotonic() > end_s, limit_s=2 * calm_s, look="")
 
     def upgrade_members(self) -> None:
         """Upgrade all members to another image, one after another."""
@@ -227,6 +227,7 @@ def measure(
             for name in names:
                 one = {"event": name, "round": number + 1}
                 one |= observe(getattr(events, name), trading, has_profile=has_profile)
+                events.took_s = one["took_s"]
                 say(json.dumps({key: value for key, value in one.items() if key != "trips"}))
                 found.append(one)
 
@@ -279,7 +280,7 @@ def main() -> None:
     names = wishes.event or list(EVENTS)
     with exchange_on_kubernetes() as exchange:
         results = measure(exchange, names, wishes.rounds, wishes.rate, has_profile=wishes.profile)
-    for name in names:
+    for name in dict.fromkeys(names):
         for key in ("longest_wait_ms", "without_pauses_ms"):
             waits = sorted(one[key] for one in results if one["event"] == name)
             say(f"{name}, {key}: median {statistics.median(waits):.0f}, {waits[0]:.0f} to {waits[-1]:.0f}")
