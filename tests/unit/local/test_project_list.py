@@ -16,8 +16,8 @@ from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import ConfigError, RejectedError
 from sequencer.gateway._settings import group_id
+from sequencer.hosting.imports import imported_sources, named_modules
 from sequencer.local._dev_edges import GatewaySupervisor
-from sequencer.local._imports import imported_sources, named_modules
 from sequencer.node.reader_health import why_off
 from sequencer.node.status import Restore, Retention
 from sequencer.object_store import ObjectStore

@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+import pytest
+
 MACHINE = "import rates\nfrom support.machines.bank import Till\nclass Own(Till): pass\n"
 PRINT = """
 import sys
@@ -32,3 +34,25 @@ def test_code_and_environment_follow_their_files_and_not_the_previous_version(tm
     assert changes() == [False, True, True]
     (tmp_path / "library/rates.py").write_text("RATE = 2\n")
     assert changes() == [True, True, True]
+
+
+@pytest.mark.parametrize(
+    "statement", ["import rules.fees", "from rules import fees", "from rules.fees import FEE"]
+)
+def test_a_module_that_only_a_handler_imports_is_part_of_the_code(tmp_path, request, statement):
+    own = (
+        f"from support.machines.bank import Till\nclass Own(Till):\n    def fee(self):\n        {statement}\n"
+    )
+    (tmp_path / "rules").mkdir()
+    files = {"own.py": own, "rules/__init__.py": "", "rules/fees.py": "from .table import FEE\n"}
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+
+    def code_after(name, text):
+        (tmp_path / name).write_text(text)
+        paths = {"PYTHONPATH": f"{request.config.rootpath}/tests"}
+        return subprocess.check_output([sys.executable, "-c", PRINT], cwd=tmp_path, env=paths).split()[2]
+
+    first = code_after("rules/table.py", "FEE = 1\n")
+    assert code_after("rules/unused.py", "FEE = 3\n") == first
+    assert code_after("rules/table.py", "FEE = 2\n") != first

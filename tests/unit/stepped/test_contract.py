@@ -255,6 +255,12 @@ def test_an_old_replica_ends_in_front_of_a_message_that_only_the_new_build_reads
         scene.ground.run(1.0)
         assert "but a newer build of service audit does" in old.process.error and new.is_ready
         scene.site.units.remove(old)
+        new.stop()
+        scene.ground.run(1.0)
+        health = scene.site.status()[AUDIT]
+        assert list(health["remedies"]) == ["Start one with the code that has answered last"], health
+        assert scene.admin.service(AUDIT).builds()[-1].build in health["why"]
+        scene.site.start(scene.site.of(AUDIT)[0])
 
     play(story, seed, checks_code=True)
 

@@ -14,7 +14,7 @@ from sequencer._native import decode_version, successor_number
 from sequencer._problems import Problem
 from sequencer._switch_records import SWITCH_CLUSTER_VERSION, SwitchKind, SwitchMethod, VoidReason
 from sequencer.admin._saves import find_save_problem
-from sequencer.node.service_view import ServiceView, SwitchEntry, SwitchOutcome
+from sequencer.node.service_view import BuildEntry, ServiceView, SwitchEntry, SwitchOutcome
 from sequencer.node.status import ConnectedReplica, NodeStatus, ServiceStatus
 from sequencer.verdict.service_facts import (
     DISPUTED,
@@ -219,6 +219,12 @@ def _find_trouble(
         elif waiting is not None:
             why += f" Changed code waits for another program. {waiting.advice()}"
             case = "To accept that its reader halts at that message, add --no-check-code to this"
+        elif not silent and (build := _newer_build(service)) is not None:
+            why += (
+                f" Its code has changed at position {build.at}, and earlier code may be unable to read what build "
+                f"{build.build} has answered since then."
+            )
+            case = "Start one with the code that has answered last"
         if (
             (start := service.start)
             and start.has_history
@@ -229,6 +235,13 @@ def _find_trouble(
             case = "If none runs, start one"
         return _Trouble("down", why, {case: _run(service, runner, free)})
     return _Trouble("up", "", {})
+
+
+def _newer_build(service: ServiceStatus) -> BuildEntry | None:
+    """Return the build that has begun last, if another one has answered in this epoch too."""
+    builds = service.builds if isinstance(service, ServiceView) else ()
+    own = [one for one in builds if one.epoch == service.epoch]
+    return own[-1] if len({one.build for one in own}) > 1 else None
 
 
 def _describe_divergence(service: ServiceStatus, active: list[ConnectedReplica], *, is_up: bool) -> _Trouble:

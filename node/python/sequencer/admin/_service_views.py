@@ -15,9 +15,9 @@ from sequencer.node.status import NodeStatus, ServiceStatus
 
 
 def services_with_views(leader: NodeStatus) -> list[ServiceStatus]:
-    """Return the services whose view says more than the status. Below cluster version 3, there are none."""
+    """Return the services that have a view. Below cluster version 3, there are none."""
     has_reports = leader.cluster_version >= SWITCH_CLUSTER_VERSION
-    return [one for one in leader.services if has_reports and (one.connected or one.diverged)]
+    return [one for one in leader.services if has_reports and one.is_in_use]
 
 
 def read_view(admin: Admin, url: str, service_id: int) -> ServiceView | str:

@@ -2,6 +2,7 @@
 
 import ast
 import contextlib
+import os
 import re
 import sys
 from collections.abc import Iterable, Iterator
@@ -10,7 +11,9 @@ from importlib.util import find_spec, resolve_name
 from pathlib import Path
 from typing import NamedTuple
 
-from sequencer.local.project import is_own
+import sequencer
+
+_FOREIGN = {"site-packages", "dist-packages", "node_modules", "__pycache__"}
 
 
 class Sources(NamedTuple):
@@ -18,6 +21,12 @@ class Sources(NamedTuple):
 
     files: dict[str, bytes]
     error: str
+
+
+def is_own(path: Path) -> bool:
+    """Return whether a path lies outside of Python itself and of installed packages."""
+    installed = (Path(os.__file__).parent, Path(sequencer.__file__).parent)
+    return _FOREIGN.isdisjoint(path.parts) and not any(map(path.is_relative_to, installed))
 
 
 def named_modules(words: Iterable[str]) -> list[str]:
@@ -28,11 +37,15 @@ def named_modules(words: Iterable[str]) -> list[str]:
     return [one for name in names if re.fullmatch(r"\w+(\.\w+)*", name) for one in (name, f"{name}.__main__")]
 
 
-def imported_sources(modules: Iterable[str]) -> Sources:
-    """Return the project's files of these modules, and of all that their import statements name."""
+def imported_sources(modules: Iterable[str], *, without: Iterable[str] = ()) -> Sources:
+    """Return the project's files of these modules, and of all that their import statements name.
+
+    Args:
+        without: Modules that are neither returned nor searched.
+    """
     PathFinder.invalidate_caches()
     files: dict[str, bytes] = {}
-    errors, waiting, seen = list[str](), list(modules), set[str]()
+    errors, waiting, seen = list[str](), list(modules), set(without)
     while waiting:
         if (name := waiting.pop()) in seen:
             continue
@@ -49,13 +62,15 @@ def imported_sources(modules: Iterable[str]) -> Sources:
         except (OSError, ValueError, RecursionError) as error:
             errors.append(f"{file} cannot be read: {error}.")
         else:
-            for one in _imported_names(tree, name if file.stem == "__init__" else parent):
+            for one in imported_names(tree, name, file):
                 # A script finds the modules beside it without a package.
                 waiting += [one, f"{parent}.{one}"] if parent else [one]
     return Sources(files, next(iter(errors), ""))
 
 
-def _imported_names(tree: ast.Module, package: str) -> Iterator[str]:
+def imported_names(tree: ast.Module, name: str, file: Path) -> Iterator[str]:
+    """Yield the full names in all import statements of a module, also in those of its functions."""
+    package = name if file.stem == "__init__" else name.rpartition(".")[0]
     for node in ast.walk(tree):
         if isinstance(node, ast.Import):
             yield from (one.name for one in node.names)

@@ -19,8 +19,8 @@ from sequencer.canary.decoding import Decoding
 from sequencer.canary.differences import Answer
 from sequencer.catalogue.decoding import CatalogueTypes
 from sequencer.errors import FailedError, SequencerError
+from sequencer.hosting.imports import is_own
 from sequencer.local.code import CodeRecord, digest_of
-from sequencer.local.project import is_own
 from sequencer.replay import RecordedLog, Replayer, ShadowReport
 from sequencer.replay._native_replay import AnyKernel
 from sequencer.replay.catalogues import catalogue_on_disk

@@ -17,10 +17,10 @@ from sequencer._project import EdgeEntry, ProgramEntry, expand_variables
 from sequencer._reader_records import reader_group
 from sequencer._toml_text import toml_text
 from sequencer.errors import ConfigError, FailedError
+from sequencer.hosting.imports import Sources, imported_sources, named_modules
 from sequencer.local._dev_service import directory_option
 from sequencer.local._dev_settings import REPLICAS_MAX, RunOptions
 from sequencer.local._dev_snapshots import delete_stored_snapshots, has_whole_log
-from sequencer.local._imports import Sources, imported_sources, named_modules
 from sequencer.local._restarts import SupervisedProcess
 from sequencer.local._running import RunningCluster
 from sequencer.local.code import digest_of, remove_bytecode

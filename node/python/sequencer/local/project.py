@@ -11,11 +11,10 @@ from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
-import sequencer
+from sequencer.hosting.imports import is_own
 
 _ENTRIES_MAX = 20_000
 """Limit for the directory entries of one search, because the command may run in a home directory."""
-_FOREIGN = {"site-packages", "dist-packages", "node_modules", "__pycache__"}
 _DEFINED = re.compile(rb"^(?:def +|class +)?(\w+)", re.MULTILINE)
 """Finds the names that a file may define, much faster than parsing it."""
 _CALLED = re.compile(rb"(?<!class )(?<!def )\b(\w+)(?=(?:\.\w+)?\()")
@@ -30,12 +29,6 @@ class _Definition(NamedTuple):
     called: set[str]
     read: set[str]
     handled: set[str]
-
-
-def is_own(path: Path) -> bool:
-    """Return whether a path lies outside of Python itself and of installed packages."""
-    installed = (Path(os.__file__).parent, Path(sequencer.__file__).parent)
-    return _FOREIGN.isdisjoint(path.parts) and not any(map(path.is_relative_to, installed))
 
 
 def project_files(imported: Iterable[str]) -> dict[Path, object]:

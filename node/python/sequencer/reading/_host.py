@@ -44,7 +44,6 @@ class ReaderHost:
 
     Attributes:
         state: `starting`, `unfinalized`, `off`, `warm` or `active`.
-        wait: Why its code may not take the role yet: `conflict` or `comparing`, and a text. Both are empty if it may.
         turn: The current turn; None while the instance is not active.
         counts: Event counters by name.
 
@@ -67,7 +66,9 @@ class ReaderHost:
         )
         self._candidate = ReaderCandidate(self._client, settings.name, type(reader))
         self._session: Session | None = None
-        self.state, self.wait = "starting", ("", "")
+        self.state = "starting"
+        self._wait = "", ""
+        """Why its code may not take the role yet: `conflict` or `comparing`, and a text. Both are empty if it may."""
         self.turn: Turn | None = None
         self.counts: Counter[str] = Counter()
 
@@ -128,11 +129,11 @@ class ReaderHost:
 
     async def _await_checks(self) -> None:
         await self._candidate.wait(self._report_wait)
-        self.wait = "", ""
+        self._wait = "", ""
 
     async def _report_wait(self, trouble: str) -> None:
         """If no instance runs, put into the log why this one waits. It gives the role up again at once."""
-        self.wait = self._candidate.reason, trouble
+        self._wait = self._candidate.reason, trouble
         if self._candidate.catalogue is None:
             return
         with contextlib.suppress(TimeoutError, TurnOver, RetryableError):

@@ -71,7 +71,7 @@ def serve_metrics(host: ReaderHost, address: str) -> None:
         return ProbeAnswer(host.state not in ("starting", "unfinalized"), host.state)
 
     def role(_: str) -> bytes:
-        reason, text = host.wait
+        reason, text = host._wait
         return msgspec.json.encode(
             {
                 "is_active": host.turn is not None,

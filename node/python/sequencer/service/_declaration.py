@@ -75,19 +75,21 @@ class Declaration:
         Raises:
             ProblemError: The code lacks a handler, or cannot read a message that another build answers.
         """
-        if self._tag is None and found is not None:
-            self._check.read(frames, at, found)
         if self._last_build is None and found is not None and found.builds:
             self._last_build = found.builds[-1].build
         begin: int = at
+        read = self._check.read if self._tag is None else self.wider.read
         for start, _, name, fields in _native.find_records(frames, at=at, service=self._settings.service):
             if name == "build" and fields["part"] == "service":
                 self._last_build = fields["build"]
-            elif name == "declared" and fields["part"] == "service" and self._sent is not None:
-                self.wider.read(frames[begin - at : start - at], begin)
+            elif name == "declared" and fields["part"] == "service":
+                read(frames[begin - at : start - at], begin)
                 begin = start
-                self._on_declared(fields, self._sent, now_s)
-        self.wider.read(frames[begin - at :], begin)
+                if self._sent is not None:
+                    self._on_declared(fields, self._sent, now_s)
+                elif self._tag is None:
+                    self._check.note(fields, found)
+        read(frames[begin - at :], begin)
 
     def _on_declared(self, fields: Mapping[str, Any], sent: tuple[int, int, int], now_s: float) -> None:
         epoch, version, _ = sent

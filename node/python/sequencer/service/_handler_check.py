@@ -8,6 +8,7 @@ Invariant: in a strict epoch, a starting replica passes no message that the decl
 """
 
 from collections.abc import Mapping
+from typing import Any
 
 from sequencer import _native
 from sequencer._bodies import NO_SERVICE
@@ -17,7 +18,7 @@ from sequencer.catalogue.values import Entry, Part, Use, read_declaration
 from sequencer.service._settings import ServiceSettings
 from sequencer.state_machine.inputs import SCHEMA_ID
 from sequencer.state_machine.versions import LogVersion
-from sequencer.types import FrameKind, Position
+from sequencer.types import FrameKind
 
 
 class HandlerCheck:
@@ -25,44 +26,42 @@ class HandlerCheck:
 
     def __init__(self, settings: ServiceSettings, parts: Mapping[int, Part]) -> None:
         self._settings, self._parts = settings, parts
-        self._began_at: Position | None = None
+        self._began_at = 0
         self._declared: set[int] = set()
         """Epochs of which a declaration was read."""
         self._lacking: dict[int, Entry] = {}
         """Handlers of the newest declaration that this code lacks, by schema id."""
         self._read_to = 0
 
-    def read(self, frames: bytes, at: Position, found: Whereabouts) -> None:
-        """Look at a part of the log before the kernel does.
+    def note(self, fields: Mapping[str, Any], found: Whereabouts | None) -> None:
+        """Compare the code with the declaration behind the frames that `read` has got.
 
         Raises:
-            ProblemError: The code lacks a handler.
+            ProblemError: The code lacks a handler of the epoch's first declaration.
         """
-        if self._began_at is None or at != self._read_to:
-            self._began_at, self._declared, self._lacking = at, set(), {}
-        self._read_to, begin = at + len(frames), at
-        for start, _, name, fields in _native.find_records(frames, at=at, service=self._settings.service):
-            if name != "declared" or fields["part"] != "service":
-                continue
-            self._check_messages(frames[begin - at : start - at], begin)
-            begin, self._lacking = start, {}
-            epoch = next((one for one in found.epochs if one.number == fields["epoch"]), None)
-            if epoch is None or epoch.number not in found.strict:
-                continue
-            active = LogVersion.read(epoch.version)
-            if active.runner == self._settings.version and (own := self._parts.get(active.version)):
-                handled = {one.schema for one in own.current(Use.HANDLES)}
-                declared = read_declaration(fields).current(Use.HANDLES)
-                self._lacking = {one.schema: one for one in declared if one.schema not in handled}
-            is_first = epoch.number not in self._declared and self._began_at <= max(
-                epoch.start, found.registered_at
-            )
-            self._declared.add(epoch.number)
-            if is_first and self._lacking:
-                raise self._error(min(self._lacking))
-        self._check_messages(frames[begin - at :], begin)
+        self._lacking, is_first = {}, fields["epoch"] not in self._declared
+        self._declared.add(fields["epoch"])
+        if found is None or fields["epoch"] not in found.strict:
+            return
+        if (epoch := next((one for one in found.epochs if one.number == fields["epoch"]), None)) is None:
+            return
+        active = LogVersion.read(epoch.version)
+        if active.runner == self._settings.version and (own := self._parts.get(active.version)):
+            handled = {one.schema for one in own.current(Use.HANDLES)}
+            declared = read_declaration(fields).current(Use.HANDLES)
+            self._lacking = {one.schema: one for one in declared if one.schema not in handled}
+        if is_first and self._lacking and self._began_at <= max(epoch.start, found.registered_at):
+            raise self._error(min(self._lacking))
 
-    def _check_messages(self, frames: bytes, at: int) -> None:
+    def read(self, frames: bytes, at: int) -> None:
+        """Look at the log between two declarations, before the kernel does.
+
+        Raises:
+            ProblemError: It has a message for a handler that the code lacks.
+        """
+        if at != self._read_to:
+            self._began_at, self._declared, self._lacking = at, set(), {}
+        self._read_to = at + len(frames)
         if self._lacking:
             kinds, schemas = 1 << FrameKind.MESSAGE, frozenset(self._lacking)
             inputs, _ = _native.decode_inputs(

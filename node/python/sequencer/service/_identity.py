@@ -5,6 +5,7 @@ and version, whether they are imported or not, and other modules by the contents
 code reads do not count.
 """
 
+import ast
 import hashlib
 import os
 import re
@@ -17,6 +18,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from sequencer.canary import Expectation
+from sequencer.hosting.imports import imported_names, imported_sources
 from sequencer.service.machine_loader import Machines
 from sequencer.service.previous_code import PACKAGE_PREFIX
 
@@ -24,6 +26,7 @@ _INSTALLED: Final = ("site-packages", "dist-packages")
 _IGNORED: Final = sys.stdlib_module_names | {"sequencer", "__main__", "__mp_main__"}
 _CODE_FILE: Final = re.compile(rb"^[^.].*\.(?:py|so),sha\S+", re.MULTILINE)
 """A module with its hash, in the file RECORD of a package. Scripts are left out, because they name the interpreter."""
+_INDENTED_IMPORT: Final = re.compile(rb"(?:^[ \t]|:)[ \t]*(?:from [\w.]+ )?import\b", re.MULTILINE)
 
 
 class Identity(NamedTuple):
@@ -100,9 +103,30 @@ def environment_digest(machines: Machines) -> str:
 
 
 def code_digest(machines: Machines) -> str:
-    """Return the digest of the state machines' names, and of the modules in their folders."""
-    files = [(name, file_digest(file)) for name, file, is_own in _modules(machines) if is_own]
-    return _digest([[getattr(one, "__qualname__", "") for one in machines], sorted(files)])
+    """Return the digest of the state machines' names, the modules in their folders, and all that these import later."""
+    own = sorted((name, file_digest(file), file) for name, file, is_own in _modules(machines) if is_own)
+    named = frozenset(one for module in own for one in _late_imports(*module) if one not in sys.modules)
+    files = [(name, digest) for name, digest, _ in own]
+    later = sorted(map(file_digest, _unloaded_files(named)))
+    return _digest([[getattr(one, "__qualname__", "") for one in machines], files, *later])
+
+
+@cache
+def _late_imports(name: str, _digest: str, file: str) -> tuple[str, ...]:
+    """Return the imported names of a module, unless all its import statements have run."""
+    source = _read(Path(file))
+    if not file.endswith(".py") or not _INDENTED_IMPORT.search(source):
+        return ()
+    try:
+        return tuple(imported_names(ast.parse(source), name, Path(file)))
+    except (SyntaxError, ValueError):
+        # The file has changed since its import.
+        return ()
+
+
+@cache
+def _unloaded_files(names: frozenset[str]) -> tuple[str, ...]:
+    return tuple(imported_sources(names, without=list(sys.modules)).files) if names else ()
 
 
 def _previous_digest() -> str:

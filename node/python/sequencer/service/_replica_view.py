@@ -79,7 +79,7 @@ class ReplicaView:
         return (self._past.trouble or self._acceptance.trouble) if self.snapshots.code.is_new else ""
 
     @property
-    def wait(self) -> tuple[str, str]:
+    def _wait(self) -> tuple[str, str]:
         """Why changed code does not answer yet: `conflict`, `stopped` or `comparing`, and a text with the next step.
 
         Both are empty for any other code.

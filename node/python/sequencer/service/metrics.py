@@ -207,7 +207,7 @@ def serve_metrics(host: Host, address: str) -> WSGIServer:
         return msgspec.json.encode({"reads": host.reads})
 
     def role(_: str) -> bytes:
-        reason, text = host.wait
+        reason, text = host._wait
         return msgspec.json.encode({"wait_reason": reason, "waits_for": text})
 
     pages = {
