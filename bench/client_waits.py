@@ -225,9 +225,9 @@ def measure(
     def disturb(trading: Trading) -> None:
         for number in range(rounds):
             for name in names:
-                one = {"event": name, "round": number + 1}
+                one, began_s = {"event": name, "round": number + 1}, time.monotonic()
                 one |= observe(getattr(events, name), trading, has_profile=has_profile)
-                events.took_s = one["took_s"]
+                events.took_s = time.monotonic() - began_s
                 say(json.dumps({key: value for key, value in one.items() if key != "trips"}))
                 found.append(one)
 
