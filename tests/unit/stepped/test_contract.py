@@ -258,11 +258,83 @@ def test_an_old_replica_ends_in_front_of_a_message_that_only_the_new_build_reads
         new.stop()
         scene.ground.run(1.0)
         health = scene.site.status()[AUDIT]
-        assert list(health["remedies"]) == ["Start one with the code that has answered last"], health
+        assert list(health["remedies"]) == ["Start one with the code that was released last"], health
         assert scene.admin.service(AUDIT).builds()[-1].build in health["why"]
+        scene.site.start(old)
+        scene.ground.run(5.0)
+        assert not old.process.is_ready
+        assert (
+            next(iter(scene.site.status()[AUDIT]["remedies"]))
+            == "Start one with the code that was released last"
+        )
+        old.process.kill()
         scene.site.start(scene.site.of(AUDIT)[0])
 
     play(story, seed, checks_code=True)
+
+
+class Noting(Image):
+    """The first image, with one more handler in the audit."""
+
+    source = FIRST.source.replace(
+        "class Audit(StateMachine):\n",
+        "@message(schema=299)\nclass Note(Struct, frozen=True): pass\n"
+        "class Audit(StateMachine):\n"
+        "    @handles(Note)\n    def draw(self, note, ctx): ctx.random.bits()\n",
+    )
+
+
+def with_a_new_handler(scene):
+    """Return the old replica of the audit, one of `Noting` beside it, and a function that tries to send a `Note`."""
+    (old,), image = scene.site.of(AUDIT), Noting(build=2)
+    scene.site.install(new := Unit(AUDIT, 1, 19, image, ["run", "MODULE:CLASS", "--client-schema", 299]))
+    assert scene.ground.run(5.0, lambda: new.process.is_ready)
+
+    async def publish():
+        await (await scene.customer._opening).publish(module_of(image).Note())
+
+    def is_admitted():
+        task = scene.customer._loop.create_task(publish())
+        assert scene.ground.run(2.0, task.done)
+        assert task.exception() is None or task.exception().kind == "unknown_schema"
+        return task.exception() is None
+
+    return old, new, is_admitted
+
+
+@pytest.mark.parametrize("pause_s", [0.5, 10.0, 45.0])
+def test_an_old_replica_that_restarts_during_a_rollout_passes_no_message_of_a_new_handler(pause_s):
+    def story(scene):
+        old, new, is_admitted = with_a_new_handler(scene)
+        old.process.stop()
+        scene.site.start(old)
+        assert scene.ground.run(5.0, lambda: old.process.is_ready)
+        scene.ground.run(pause_s)
+        assert not is_admitted()
+        old.process.stop()
+        scene.site.units.remove(old)
+        scene.ground.run(35.0)
+        assert is_admitted() and new.process.is_ready
+
+    play(story, checks_code=True)
+
+
+@pytest.mark.parametrize("pause_s", [0.5, 70.0])
+def test_after_an_abandoned_rollout_a_message_of_the_new_handler_is_refused_or_waits_for_it(pause_s):
+    def story(scene):
+        old, new, is_admitted = with_a_new_handler(scene)
+        new.process.stop()
+        scene.ground.run(pause_s)
+        assert is_admitted() == (pause_s < 30)
+        scene.ground.run(1.0)
+        if pause_s < 30:
+            scene.site.start(old)
+            assert scene.ground.run(5.0, lambda: "but a newer build of service audit" in old.process.error)
+            scene.site.start(new)
+        scene.site.units.remove(old if pause_s < 30 else new)
+        assert scene.is_ready(AUDIT, 5.0)
+
+    play(story, checks_code=True)
 
 
 def test_an_old_replica_ends_in_front_of_a_sequenced_query_that_only_the_new_build_answers():

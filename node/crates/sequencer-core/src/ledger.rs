@@ -34,7 +34,7 @@ mod versions;
 
 pub use self::builds::BuildEntry;
 pub use self::catalogue::CataloguePage;
-pub(crate) use self::catalogue::{CATALOGUE_BYTES_MAX, NOBODY, PART_BYTES_MAX, PARTS_MAX, Part, part_key};
+pub(crate) use self::catalogue::{CATALOGUE_BYTES_MAX, NOBODY, PART_BYTES_MAX, PARTS_MAX, part_key};
 pub use self::codec::SnapshotError;
 pub(crate) use self::codec::{decode_snapshot, encode_snapshot};
 pub use self::groups::{GROUP_SESSIONS_MAX, Group};

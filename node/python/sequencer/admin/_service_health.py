@@ -14,7 +14,8 @@ from sequencer._native import decode_version, successor_number
 from sequencer._problems import Problem
 from sequencer._switch_records import SWITCH_CLUSTER_VERSION, SwitchKind, SwitchMethod, VoidReason
 from sequencer.admin._saves import find_save_problem
-from sequencer.node.service_view import BuildEntry, ServiceView, SwitchEntry, SwitchOutcome
+from sequencer.catalogue.contract import CLIENTS
+from sequencer.node.service_view import ServiceView, SwitchEntry, SwitchOutcome
 from sequencer.node.status import ConnectedReplica, NodeStatus, ServiceStatus
 from sequencer.verdict.service_facts import (
     DISPUTED,
@@ -36,6 +37,7 @@ from sequencer.verdict.unhandled import find_waiting_code, find_warnings, halted
 State = Literal["up", "switching", "halted", "diverged", "down", "unknown"]
 _HANGS_S: Final = 10.0
 """A replica reports once per second from the loop that also answers. After this long, that loop counts as hanging."""
+_LAST_CODE: Final = "Start one with the code that was released last"
 _AGREEING: Final = "Start one whose code computes the answers in the log"
 
 
@@ -216,15 +218,16 @@ def _find_trouble(
         if waiting is not None and waiting.code == "check_waits":
             why += " Changed code waits for a running replica."
             case = "Start one with the code that has answered last"
+        elif waiting is not None and waiting.facts["other"] == CLIENTS:
+            why += f" Changed code cannot read all that clients may send.{_describe_last_build(service)}"
+            start_one = _run(service, runner, free)
+            lossy = "To accept that such messages are not handled, add --no-check-code to this"
+            return _Trouble("down", why, {_LAST_CODE: start_one, lossy: start_one})
         elif waiting is not None:
             why += f" Changed code waits for another program. {waiting.advice()}"
             case = "To accept that its reader halts at that message, add --no-check-code to this"
-        elif not silent and (build := _newer_build(service)) is not None:
-            why += (
-                f" Its code has changed at position {build.at}, and earlier code may be unable to read what build "
-                f"{build.build} has answered since then."
-            )
-            case = "Start one with the code that has answered last"
+        elif not silent and (last := _describe_last_build(service)):
+            why, case = why + last, _LAST_CODE
         if (
             (start := service.start)
             and start.has_history
@@ -237,11 +240,16 @@ def _find_trouble(
     return _Trouble("up", "", {})
 
 
-def _newer_build(service: ServiceStatus) -> BuildEntry | None:
-    """Return the build that has begun last, if another one has answered in this epoch too."""
+def _describe_last_build(service: ServiceStatus) -> str:
+    """Return a sentence on the build that has begun last; empty unless another one has answered in this epoch too."""
     builds = service.builds if isinstance(service, ServiceView) else ()
     own = [one for one in builds if one.epoch == service.epoch]
-    return own[-1] if len({one.build for one in own}) > 1 else None
+    if len({one.build for one in own}) < 2:
+        return ""
+    return (
+        f" Its code was released last at position {own[-1].at}, as build {own[-1].build}. The code before that may be "
+        "unable to read the messages since then."
+    )
 
 
 def _describe_divergence(service: ServiceStatus, active: list[ConnectedReplica], *, is_up: bool) -> _Trouble:

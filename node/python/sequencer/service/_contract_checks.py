@@ -35,12 +35,14 @@ class ContractChecks:
         found: The newest checks; None if there is no catalogue, or the code declares nothing.
         trouble: Why changed code of the active version waits, with the next step; empty if it does not.
         unread: Schemas of which the log may hold outputs that this code cannot read; None until the first answer.
+        declared: The service's declaration in its present epoch, and its position; None if there is none.
     """
 
     def __init__(self, native: _native.Client, parts: Mapping[int, Part]) -> None:
         self._native, self._parts = native, parts
         self.found: tuple[ContractCheck, ...] | None = () if parts else None
         self.trouble = ""
+        self.declared: tuple[Part, int] | None = None
         self.unread: Collection[int] | None = None if parts else ()
         self._versions: Collection[int] = ()
         self._head: dict[str, Any] | None = None
@@ -120,6 +122,9 @@ class ContractChecks:
                 more=len(found[_LISTED_MAX:]),
             )
 
+        names = set(map(str, self._parts.values()))
+        current = (one for one in catalogue.parts if str(one) in names and one.is_current)
+        self.declared = next(((one, catalogue.declared_at[str(one)]) for one in current), None)
         self.found = tuple(map(check, sorted(self._versions)))
         self.unread = {one for part in self._parts.values() for one in unread_outputs(part, catalogue)}
 

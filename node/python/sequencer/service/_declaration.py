@@ -78,18 +78,33 @@ class Declaration:
         if self._last_build is None and found is not None and found.builds:
             self._last_build = found.builds[-1].build
         begin: int = at
-        read = self._check.read if self._tag is None else self.wider.read
         for start, _, name, fields in _native.find_records(frames, at=at, service=self._settings.service):
             if name == "build" and fields["part"] == "service":
                 self._last_build = fields["build"]
             elif name == "declared" and fields["part"] == "service":
-                read(frames[begin - at : start - at], begin)
+                self._read(frames[begin - at : start - at], begin)
                 begin = start
                 if self._sent is not None:
                     self._on_declared(fields, self._sent, now_s)
                 elif self._tag is None:
                     self._check.note(fields, found)
-        read(frames[begin - at :], begin)
+        self._read(frames[begin - at :], begin)
+
+    def _read(self, frames: bytes, at: int) -> None:
+        if self._tag is None:
+            self._check.read(frames, at)
+        self.wider.read(frames, at)
+
+    def meet_catalogue(self, version: int) -> bool:
+        """Let changed code learn which handlers it lacks, since that declaration may lie in front of its snapshot.
+
+        Returns:
+            Whether it must read the log again, to look for their messages.
+        """
+        if self.contract.declared is None or version not in self.parts:
+            return False
+        other, since = self.contract.declared
+        return self.wider.note_handlers(other, self.parts[version], since)
 
     def _on_declared(self, fields: Mapping[str, Any], sent: tuple[int, int, int], now_s: float) -> None:
         epoch, version, _ = sent
@@ -120,6 +135,8 @@ class Declaration:
         known = {(one.schema, one.version) for one in part.current(Use.EMITS | Use.REPLIES)}
         additions = [one for key in emitted.keys() - known for one in entries_of(emitted[key], Use.EMITS)]
         body = declaration_body(part, epoch=kernel.epoch, additions=additions)
+        if self._sent is None:
+            self._alone_s = now_s + 2 * _RECLAIM_S
         self._sent, self._again_s, self._reclaim_s = state, math.inf, math.inf
         self._tag = self._native.command(FrameKind.CLUSTER_VERSION, body, source_id=self._settings.service)
 

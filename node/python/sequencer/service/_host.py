@@ -35,6 +35,7 @@ from sequencer.service._build_record import BuildRecord
 from sequencer.service._canary import Canary
 from sequencer.service._code_acceptance import CodeAcceptance
 from sequencer.service._declaration import Declaration
+from sequencer.service._epoch_takeover import Restart
 from sequencer.service._exporter import Exporter
 from sequencer.service._follower import Follower, Listener
 from sequencer.service._handler_watch import HandlerWatch
@@ -592,7 +593,12 @@ class Host(ReplicaView):
         is_new = self.snapshots.code.is_new
         if self.reader.has_read_all and self.term > 0:
             self.contract.turn(now_s, checked=None if is_new else active)
-        return active is None or not is_new or self.contract.permits(active)
+        if active is None or not is_new:
+            return True
+        if self._declaration.meet_catalogue(active):
+            self._follower.restart(Restart(self._follower.extent.start))
+            return False
+        return self.contract.permits(active)
 
     def _report_markers(self) -> None:
         """Report the digests at markers as soon as the mode allows it; uploads and canaries wait for them."""

@@ -1,4 +1,4 @@
-"""Ends a running replica in front of a message that only a newer build of its version reads.
+"""Ends a replica in front of a message that only a newer build of its version reads.
 
 Builds of one version answer side by side, and clients may send what the newer one has declared. This replica would pass
 such a message, or write a notice, and so contradict the other one.
@@ -7,6 +7,7 @@ Invariant: behind the declaration of another build, a replica passes no message 
 """
 
 from collections.abc import Callable
+from typing import NamedTuple
 
 import msgspec
 
@@ -25,13 +26,21 @@ from sequencer.types import FrameKind
 _Reads = Callable[[bytes], bool]
 
 
+class _Wider(NamedTuple):
+    """One version of a message, whether the other build and this one read a payload, and from where that holds."""
+
+    name: str
+    other_reads: _Reads
+    own_reads: _Reads
+    since: int = 0
+
+
 class WiderBuild:
     """The messages that other builds read and this replica cannot. An instance without such messages is falsy."""
 
     def __init__(self, settings: ServiceSettings) -> None:
         self._settings = settings
-        self._wider: dict[tuple[int, int], tuple[str, _Reads, _Reads]] = {}
-        """Name of the message, and whether the other build and this one read a payload, by schema id and version."""
+        self._wider: dict[tuple[int, int], _Wider] = {}
 
     def __bool__(self) -> bool:
         return bool(self._wider)
@@ -42,9 +51,18 @@ class WiderBuild:
         for entry in other.current(READS):
             key, form = (entry.schema, entry.version), entry.form
             if key not in forms:
-                self._wider[key] = form.name, _reader_of(form), lambda _: False
+                self._wider[key] = _Wider(form.name, _reader_of(form), lambda _: False)
             elif any(not one.is_silent for one in differences(form, forms[key])):
-                self._wider[key] = form.name, _reader_of(form), _reader_of(forms[key])
+                self._wider[key] = _Wider(form.name, _reader_of(form), _reader_of(forms[key]))
+
+    def note_handlers(self, other: Part, own: Part, since: int) -> bool:
+        """Note the messages for which this code has no method at all; return whether any of them is news."""
+        schemas, count = {one.schema for one in own.current(READS)}, len(self._wider)
+        for one in other.current(READS):
+            if one.schema not in schemas:
+                found = _Wider(one.form.name, _reader_of(one.form), lambda _: False, since)
+                self._wider.setdefault((one.schema, one.version), found)
+        return len(self._wider) > count
 
     def forget(self) -> None:
         """Note that no other build runs any more."""
@@ -68,11 +86,11 @@ class WiderBuild:
             service=self._settings.service,
         )
         for one in inputs:
-            if (found := self._wider.get((one[SCHEMA_ID], one[SCHEMA_VERSION]))) is not None:
-                name, other_reads, own_reads = found
+            found = self._wider.get((one[SCHEMA_ID], one[SCHEMA_VERSION]))
+            if found is not None and one[AT] >= found.since:
                 payload = read_query(one[PAYLOAD]) if one[KIND] == FrameKind.SEQUENCED_QUERY else one[PAYLOAD]
-                if other_reads(payload) and not own_reads(payload):
-                    raise self._error(name, one[AT])
+                if found.other_reads(payload) and not found.own_reads(payload):
+                    raise self._error(found.name, one[AT])
 
     def _error(self, name: str, position: int) -> ProblemError:
         service, replica = self._settings.name, self._settings.replica

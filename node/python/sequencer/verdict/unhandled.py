@@ -98,7 +98,8 @@ def find_waiting_code(service: ServiceStatus) -> Problem | None:
         f"Service {service.name} has replicas with changed code that may not answer yet "
         f"({', '.join(map(str, numbers))}), because {first.text}."
     )
-    return Problem("code_waits", text, {"service": service.name, "replicas": numbers}, (Step(first.advice),))
+    facts = {"service": service.name, "replicas": numbers, "other": first.other}
+    return Problem("code_waits", text, facts, (Step(first.advice),))
 
 
 def _find_waiting_check(service: ServiceStatus) -> Problem | None:

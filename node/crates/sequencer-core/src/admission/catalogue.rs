@@ -4,7 +4,7 @@
 //!
 //! Invariant: of two builds that were checked against the same catalogue, only the first changes it.
 //!
-//! Invariant: clients send no version of a message that is too new for one of its active handlers.
+//! Invariant: clients send no version of a message that is too new for one of its active handlers, and no message that is withdrawn.
 //!
 //! Invariant: a schema is released only while no running code is known to need its owner.
 
@@ -19,7 +19,7 @@ use super::sessions::check_range;
 use super::{Head, Ruling};
 use crate::core::Core;
 use crate::event::Now;
-use crate::ledger::{CATALOGUE_BYTES_MAX, NOBODY, PART_BYTES_MAX, PARTS_MAX, Part, SCHEMA_ID_MAX, part_key};
+use crate::ledger::{CATALOGUE_BYTES_MAX, NOBODY, PART_BYTES_MAX, PARTS_MAX, SCHEMA_ID_MAX, part_key};
 use crate::refusal::Refusal;
 use crate::reply::Outcome;
 
@@ -27,8 +27,8 @@ impl Core {
     #[inline]
     pub(super) fn check_handlers(&self, schema: u16, version: u16) -> Result<(), Refusal> {
         match self.ledger.read_only_below(schema, version) {
-            newest @ Some(_) if self.ledger.version() >= ClusterVersion::STRICT => {
-                Err(Refusal::UnknownSchema { schema, version, newest })
+            Some(newest) if self.ledger.version() >= ClusterVersion::STRICT => {
+                Err(Refusal::UnknownSchema { schema, version, newest: (newest > 0).then_some(newest) })
             }
             _ => Ok(()),
         }
@@ -93,7 +93,7 @@ impl Core {
         }
         let catalogue = &self.ledger.catalogue;
         let known = catalogue.get(&part_key(record.part, id)).map(AsRef::as_ref);
-        let part = Part::after(known, record).ok_or(cut_off)?;
+        let part = self.ledger.part_after(id, record).ok_or(cut_off)?;
         if known == Some(&part) {
             return Ok(Outcome::AlreadyAdmitted { last: part.at.0 });
         }

@@ -3,11 +3,13 @@
 //! 1. A record with another digest replaces the entries of its sender, and one with the same digest adds to them.
 //! 2. A service keeps replaced entries as past ones, because the log has frames of these forms.
 //! 3. If a service exceeds its bounds, it loses its oldest past entries: first those of a version that has a newer form.
+//! 4. A message of clients is withdrawn if its only reader loses it within an epoch, as when a rollout is abandoned. Nobody would answer it, so the leader
+//!    refuses it until a service handles it again, or the epoch ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use sequencer_wire::{Declared, DeclaredEntry, PartKind, Position, SchemaOwner, SessionOpen};
+use sequencer_wire::{ClusterVersion, Declared, DeclaredEntry, PartKind, Position, SchemaOwner, SessionOpen};
 
 use super::Ledger;
 use super::journal::Before;
@@ -23,6 +25,10 @@ pub(crate) const PARTS_MAX: usize = 4096;
 const FORMS_MAX: usize = 8;
 /// An answer to a lookup takes no further part once it has this size.
 const PAGE_BYTES: usize = 128 << 10;
+/// Uses of a message that a program handles or answers.
+const READS: u8 = DeclaredEntry::HANDLES | 2;
+/// Bit in the uses of a past entry; see rule 4. Lookups do not show it.
+const WITHDRAWN: u8 = 64;
 const KINDS: [PartKind; 3] = [PartKind::Service, PartKind::Reader, PartKind::Gateway];
 
 /// Owner of a released schema. The sessions of this class are leases, which send no message with a schema.
@@ -31,7 +37,7 @@ pub(crate) const NOBODY: SchemaOwner = SchemaOwner::Class(SessionOpen::LEASE_CLA
 /// Parts by [`part_key`].
 pub(crate) type Catalogue = BTreeMap<u64, Arc<Part>>;
 
-/// By schema id: the services that handle the message, each with the newest version that it reads.
+/// By schema id: the services that handle the message, each with the newest version that it reads; 0 if it has withdrawn the message.
 pub(super) type Handlers = Vec<Vec<(u32, u16)>>;
 
 /// Declaration of a service, reader or gateway.
@@ -55,19 +61,35 @@ pub(crate) fn part_key(kind: PartKind, id: u32) -> u64 {
 
 impl Part {
     /// The part after a record, with the position of the one before; `None` if the entries are malformed.
-    pub(crate) fn after(known: Option<&Self>, record: &Declared<'_>) -> Option<Self> {
+    /// `is_sole_reader` says whether no other program may read a schema.
+    fn after(
+        known: Option<&Self>,
+        record: &Declared<'_>,
+        is_sole_reader: impl Fn(u16) -> bool,
+    ) -> Option<Self> {
         let is_service = record.part == PartKind::Service;
         let is_addition = known.is_some_and(|known| known.digest == record.digest);
         let mut old = known.filter(|_| is_addition || is_service).map_or_else(Vec::new, Self::entries);
-        if !is_addition {
-            old.iter_mut().for_each(|entry| entry.uses |= DeclaredEntry::PAST);
+        let new = DeclaredEntry::read_all(record.entries)?;
+        let is_same_epoch = known.is_some_and(|known| known.epoch == record.epoch);
+        for entry in &mut old {
+            let is_read = new.iter().any(|it| it.schema == entry.schema && it.uses & READS != 0);
+            let is_accepted = entry.uses & (DeclaredEntry::FROM_CLIENTS | DeclaredEntry::PAST)
+                == DeclaredEntry::FROM_CLIENTS;
+            if entry.uses & DeclaredEntry::PAST != 0 && (is_read || !is_same_epoch) {
+                entry.uses &= !WITHDRAWN;
+            } else if is_accepted && is_same_epoch && !is_addition && !is_read && is_sole_reader(entry.schema)
+            {
+                entry.uses |= WITHDRAWN;
+            }
+            entry.uses |= if is_addition { 0 } else { DeclaredEntry::PAST };
         }
         let identity = |it: &DeclaredEntry<'_>| (it.schema, it.version, it.form.to_vec());
         let (mut entries, mut past) = (BTreeMap::new(), Vec::new());
-        for entry in DeclaredEntry::read_all(record.entries)?.into_iter().chain(old) {
+        for entry in new.into_iter().chain(old) {
             if entry.uses & DeclaredEntry::PAST == 0 {
                 entries.entry(identity(&entry)).or_insert(entry).uses |= entry.uses;
-            } else if !entries.contains_key(&identity(&entry)) {
+            } else if entry.uses & WITHDRAWN != 0 || !entries.contains_key(&identity(&entry)) {
                 past.push(entry);
             }
         }
@@ -96,6 +118,10 @@ fn is_handled(uses: u8) -> bool {
     uses & (DeclaredEntry::HANDLES | DeclaredEntry::PAST) == DeclaredEntry::HANDLES
 }
 
+fn is_withdrawn(uses: u8) -> bool {
+    uses & (WITHDRAWN | DeclaredEntry::PAST) == WITHDRAWN | DeclaredEntry::PAST
+}
+
 /// Appends as many past entries as fit, in their order.
 fn bounded<'a>(mut entries: Vec<DeclaredEntry<'a>>, past: &[DeclaredEntry<'a>]) -> Vec<DeclaredEntry<'a>> {
     let size = |it: &DeclaredEntry<'_>| DeclaredEntry::HEAD_BYTES + it.form.len();
@@ -117,10 +143,21 @@ fn bounded<'a>(mut entries: Vec<DeclaredEntry<'a>>, past: &[DeclaredEntry<'a>]) 
 }
 
 impl Ledger {
-    pub(super) fn apply_declaration(&mut self, at: Position, id: u32, declared: &Declared<'_>) {
+    /// The part of a program after its declaration; see [`Part::after`].
+    pub(crate) fn part_after(&self, id: u32, declared: &Declared<'_>) -> Option<Part> {
         let key = part_key(declared.part, id);
-        match Part::after(self.catalogue.get(&key).map(Arc::as_ref), declared) {
-            Some(part) => self.set_part(at, key, Some(Part { at, ..part })),
+        let is_sole_reader = |schema| {
+            // Members of earlier releases must compute the same ledger.
+            self.version >= ClusterVersion::STRICT
+                && self.services().all(|(id, state)| state.is_deleted() || self.current_part(id).is_some())
+                && self.catalogue.iter().all(|(other, part)| *other == key || !part.has_use(schema, READS))
+        };
+        Part::after(self.catalogue.get(&key).map(Arc::as_ref), declared, is_sole_reader)
+    }
+
+    pub(super) fn apply_declaration(&mut self, at: Position, id: u32, declared: &Declared<'_>) {
+        match self.part_after(id, declared) {
+            Some(part) => self.set_part(at, part_key(declared.part, id), Some(Part { at, ..part })),
             None => self.note_oddity(),
         }
     }
@@ -147,9 +184,13 @@ impl Ledger {
     fn note_handlers(&mut self, service: u32, part: Option<&Part>) {
         self.handlers.iter_mut().for_each(|known| known.retain(|(id, _)| *id != service));
         let mut newest = BTreeMap::<usize, u16>::new();
-        for entry in part.map_or_else(Vec::new, Part::entries).iter().filter(|it| is_handled(it.uses)) {
-            let version = newest.entry(entry.schema.into()).or_default();
-            *version = entry.version.max(*version);
+        for entry in part.map_or_else(Vec::new, Part::entries) {
+            if is_handled(entry.uses) {
+                let version = newest.entry(entry.schema.into()).or_default();
+                *version = entry.version.max(*version);
+            } else if is_withdrawn(entry.uses) {
+                newest.entry(entry.schema.into()).or_default();
+            }
         }
         for (schema, version) in newest {
             self.handlers.resize(self.handlers.len().max(schema + 1), Vec::new());
@@ -157,12 +198,14 @@ impl Ledger {
         }
     }
 
-    /// The highest version of a message that all its active handlers read, if that is below `version`.
+    /// The highest version of a message that all its active handlers read, if that is below `version`; 0 if the message is withdrawn.
     #[inline]
     pub(crate) fn read_only_below(&self, schema: u16, version: u16) -> Option<u16> {
-        let handlers = self.handlers.get(usize::from(schema))?.iter();
-        let older = handlers.filter(|(id, newest)| *newest < version && self.current_part(*id).is_some());
-        older.map(|(_, newest)| *newest).min()
+        let handlers = self.handlers.get(usize::from(schema))?;
+        let is_handled = || handlers.iter().any(|(_, newest)| *newest > 0);
+        let older =
+            handlers.iter().filter(|(id, newest)| *newest < version && self.current_part(*id).is_some());
+        older.map(|(_, newest)| *newest).filter(|newest| *newest > 0 || !is_handled()).min()
     }
 
     /// Digest of the declaration of the version that answers.
@@ -215,7 +258,9 @@ impl Ledger {
                 .into_iter()
                 .filter(|it| is_wanted(it.schema) && (!only_inputs || is_handled(it.uses)));
             let entries: Vec<_> = wanted
-                .map(|it| (it.schema, it.version, it.uses, str::from_utf8(it.form).unwrap_or_default()))
+                .map(|it| {
+                    (it.schema, it.version, it.uses & !WITHDRAWN, str::from_utf8(it.form).unwrap_or_default())
+                })
                 .collect();
             bytes += 256 + entries.iter().map(|it| DeclaredEntry::HEAD_BYTES + it.3.len()).sum::<usize>();
             parts.push(PartView {

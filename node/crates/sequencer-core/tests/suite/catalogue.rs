@@ -2,9 +2,9 @@
 //!
 //! In: requests at a single leader. Checked: the answers to lookups, and that snapshots and truncations give the ledger of the log.
 
-use crate::kit::desk::{LeaderRequests, open, output};
+use crate::kit::desk::{LeaderRequests, message, open, output};
 use crate::kit::{Image, Node, at, config};
-use sequencer_core::{Open, Outcome, Output, Refusal, Request, Snapshot};
+use sequencer_core::{Message, Open, Outcome, Output, Refusal, Request, Snapshot};
 use sequencer_wire::{
     Build, ClusterVersion, Declared, DeclaredEntry, LogEnd, PartKind, PeerMessage, Position, Record, Schema,
     SchemaOwner, SchemaReleased, Term, Text, Undeclared,
@@ -136,6 +136,52 @@ fn a_schema_is_released_only_if_no_running_code_needs_its_owner() {
     assert_eq!(desk.get(emit), Err(Refusal::UnknownSchema { schema: 5, version: 1, newest: None }));
     own(&mut desk, 5, SchemaOwner::Service(7));
     assert!(is_new(desk.get(emit)));
+}
+
+/// Lets service 7 gain a handler for schema 5 of clients, and lose it again; returns whether a client may then send it.
+fn is_admitted_after_a_lost_handler(desk: &mut LeaderRequests) -> bool {
+    declare(desk, 2, &[(5, HANDLES | DeclaredEntry::FROM_CLIENTS, "a")]).expect("valid");
+    own(desk, 5, SchemaOwner::Class(0));
+    assert!(is_admitted(desk));
+    declare(desk, 1, &[(6, HANDLES, "b")]).expect("valid");
+    is_admitted(desk)
+}
+
+fn is_admitted(desk: &mut LeaderRequests) -> bool {
+    let (session, epoch) = desk.open(&format!("at-{}", desk.node.stored.len()));
+    let sent = Message { schema_id: 5, schema_version: 1, ..message(session, epoch, 1) };
+    let ruling = desk.get(Request::Message(sent));
+    assert!(matches!(ruling, Ok(_) | Err(Refusal::UnknownSchema { newest: None, .. })), "{ruling:?}");
+    ruling.is_ok()
+}
+
+fn strict() -> LeaderRequests {
+    let mut desk = finalized();
+    desk.get(Request::Finalize(ClusterVersion::STRICT)).expect("the only member supports it");
+    desk
+}
+
+#[test]
+fn a_message_whose_only_handler_is_lost_within_an_epoch_is_refused_until_it_has_one() {
+    let mut desk = strict();
+    assert!(!is_admitted_after_a_lost_handler(&mut desk));
+    assert!(page(&desk, false).contains(r#"(5, 1, 145, "a")"#), "{}", page(&desk, false));
+    declare(&mut desk, 3, &[(5, WRITES, "a")]).expect("valid");
+    assert!(!is_admitted(&mut desk), "a mention is no handler");
+    declare(&mut desk, 2, &[(5, HANDLES | DeclaredEntry::FROM_CLIENTS, "a")]).expect("valid");
+    assert!(is_admitted(&mut desk));
+    declare(&mut desk, 1, &[(6, HANDLES, "b")]).expect("valid");
+    desk.register(8, 1);
+    declare_as(&mut desk, (PartKind::Service, 8, 1), 4, &[(5, HANDLES, "a")]).expect("valid");
+    assert!(is_admitted(&mut desk), "another service has taken the message over");
+}
+
+#[test]
+fn a_lost_handler_refuses_nothing_on_an_older_cluster_or_beside_an_undeclared_service() {
+    assert!(is_admitted_after_a_lost_handler(&mut finalized()));
+    let mut desk = strict();
+    desk.register(8, 1);
+    assert!(is_admitted_after_a_lost_handler(&mut desk));
 }
 
 #[test]
