@@ -56,3 +56,38 @@ def test_a_module_that_only_a_handler_imports_is_part_of_the_code(tmp_path, requ
     first = code_after("rules/table.py", "FEE = 1\n")
     assert code_after("rules/unused.py", "FEE = 3\n") == first
     assert code_after("rules/table.py", "FEE = 2\n") != first
+
+
+def run(tmp_path, request, program, files):
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(text)
+    paths = {"PYTHONPATH": f"{tmp_path}/libs:{request.config.rootpath}/tests"}
+    return subprocess.check_output([sys.executable, "-c", program], cwd=tmp_path / "src", env=paths).split()
+
+
+LIBRARY = {
+    "src/own.py": MACHINE,
+    "libs/rates.py": "def fees():\n    import current, following\n    return current.FEE, following.FEE\n",
+    "libs/current.py": "FEE = 1\n",
+    "libs/following.py": "FEE = 2\n",
+}
+
+
+def test_late_imports_of_a_library_count_with_their_names(tmp_path, request):
+    first = run(tmp_path, request, PRINT, LIBRARY)
+    swapped = {"libs/current.py": "FEE = 2\n", "libs/following.py": "FEE = 1\n"}
+    assert run(tmp_path, request, PRINT, swapped)[2] != first[2]
+
+
+def test_a_running_replica_imports_the_code_of_its_start(tmp_path, request):
+    program = """
+from pathlib import Path
+from sequencer.service._identity import pin_late_imports
+from sequencer.service.program import ReplicaCode
+pin_late_imports(ReplicaCode.load(["own:Own"]).machines)
+Path("../libs/current.py").write_text("FEE = 500")
+import rates
+print(*rates.fees())
+"""
+    assert run(tmp_path, request, program, LIBRARY) == [b"1", b"2"]

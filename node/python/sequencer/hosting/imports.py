@@ -5,11 +5,12 @@ import contextlib
 import os
 import re
 import sys
-from collections.abc import Iterable, Iterator
-from importlib.machinery import PathFinder
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from importlib.util import find_spec, resolve_name
 from pathlib import Path
-from typing import NamedTuple
+from types import CodeType, ModuleType
+from typing import Final, NamedTuple
 
 import sequencer
 
@@ -21,6 +22,8 @@ class Sources(NamedTuple):
 
     files: dict[str, bytes]
     error: str
+    modules: tuple[str, ...] = ()
+    """Name of the module in each file, in the same order."""
 
 
 def is_own(path: Path) -> bool:
@@ -45,6 +48,7 @@ def imported_sources(modules: Iterable[str], *, without: Iterable[str] = ()) -> 
     """
     PathFinder.invalidate_caches()
     files: dict[str, bytes] = {}
+    names: list[str] = []
     errors, waiting, seen = list[str](), list(modules), set(without)
     while waiting:
         if (name := waiting.pop()) in seen:
@@ -56,6 +60,7 @@ def imported_sources(modules: Iterable[str], *, without: Iterable[str] = ()) -> 
             continue
         try:
             files[str(file)] = file.read_bytes()
+            names.append(name)
             tree = ast.parse(files[str(file)])
         except SyntaxError as error:
             errors.append(f"SyntaxError: {error.msg} ({file}, line {error.lineno}).")
@@ -65,7 +70,7 @@ def imported_sources(modules: Iterable[str], *, without: Iterable[str] = ()) -> 
             for one in imported_names(tree, name, file):
                 # A script finds the modules beside it without a package.
                 waiting += [one, f"{parent}.{one}"] if parent else [one]
-    return Sources(files, next(iter(errors), ""))
+    return Sources(files, next(iter(errors), ""), tuple(names))
 
 
 def imported_names(tree: ast.Module, name: str, file: Path) -> Iterator[str]:
@@ -78,6 +83,37 @@ def imported_names(tree: ast.Module, name: str, file: Path) -> Iterator[str]:
             with contextlib.suppress(ImportError):
                 module = resolve_name("." * node.level + (node.module or ""), package)
                 yield from (f"{module}.{one.name}" for one in node.names)
+
+
+def pin_sources(files: Mapping[str, bytes]) -> None:
+    """Let the imports of this process run these contents, whatever the files hold by then."""
+    if files and _PINNED not in sys.meta_path:
+        sys.meta_path.insert(sys.meta_path.index(PathFinder), _PINNED)
+    _PINNED.files |= {os.path.abspath(file): source for file, source in files.items()}  # noqa: PTH100  # keeps links
+
+
+class _PinnedFinder:
+    """Finds the modules with pinned contents."""
+
+    def __init__(self) -> None:
+        self.files: dict[str, bytes] = {}
+
+    def find_spec(
+        self, name: str, path: Sequence[str] | None, _target: ModuleType | None = None
+    ) -> ModuleSpec | None:
+        spec = PathFinder.find_spec(name, path)
+        if spec is None or spec.origin not in self.files:
+            return None
+        spec.loader = _PinnedLoader(name, spec.origin)
+        return spec
+
+
+class _PinnedLoader(SourceFileLoader):
+    def get_code(self, fullname: str) -> CodeType:
+        return self.source_to_code(_PINNED.files[self.path], self.path)
+
+
+_PINNED: Final = _PinnedFinder()
 
 
 def _file_of(name: str) -> Path | None:

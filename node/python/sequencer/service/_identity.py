@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from sequencer.canary import Expectation
-from sequencer.hosting.imports import imported_names, imported_sources
+from sequencer.hosting.imports import Sources, imported_names, imported_sources, pin_sources
 from sequencer.service.machine_loader import Machines
 from sequencer.service.previous_code import PACKAGE_PREFIX
 
@@ -103,12 +103,22 @@ def environment_digest(machines: Machines) -> str:
 
 
 def code_digest(machines: Machines) -> str:
-    """Return the digest of the state machines' names, the modules in their folders, and all that these import later."""
-    own = sorted((name, file_digest(file), file) for name, file, is_own in _modules(machines) if is_own)
-    named = frozenset(one for module in own for one in _late_imports(*module) if one not in sys.modules)
-    files = [(name, digest) for name, digest, _ in own]
-    later = sorted(map(file_digest, _unloaded_files(named)))
-    return _digest([[getattr(one, "__qualname__", "") for one in machines], files, *later])
+    """Return the digest of the state machines' names, the modules in their folders, and all that is imported later."""
+    files = [(name, file_digest(file)) for name, file, is_own in _modules(machines) if is_own]
+    late = _late_sources(machines)
+    later = sorted(zip(late.modules, map(_digest, late.files.values()), strict=True))
+    return _digest([[getattr(one, "__qualname__", "") for one in machines], sorted(files), *later])
+
+
+def pin_late_imports(machines: Machines) -> None:
+    """Let a handler import the code that the digests cover, even if its file is edited while the replica runs."""
+    pin_sources(_late_sources(machines).files)
+
+
+def _late_sources(machines: Machines) -> Sources:
+    """Return the files that no installed package accounts for, and that an import statement has yet to load."""
+    named = (_late_imports(name, file_digest(file), file) for name, file, _ in _modules(machines))
+    return _unloaded_sources(frozenset(one for names in named for one in names if one not in sys.modules))
 
 
 @cache
@@ -125,8 +135,8 @@ def _late_imports(name: str, _digest: str, file: str) -> tuple[str, ...]:
 
 
 @cache
-def _unloaded_files(names: frozenset[str]) -> tuple[str, ...]:
-    return tuple(imported_sources(names, without=list(sys.modules)).files) if names else ()
+def _unloaded_sources(names: frozenset[str]) -> Sources:
+    return imported_sources(sorted(names), without=list(sys.modules)) if names else Sources({}, "")
 
 
 def _previous_digest() -> str:

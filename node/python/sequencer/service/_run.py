@@ -11,6 +11,7 @@ from sequencer.errors import ConfigError, SequencerError, StorageError, Subscrip
 from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.service._divergence import DivergenceError
 from sequencer.service._host import Host
+from sequencer.service._identity import pin_late_imports
 from sequencer.service._sampler import sending_samples
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshots import ReplicaSnapshots
@@ -53,6 +54,7 @@ def run_service(
         StorageError: Another process uses the state directory, or it cannot be opened.
         SequencerError: As for `Host.run`.
     """
+    pin_late_imports(machines)
     with open_replica(
         settings,
         machines,
