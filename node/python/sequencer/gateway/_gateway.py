@@ -55,6 +55,10 @@ class LogMessage(NamedTuple):
         """The same as `timestamp_ns`, so that the message can tell an `ExpiringMap` the time."""
         return self.timestamp_ns
 
+    def _is_strict(self) -> bool:
+        """A gateway has no epochs, and its `ExpiringMap` must equal that of an earlier release."""
+        return False
+
 
 class Link(Protocol):
     """Interface of a gateway to the log and its group. Use it only in the thread of the event loop."""

@@ -3,6 +3,8 @@
 1. A lookup compares the entry's end with the time of the input, and changes nothing. So it is right in validators and
    queries, and however long no handler has run.
 2. Each `put` queues its key and its end, and frees a few entries from the front of the queue if they have expired.
+3. An entry at the front that outlives the new one goes to the back, so that it blocks nothing. With one `keep`, there
+   is none. Earlier releases left it there, and replicas must agree, so this needs a strict epoch.
 
 Invariant: the fields are the whole state, so a restored map frees the same entries at the same inputs. Digests cover
 their names and the name of this module.
@@ -33,6 +35,11 @@ class Timed(Protocol):
     @property
     def time_ns(self) -> int:
         """Time of the current input, in ns since the Unix epoch."""
+
+
+def _may_reorder(ctx: Timed) -> bool:
+    is_strict = getattr(ctx, "_is_strict", None)
+    return is_strict is None or bool(is_strict())
 
 
 class ExpiringMap(msgspec.Struct, Generic[K, V]):
@@ -85,14 +92,17 @@ class ExpiringMap(msgspec.Struct, Generic[K, V]):
             text = f"`keep` must be a positive timedelta, such as timedelta(days=1), not {keep!r}"
             raise MisuseError(text, path="ExpiringMap.put")
         now_ns, entries, ends_ns = ctx.time_ns, self._entries, self._ends_ns
-        for _ in range(_FREED_MAX):
-            if not ends_ns or now_ns < ends_ns[0]:
-                break
-            ends_ns.popleft()
-            # The key may have been removed, or put again with a later end.
-            if (entry := entries.get(oldest := self._keys.popleft())) is not None and entry[0] <= now_ns:
-                del entries[oldest]
         end_ns = min(now_ns + duration_ns(keep), _END_MAX_NS)
+        for _ in range(min(_FREED_MAX, len(ends_ns))):
+            if now_ns < ends_ns[0] and (ends_ns[0] <= end_ns or not _may_reorder(ctx)):
+                break
+            oldest, queued_ns = self._keys.popleft(), ends_ns.popleft()
+            # The key may have been removed, or put again with another end.
+            if (entry := entries.get(oldest)) is not None and entry[0] <= now_ns:
+                del entries[oldest]
+            elif entry is not None and entry[0] == queued_ns:
+                self._keys.append(oldest)
+                ends_ns.append(queued_ns)
         entries.pop(key, None)
         entries[key] = end_ns, value
         self._keys.append(key)
