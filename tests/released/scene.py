@@ -137,8 +137,8 @@ def _as_released(kernel: bytes) -> bytes:
     if not kernel.startswith(b"seqstate"):
         return kernel
     body, is_continued = unpack(kernel)
-    assert pack(body, is_continued=is_continued) == kernel
-    return pack(msgspec.structs.replace(body, versions={}), is_continued=is_continued)
+    assert b"".join(pack(body, is_continued=is_continued)) == kernel
+    return b"".join(pack(msgspec.structs.replace(body, versions={}), is_continued=is_continued))
 
 
 def compare_snapshots(

@@ -37,6 +37,7 @@ class Replica:
     is_sampling: bool = True
     is_halted: bool = False
     memory_bytes: float = 50 * 2**20
+    copy_share: float = 0.0
     entries: float = 0
     waited_s: float = 0.0
     probes: int = 0
@@ -189,6 +190,7 @@ class Model:
             probes_s=replica.probes_s,
             memory_bytes=int(replica.memory_bytes),
             memory_limit_bytes=4 * GIB,
+            copy_share=replica.copy_share,
             entries={
                 "Auctions.ids": 2 * int(replica.entries),
                 "Auctions.bids": int(replica.entries),

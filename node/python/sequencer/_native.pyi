@@ -32,6 +32,7 @@ __all__ = [
     "Run",
     "ServiceClock",
     "SteppedNode",
+    "TypeWalk",
     "certified_name",
     "decode_body",
     "decode_frames",
@@ -1126,6 +1127,9 @@ class Client:
             TooLargeError: The report has more than 256 KiB.
         """
 
+    def close_queries(self) -> None:
+        """Withdraw the offer of `open_queries` with the next poll."""
+
     def open_queries(self, version: int, *, metrics_port: int = 0) -> None:
         """Register the replica of `open_outputs` with every leader, to answer queries. Events `query_wanted` follow.
 
@@ -1498,6 +1502,16 @@ class NativeEcho:
     def snapshot(self) -> bytes | None: ...
 
 # hashing.rs
+
+_Plan: TypeAlias = tuple[str, Sequence[type], bool, Sequence[_Plan], Sequence[str]]
+
+@final
+class TypeWalk:
+    """Compares the classes in a state with a type; see `sequencer.state_machine._round_trip`."""
+
+    def __new__(cls, plan: _Plan) -> Self: ...
+    def run(self, items: Iterable[object]) -> tuple[list[object], list[list[object]]] | None:
+        """Return what is left to check of these values; None if one of them has another type."""
 
 def short_hashes(buffers: Sequence[bytes | memoryview]) -> list[str]:
     """Return the BLAKE2b hash of each buffer, as 32 hexadecimal digits. With AVX2, four buffers are hashed at once.

@@ -164,6 +164,13 @@ def copies() -> Iterator[ProcessCopies]:
     copies.wait()
 
 
+def test_a_copy_reports_its_peak_of_memory_as_a_share_of_that_of_the_process(copies: ProcessCopies) -> None:
+    resident = int(Path("/proc/self/statm").read_text().split()[1]) * mmap.PAGESIZE
+    assert copies.run(1, lambda _: None) and copies.run(2, lambda _: len(b"x" * resident))
+    idle, busy = (outcome.memory_share for outcome in copies.wait())
+    assert 0 < idle < 0.5 < 0.95 < busy
+
+
 def test_a_copy_holds_no_descriptor_of_the_replica(copies: ProcessCopies, tmp_path: Path) -> None:
     gate = tmp_path / "gate"
     os.mkfifo(gate)

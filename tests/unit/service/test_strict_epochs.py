@@ -152,7 +152,9 @@ def test_a_snapshot_that_has_lost_the_rules_is_not_used(make_bank, monkeypatch):
     body, _ = unpack(host.kernel.snapshot())
     # As release 0.3.0 saves it.
     epochs = [msgspec.structs.replace(one, is_strict=False) for one in body.epochs]
-    monkeypatch.setattr(host.kernel, "snapshot", lambda: pack(msgspec.structs.replace(body, epochs=epochs)))
+    monkeypatch.setattr(
+        host.kernel, "_snapshot_pieces", lambda: pack(msgspec.structs.replace(body, epochs=epochs))
+    )
     host.save()
     bank.kill()
     bank.start(Till, 10)

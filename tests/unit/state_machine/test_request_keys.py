@@ -11,6 +11,7 @@ import msgspec
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from sequencer.gateway import LogMessage
 from sequencer.state_machine import (
     Context,
     ExpiringMap,
@@ -31,6 +32,7 @@ from sequencer.state_machine import (
 from sequencer.state_machine._state import StateCodec
 from sequencer.state_machine.exports import compare_way_back, read_export, short_hash
 from sequencer.testing import MemoryLog
+from sequencer.types import FrameKind
 
 MINUTE = timedelta(minutes=1)
 SOMEDAY = datetime(2030, 1, 1, tzinfo=UTC)
@@ -87,7 +89,7 @@ def kernel_with(cls, value):
 
 
 def digested(kernel):
-    return StateCodec(type(kernel.machines[0])).encode(kernel.machines[0])
+    return b"".join(StateCodec(type(kernel.machines[0])).encode(kernel.machines[0]))
 
 
 def convert(annotation, value, new):
@@ -481,6 +483,25 @@ def test_the_map_equals_a_dict_that_is_filtered_at_each_lookup(steps):
         assert all(steady.given.get(key, at(now)) == live.get(key) for key in model)
         assert codec.encode(restarted) == codec.encode(steady)
         assert steady.given.stored <= max((count for _, count in puts), default=0)
+
+
+@pytest.mark.parametrize("lasting", [1, 700])
+def test_entries_with_a_long_keep_hold_back_only_a_few_expired_ones(lasting):
+    keys = ExpiringMap.of(dict.fromkeys(range(-lasting, 0), 0), until=datetime(2100, 1, 1, tzinfo=UTC))
+    for second in range(5000):
+        keys.put(second, 0, at(second), keep=MINUTE)
+        assert keys.stored <= lasting + 61 + lasting // 7
+    assert len(list(keys.items(at(4999)))) == lasting + 60
+
+
+@pytest.mark.parametrize("is_gateway", [False, True])
+def test_outside_of_a_strict_epoch_the_queue_keeps_the_order_of_earlier_releases(is_gateway):
+    keys = ExpiringMap()
+    for second in range(100):
+        message = LogMessage(0, second * 10**9, FrameKind.MESSAGE, 0, 0, 0, 0, 0, None)
+        lenient = SimpleNamespace(time_ns=message.time_ns, _is_strict=lambda: False)
+        keys.put(second, 0, message if is_gateway else lenient, keep=MINUTE * (1000 if second == 0 else 1))
+    assert (keys.stored, list(keys._keys)) == (100, list(range(100)))
 
 
 def test_a_put_after_a_pause_frees_only_a_few_entries_and_later_ones_free_the_rest():

@@ -189,6 +189,11 @@ impl<S: System> Client<S> {
         self.engine.open_queries(version, metrics_port)
     }
 
+    /// Withdraws the offer of [`Client::open_queries`] with the next poll.
+    pub fn close_queries(&mut self) {
+        self.engine.close_queries();
+    }
+
     /// Reports to each leader that the replica of [`Client::open_queries`] has halted at an input; position 0 if it runs again.
     pub fn report_halt(&mut self, at: Position, reason: &str) {
         self.engine.serving.iter_mut().for_each(|serving| serving.report_halt(at, reason));

@@ -192,6 +192,10 @@ impl Engine {
         Ok(())
     }
 
+    pub(crate) fn close_queries(&mut self) {
+        self.serving.iter_mut().for_each(Serving::close);
+    }
+
     pub(crate) fn send_sample(&mut self, service: u32, data: &str) {
         (self.is_sampling, self.sample) = (true, Some((service, data.into())));
     }

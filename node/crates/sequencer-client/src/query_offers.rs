@@ -46,6 +46,11 @@ impl Serving {
         }
     }
 
+    /// Withdraws the offer. The leader then asks other replicas, also the queries that this one has not answered.
+    pub(crate) fn close(&mut self) {
+        *self = Self::new(Serve { is_open: false, ..self.serve }, None);
+    }
+
     /// Sends the offer to the leader, unless the leader has it.
     pub(crate) fn begin(&mut self, into: &mut Vec<u8>, tags: &mut u32, supported: ClusterVersion) {
         if !std::mem::replace(&mut self.is_told, true) {

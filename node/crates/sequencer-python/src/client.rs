@@ -319,6 +319,12 @@ impl Client {
         Ok(self.state()?.client.open_queries(version, metrics_port)?)
     }
 
+    /// Withdraw that offer with the next poll.
+    fn close_queries(&self) -> Result<(), Error> {
+        self.state()?.client.close_queries();
+        Ok(())
+    }
+
     #[pyo3(signature = (query_id, position, payload, *, applied, schema_id = 0, schema_version = 0))]
     fn answer_query(
         &self,

@@ -24,6 +24,7 @@ mod replica_loop;
 mod sealing;
 mod stepped;
 mod system;
+mod type_walk;
 
 /// Functions and classes of the Rust crates, exported by `sequencer-python`.
 #[pyo3::pymodule]
@@ -60,6 +61,9 @@ mod _native {
 
     #[pymodule_export]
     use super::hashing::short_hashes;
+
+    #[pymodule_export]
+    use super::type_walk::TypeWalk;
 
     #[pymodule_export]
     use super::client::{Client, certified_name};

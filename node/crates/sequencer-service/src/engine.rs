@@ -187,6 +187,8 @@ pub struct Engine<P: Program> {
     start: Option<ServiceStart>,
     /// Whether that epoch is strict.
     is_first_strict: bool,
+    /// Longest period that has begun since the last regular digest; see [`Copying::wants`].
+    period_s: u64,
     /// Position of the snapshot or export from which the engine has started; 0 for none.
     began_at: u64,
     /// The engine has searched the log for skips up to here, after its stop.
@@ -225,6 +227,7 @@ impl<P: Program> Engine<P> {
             meter: None,
             start: None,
             is_first_strict: false,
+            period_s: 0,
             began_at: 0,
             looked_to: 0,
             overtaken_at: None,

@@ -65,6 +65,10 @@ pub type Schemas = Vec<(u16, u16)>;
 pub struct PythonCopying(pub Py<PyAny>);
 
 impl Copying for PythonCopying {
+    fn wants(&mut self, period_s: u64) -> bool {
+        Python::attach(|py| self.0.call_method1(py, "wants", (period_s,))?.extract(py)).unwrap_or(true)
+    }
+
     fn begin(&mut self, position: u64) -> Side {
         let begin = |py: Python<'_>| {
             let word: String = self.0.call_method1(py, "begin", (position,))?.extract(py)?;

@@ -23,6 +23,7 @@ import gc
 import logging
 import mmap
 import os
+import re
 import signal
 import time
 import traceback
@@ -61,6 +62,7 @@ class CopyOutcome(msgspec.Struct, kw_only=True):
         unwritable: Reason why the snapshot cannot be written; empty if it can.
         error: Any other reason why a part is missing; empty if nothing is.
         cpu_s: CPU time for encoding.
+        memory_share: Most memory that the copy has not shared with its process, as a share of that one's; 0 if unknown.
         result: What other work has found, as JSON; empty for none.
     """
 
@@ -72,6 +74,7 @@ class CopyOutcome(msgspec.Struct, kw_only=True):
     unwritable: str = ""
     error: str = ""
     cpu_s: float = 0.0
+    memory_share: float = 0.0
     result: str = ""
 
     @property
@@ -124,13 +127,18 @@ class _Copy:
 
 
 class ProcessCopies:
-    """Copies of this process. `begin` and `end` are called by the engine."""
+    """Copies of this process. `wants`, `begin` and `end` are called by the engine.
 
-    def __init__(self) -> None:
+    Args:
+        wants: Says whether to compute the regular digest that begins a period of so many seconds.
+    """
+
+    def __init__(self, wants: Callable[[int], bool] = lambda _: True) -> None:
+        self.wants = wants
         self._running: list[_Copy] = []
         self._writer: int | None = None
         """The pipe, in a copy."""
-        self._position = 0
+        self._position = self._forked_bytes = 0
         self._began_s = 0.0
         self._quick_bytes: int | None = None
         """Size of the process with the last state that was encoded; None unless that was quick."""
@@ -212,7 +220,7 @@ class ProcessCopies:
             outcomes += found
         return outcomes
 
-    def works_up_to(self, position: int) -> bool:
+    def works_up_to(self, position: float) -> bool:
         """Return whether a copy of the state at this position, or at an earlier one, is still running."""
         return any(copy.position <= position for copy in self._running)
 
@@ -252,12 +260,13 @@ class ProcessCopies:
             os.nice(NICENESS)
         except BaseException:  # noqa: BLE001  # a copy must not continue as a replica
             os._exit(1)
-        self._position, self._began_s = position, time.thread_time()
+        self._position, self._began_s, self._forked_bytes = position, time.thread_time(), _resident_bytes()
         return "copy"
 
     def _finish(self, outcome: CopyOutcome) -> None:
         """Send the last outcome of a copy, and end it."""
         try:
+            outcome.memory_share = _unshared_bytes() / max(1, self._forked_bytes)
             self.tell(outcome)
             os._exit(0)
         finally:
@@ -269,6 +278,16 @@ def _resident_bytes() -> int:
     try:
         return int(Path("/proc/self/statm").read_bytes().split()[1]) * mmap.PAGESIZE
     except OSError:
+        return 0
+
+
+def _unshared_bytes() -> int:
+    """Return the pages that only this copy has, and what it has freed since its peak; 0 if that is unknown."""
+    try:
+        text = Path("/proc/self/smaps_rollup").read_bytes() + Path("/proc/self/status").read_bytes()
+        kib = {name: int(size) for name, size in re.findall(rb"^(\w+):\s+(\d+) kB", text, re.MULTILINE)}
+        return (kib[b"Private_Dirty"] + kib[b"VmHWM"] - kib[b"VmRSS"]) << 10
+    except (OSError, KeyError):
         return 0
 
 

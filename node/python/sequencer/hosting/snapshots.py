@@ -22,7 +22,7 @@ import logging
 import os
 import struct
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from types import TracebackType
 from typing import NamedTuple, Self
@@ -147,21 +147,24 @@ class SnapshotDirectory:
     ) -> None:
         self._let_go()
 
-    def save(self, head: SnapshotHead, kernel: bytes) -> int:
-        """Write a snapshot, delete those that are no longer needed, and return its size in bytes.
+    def save(self, head: SnapshotHead, kernel: bytes | Sequence[bytes | memoryview]) -> int:
+        """Write a snapshot, whole or in pieces, delete those that are no longer needed, and return its size in bytes.
 
         Raises:
             StorageError: The snapshot cannot be written; earlier ones are unchanged.
         """
         encoded = msgspec.msgpack.encode(head)
-        crc = zlib.crc32(kernel, zlib.crc32(encoded, zlib.crc32(struct.pack("<I", len(encoded)))))
-        data = b"".join((_HEAD.pack(_MAGIC, crc, len(encoded)), encoded, kernel))
+        crc = zlib.crc32(struct.pack("<I", len(encoded)))
+        body = (encoded, kernel) if isinstance(kernel, bytes) else (encoded, *kernel)
+        for piece in body:
+            crc = zlib.crc32(piece, crc)
+        pieces = (_HEAD.pack(_MAGIC, crc, len(encoded)), *body)
         # The snapshot at a marker may be written while another one is not finished.
         temporary = self.path / f"{_TEMPORARY}-{head.position}"
         path = self._path(head.position, "" if head.digest is None else _MARKED)
         try:
             with temporary.open("wb") as file:
-                file.write(data)
+                file.writelines(pieces)
                 file.flush()
                 os.fsync(file.fileno())
             temporary.replace(path)
@@ -181,7 +184,7 @@ class SnapshotDirectory:
                 temporary.unlink()
             text = f"The snapshot at {head.position} cannot be written to {path}: {error.strerror}."
             raise StorageError(text) from error
-        return len(data)
+        return sum(map(len, pieces))
 
     @property
     def temporary(self) -> Path:
@@ -331,18 +334,21 @@ def read_snapshot(path: Path) -> Snapshot:
         CorruptionError: The file is damaged.
         OSError: The file cannot be read.
     """
-    data = path.read_bytes()
-    if len(data) < _HEAD.size or not data.startswith(_MAGIC):
-        raise CorruptionError(f"{path} is not a snapshot that this release can read.", position=Position(0))
-    _, crc, head_bytes = _HEAD.unpack_from(data)
-    if zlib.crc32(memoryview(data)[12:]) != crc:
+    # A buffered file would copy the state once more.
+    with path.open("rb", buffering=0) as file:
+        start = file.read(_HEAD.size)
+        if len(start) < _HEAD.size or not start.startswith(_MAGIC):
+            raise CorruptionError(
+                f"{path} is not a snapshot that this release can read.", position=Position(0)
+            )
+        _, crc, head_bytes = _HEAD.unpack(start)
+        encoded, kernel = file.read(min(head_bytes, os.fstat(file.fileno()).st_size)), file.readall()
+    if zlib.crc32(kernel, zlib.crc32(start[12:] + encoded)) != crc:
         raise CorruptionError(f"{path} is damaged: its checksum does not match.", position=Position(0))
-    kernel_at = _HEAD.size + head_bytes
     try:
-        head = msgspec.msgpack.decode(data[_HEAD.size : kernel_at], type=SnapshotHead)
+        return Snapshot(path, msgspec.msgpack.decode(encoded, type=SnapshotHead), kernel)
     except msgspec.DecodeError as error:
         raise CorruptionError(f"{path} is damaged: {error}.", position=Position(0)) from error
-    return Snapshot(path, head, data[kernel_at:])
 
 
 def read_head(path: Path) -> SnapshotHead | None:

@@ -29,6 +29,9 @@ def judge_state(window: Window) -> PerformanceVerdict | None:
     text = f"The memory of {window.now.name} has reached {size}, and grows by {growth_text(growth.per_s)}"
     if left_s <= growth.forecast_s:
         text += f", so it will reach its limit of {size_text(last.memory_limit_bytes)} in about {span_text(left_s)}"
+        if last.copy_share:
+            peak = size_text(round(last.memory_bytes * (1 + last.copy_share)))
+            text += f", in a snapshot or digest, which needs {peak} now"
     first = next(one for one in arrivals if one.at_s >= arrivals[-1].at_s - growth.span_s - 1e-3).sample
     gains = {name: count - first.entries.get(name, 0) for name, count in last.entries.items()}
     advice = "Remove the entries that the service no longer needs, or give its replicas more memory."
@@ -47,10 +50,12 @@ def judge_state(window: Window) -> PerformanceVerdict | None:
 
 def _find(arrivals: list[Arrival]) -> tuple[float, Growth, list[Arrival]] | None:
     last = arrivals[-1].sample
+    # The limit is for the replica and its copy together.
+    usable_bytes = last.memory_limit_bytes / (1 + last.copy_share) or math.inf
     for growth in find_growth(
         [(one.at_s, one.sample.memory_bytes) for one in arrivals], span_s_min=_SPAN_S_MIN
     ):
-        room = max(0, last.memory_limit_bytes - last.memory_bytes) if last.memory_limit_bytes else math.inf
+        room = max(0, usable_bytes - last.memory_bytes)
         is_large = growth.per_s * growth.span_s >= max(_LARGE_BYTES, last.memory_bytes / 3)
         if is_large or room / growth.per_s <= growth.forecast_s:
             return room / growth.per_s, growth, arrivals

@@ -227,6 +227,9 @@ class Host(ReplicaView):
         self.begin()
         while not is_stopping():
             self.turn()
+        # The last snapshot may take seconds, in which queries must go to the other replicas.
+        self._native.close_queries()
+        self._native.poll(0.0)
         if self.kernel.stopped is None:
             _LOG.info("saving the state before the stop")
             self.save()
@@ -326,6 +329,7 @@ class Host(ReplicaView):
                 now_s,
                 has_read_all=reader.has_read_all and (is_permitted or mode is not Mode.CHECKING),
                 may_stay=self._recovery.may_stay or self._past.is_waiting,
+                may_digest=self.snapshots.may_digest,
             )
         elif reader.has_read_all and mode is not Mode.WAITING:
             self._reports.stand_by(self.epoch, self.position)
@@ -349,7 +353,7 @@ class Host(ReplicaView):
         self._report(mode, now_s)
         if reader.is_confirmed:
             self.queries.turn(now_s, mode)
-        self.snapshots.turn(reported_at=self.requests.reported_at)
+        self.snapshots.turn(reported_at=self.requests.reported_at, is_ready=self._reports.ready_epoch > 0)
         if self.snapshots.unreported:
             self._report_markers()
         if (

@@ -101,6 +101,7 @@ class Sampler:
             probes_s=self._probes_s,
             memory_bytes=self._process.memory_bytes(),
             memory_limit_bytes=self._process.memory_limit_bytes,
+            copy_share=round(min(self._replica.snapshots.copy_share, 1000), 2),
             history_end=end if position < (end := self._replica.history_end) else 0,
             entries=_largest(kernel) if isinstance(kernel, Kernel) else {},
         )

@@ -87,12 +87,12 @@ class ServiceSettings(msgspec.Struct, frozen=True, kw_only=True):
     progress_bytes: int = 16 * MIB
     """Amount of log between two progress reports with a digest; under light load, 30 s of log time.
 
-    A digest requires encoding the whole state and all pending outputs.
+    A digest requires encoding the whole state and all pending outputs. If that is slow, they lie further apart.
     """
     progress_idle_s: float = 1.0
     """Time without inputs after which progress is reported as well."""
     snapshot_bytes: int = 64 * MIB
-    """Amount of log between two snapshots."""
+    """Amount of log between two snapshots; more if they would take over 5 % of a core."""
     stores: tuple[str, ...] = ()
     """URLs of object stores that each receive the snapshots taken at markers; see `sequencer.object_store`."""
     store_bytes: int = 1024 * MIB

@@ -7,6 +7,8 @@ No failure leaves this module as an error: see `hosting.failed_saves`.
 """
 
 import logging
+import math
+from collections.abc import Sequence
 from concurrent.futures import Future
 from typing import Final, NamedTuple
 
@@ -18,12 +20,13 @@ from sequencer.hosting.failed_saves import SNAPSHOT, FailedSaves, reason_of
 from sequencer.hosting.process_copies import CopyOutcome, ProcessCopies
 from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
 from sequencer.service._native_kernel import NativeKernel
+from sequencer.service._work_budget import WorkBudget
 from sequencer.state_machine import Kernel, Progress
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
 MARKING_MAX: Final = 3
-"""Copies that work for markers at the same time. Each may need more than twice the memory of the state."""
+"""Copies that work for markers at the same time. Each may need about as much memory as the state."""
 
 
 class _CopyTask(NamedTuple):
@@ -31,6 +34,10 @@ class _CopyTask(NamedTuple):
 
     is_marker: bool
     has_snapshot: bool
+
+
+def _pieces_of(kernel: Kernel | NativeKernel) -> Sequence[bytes | memoryview]:
+    return kernel._snapshot_pieces() if isinstance(kernel, Kernel) else [kernel.snapshot()]
 
 
 class SnapshotWriter:
@@ -44,16 +51,25 @@ class SnapshotWriter:
         failed_at: Position of the last snapshot that could not be taken; 0 once a later one is saved.
     """
 
-    def __init__(self, directory: SnapshotDirectory, failures: FailedSaves, environment: Environment) -> None:
+    def __init__(
+        self,
+        directory: SnapshotDirectory,
+        failures: FailedSaves,
+        budget: WorkBudget,
+        environment: Environment,
+    ) -> None:
+        self._budget = budget
         self._failures = failures
         self._directory = directory
         self._forks = environment.forks
         self._executor = environment.executor("snapshots", 1)
         self._writing: tuple[Position, Future[int]] | None = None
-        self._copies = ProcessCopies()
+        self._copies = ProcessCopies(budget.wants_digest)
         self._tasks: dict[int, _CopyTask] = {}
         """Tasks of the running copies, by position."""
         self._can_copy = False
+        self._shares = {False: 0.0}
+        """`CopyOutcome.memory_share` of the last copies with and without a snapshot."""
         self.position = self.saved = Position(0)
         self.bytes = 0
         self.taken = 0
@@ -72,9 +88,19 @@ class SnapshotWriter:
         return self._writing is not None or any(task.has_snapshot for task in self._tasks.values())
 
     @property
+    def is_copying(self) -> bool:
+        """Whether a copy of the process is running, whose cost is not known yet."""
+        return self._copies.works_up_to(math.inf)
+
+    @property
     def marking(self) -> int:
         """Number of copies of the process that work for markers."""
         return sum(task.is_marker for task in self._tasks.values())
+
+    @property
+    def copy_share(self) -> float:
+        """Memory that a copy needs in addition, as a share of that of the process; 0 if it is unknown. Thread-safe."""
+        return max(self._shares.values())
 
     def computes_digest(self, upto: Position) -> bool:
         """Return whether a copy still computes a digest of this position or an earlier one."""
@@ -100,11 +126,11 @@ class SnapshotWriter:
             return
         try:
             with self._copies.measuring():
-                data = kernel.snapshot()
+                pieces = _pieces_of(kernel)
         except Exception as error:  # noqa: BLE001  # the application's own `snapshot` may raise anything
             self._note_failed(kernel.position, reason_of(error))
             return
-        self._writing = kernel.position, self._executor.submit(self._directory.save, head, data)
+        self._writing = kernel.position, self._executor.submit(self._directory.save, head, pieces)
         self.position = kernel.position
 
     def mark_in_copy(self, kernel: Kernel | NativeKernel, head: SnapshotHead | None) -> bool:
@@ -152,7 +178,7 @@ class SnapshotWriter:
                 self._copies.tell(msgspec.structs.replace(outcome, is_final=False))
             if head is not None:
                 marked = msgspec.structs.replace(head, digest=outcome.digest)
-                outcome.bytes = self._directory.save(marked, kernel.snapshot())
+                outcome.bytes = self._directory.save(marked, _pieces_of(kernel))
 
         if not self._copies.run(kernel.position, work):
             return False
@@ -168,6 +194,9 @@ class SnapshotWriter:
         if not outcome.is_final:
             return found
         self._tasks.pop(outcome.position, None)
+        has_snapshot = task is not None and task.has_snapshot
+        self._budget.note(outcome.cpu_s, has_snapshot=has_snapshot)
+        self._shares = self._shares | {has_snapshot: outcome.memory_share}
         if outcome.error:
             facts = {"position": outcome.position, "why": outcome.error}
             _LOG.error("a copy of the process has failed", extra={"facts": facts})

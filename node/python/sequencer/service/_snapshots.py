@@ -1,8 +1,9 @@
 """The snapshots of a replica: when it takes one, and which ones it stores.
 
-A replica takes a snapshot after a certain amount of log, at each marker in the log, and before it ends. It does so
-between two parts of the log, and repeats a failed one after a pause. `_snapshot_loader` chooses the snapshot from which
-it starts, `_snapshot_writer` encodes and writes them, and `_marker_uploads` passes those at markers on to the stores.
+A replica takes a snapshot after a certain amount of log if `_work_budget` allows it, at each marker in the log, and
+before it ends. It does so between two parts of the log, and repeats a failed one after a pause. `_snapshot_loader`
+chooses the snapshot from which it starts, `_snapshot_writer` encodes and writes them, and `_marker_uploads` passes
+those at markers on to the stores.
 
 Behind each switch, the active replicas request a marker. So the new state is compared, and stored.
 """
@@ -43,6 +44,7 @@ from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshot_loader import SnapshotLoader
 from sequencer.service._snapshot_writer import MARKING_MAX, SnapshotWriter
+from sequencer.service._work_budget import WorkBudget
 from sequencer.service.machine_loader import Machines, Previous
 from sequencer.state_machine import Kernel, Progress
 from sequencer.state_machine.exports import Continued
@@ -105,7 +107,8 @@ class ReplicaSnapshots:
             environment=environment,
         )
         self._loader = SnapshotLoader(settings, machines, previous, self._saved)
-        self._writer = SnapshotWriter(directory, self._saved.failures, environment)
+        self._budget = WorkBudget(environment.clock, replica=settings.replica, replicas=settings.replicas)
+        self._writer = SnapshotWriter(directory, self._saved.failures, self._budget, environment)
         self._markers = MarkerSchedule(0, directory.last_marker(), replica=settings.replica)
         self.chores = FileChores(environment)
         self._marker_age = MarkerAge(directory, self.chores)
@@ -114,7 +117,7 @@ class ReplicaSnapshots:
         self._began_at = Position(0)
         self._marked_epoch, self._secured_epoch = 0, directory.secured_epoch()
         """Newest epochs with a marker that this kernel has passed, and with a snapshot there that is safe."""
-        self._is_marker_demanded = self._has_failed = False
+        self._is_marker_demanded = self._has_failed = self._is_put_off = False
         self.directory = directory
         self.previous = previous
         self.unreported: deque[Progress] = deque(maxlen=_UNREPORTED_MAX)
@@ -173,6 +176,16 @@ class ReplicaSnapshots:
         return self._writer.marking > 0
 
     @property
+    def may_digest(self) -> bool:
+        """Whether the budget allows a digest after a silence. A snapshot that waits for it goes first."""
+        return self._budget.is_rested and not self._is_put_off and not self._writer.is_copying
+
+    @property
+    def copy_share(self) -> float:
+        """See `SnapshotWriter.copy_share`."""
+        return self._writer.copy_share
+
+    @property
     def stored(self) -> Mapping[str, Position]:
         """Position of the newest snapshot that this replica has found or written in each store, by URL."""
         return {} if self._storing is None else self._storing.uploads.positions
@@ -215,6 +228,10 @@ class ReplicaSnapshots:
         if upto is None and self.code.is_new and self._has_begun and self._kernel.stopped is not None:
             # Changed code must not start from a snapshot behind its stop, or the log before that stays unchecked.
             upto = self._kernel.stopped.position
+        if self._has_begun and isinstance(self._kernel, Kernel):
+            # Otherwise the replica needs the memory of two states. If the load fails, nothing is left to save.
+            self.is_paused = True
+            self._kernel._drop_state()
         loaded = self._loader.load(skips, upto=upto, is_doubtful=is_doubtful, base=base, is_agreed=is_agreed)
         # The leader, or the log before a restart, may have named the schemas of a later position.
         self.schemas.update(loaded.schemas | self.schemas)
@@ -381,12 +398,14 @@ class ReplicaSnapshots:
             self._writer.save(kernel, msgspec.structs.replace(head, digest=found.digest), may_copy=False)
         self._on_marked(found)
 
-    def turn(self, *, reported_at: Position) -> None:
+    def turn(self, *, reported_at: Position, is_ready: bool = False) -> None:
         """Process finished work, take a snapshot if one is due, and let the uploads work.
 
         Args:
             reported_at: Newest position whose digest entered the log by a report of this replica.
+            is_ready: Whether the replica has caught up once. From then on, its work has a budget.
         """
+        self._budget.is_routine = is_ready and not self.code.is_new
         kernel, writer = self._kernel, self._writer
         for found in writer.turn(kernel):
             self._on_marked(found)
@@ -398,7 +417,9 @@ class ReplicaSnapshots:
             is_due = kernel.position - max(writer.position, self._began_at) >= self._settings.snapshot_bytes
             # Only snapshots at markers reach the stores, and the failed ones may have been such.
             self._is_marker_demanded |= had_failed and self._storing is not None
-        if is_due and not writer.is_busy and (head := self._head()) is not None:
+        head = self._head() if is_due and not writer.is_busy else None
+        self._is_put_off = head is not None and not self._budget.allows_snapshot
+        if head is not None and not self._is_put_off:
             writer.save(kernel, head)
         if self._storing is not None:
             self._storing.turn(reported_at=reported_at, is_writing=writer.is_busy)

@@ -99,11 +99,13 @@ class StatusReports:
         *,
         has_read_all: bool,
         may_stay: bool,
+        may_digest: bool,
     ) -> None:
         """Tell the leader of registrations, progress or a divergence, for a replica with a state.
 
         Args:
             may_stay: Whether a difference does not end the replica now.
+            may_digest: Whether the digest after a silence may be computed now.
 
         Raises:
             DivergenceError: The replica must end.
@@ -120,6 +122,7 @@ class StatusReports:
             progress is None
             and self._idle_since_s is not None
             and has_read_all
+            and may_digest
             and now_s - self._idle_since_s >= self._settings.progress_idle_s
         ):
             progress, self._idle_since_s = kernel.progress(now=True), None

@@ -103,11 +103,10 @@ def run_until_signal(
     from sequencer.service.metrics import serve_metrics
 
     def on_start(host: Host) -> None:
-        # The snapshot is already restored.
-        collect_rarely()
         if metrics is not None:
             serve_metrics(host, metrics)
 
+    collect_rarely()
     with Stopping((signal.SIGTERM, signal.SIGINT), with_stdin=stop_with_stdin) as stopping:
         run_service(
             settings,

@@ -16,6 +16,7 @@ import msgspec
 from sequencer import _native
 from sequencer._interruptions import is_interruption
 from sequencer.state_machine import _guard
+from sequencer.state_machine._collector import collector_paused
 from sequencer.state_machine._context import Reject
 from sequencer.state_machine._errors import (
     DeterminismError,
@@ -279,7 +280,8 @@ class Applying(EngineView):
             )
         self._runner.watch()
         try:
-            hand_over(self._machines, machines, old=acting.version, new=after.version)
+            with collector_paused():
+                hand_over(self._machines, machines, old=acting.version, new=after.version)
         except MisuseError as error:
             which = (
                 f"from_version={acting.version}"

@@ -11,10 +11,12 @@ from typing import Self, TypeVar
 import msgspec
 
 from sequencer.errors import RejectedError
+from sequencer.state_machine._collector import collector_paused
 from sequencer.state_machine._errors import HandoverError
 from sequencer.state_machine._invariants import find_violations
 from sequencer.state_machine._loading import check_loadable, load_state
 from sequencer.state_machine._machine import StateMachine
+from sequencer.state_machine._pieces import Pieces, joined
 from sequencer.state_machine._snapshot import ExactBody, unpack
 from sequencer.state_machine._switching import Switching
 from sequencer.state_machine.inputs import (
@@ -191,7 +193,7 @@ class Kernel(Switching):
         return {
             f"{saved.name}.{name}": bytes(data)
             for saved in self._machines.save()
-            for name, data in msgspec.msgpack.decode(saved.state, type=dict[str, msgspec.Raw]).items()
+            for name, data in msgspec.msgpack.decode(joined(saved.state), type=dict[str, msgspec.Raw]).items()
         }
 
     def state_parts(self) -> dict[str, bytes]:
@@ -199,7 +201,7 @@ class Kernel(Switching):
         timers = {one.number: msgspec.structs.asdict(one) for one in self._machines.save_timers()[0]}
         parts = {}
         for saved in self._machines.save():
-            parts[saved.name] = bytes(saved.state)
+            parts[saved.name] = bytes(joined(saved.state))
             parts[f"ctx.random of {saved.name}"] = msgspec.msgpack.encode(str(saved.random))
         return parts | {"timers": msgspec.msgpack.encode(timers)}
 
@@ -287,6 +289,9 @@ class Kernel(Switching):
             MisuseError: A part of the state cannot be saved; the message names it.
             PoisonError: The kernel has stopped; as for `apply`.
         """
+        return b"".join(self._snapshot_pieces())
+
+    def _snapshot_pieces(self) -> Pieces:
         if self.stopped is not None:
             raise self.stopped
         check_loadable(self._machines)
@@ -294,6 +299,10 @@ class Kernel(Switching):
         return self._pack(
             running.keep(), running.message_versions, running.routes.messages, is_continued=self.is_observer
         )
+
+    def _drop_state(self) -> None:
+        """Free the state now, whoever still refers to this kernel. Only its outputs and numbers remain."""
+        self._machines.drop()
 
     @classmethod
     def restore(
@@ -382,6 +391,7 @@ class Kernel(Switching):
                 f"of {saved} lacks pending outputs of that epoch: use an older snapshot, or one of "
                 f"version {self.version}"
             )
-        load_state(self._machines, body, version=self.acting.version)
+        with collector_paused():
+            load_state(self._machines, body, version=self.acting.version)
         self._native.reload()
         self._start()

@@ -17,11 +17,12 @@ from sequencer.state_machine._attribute_names import is_own_attribute
 from sequencer.state_machine._changes import Change, CheckingForm, Kind, find_changes
 from sequencer.state_machine._errors import MisuseError, UnfitSnapshotError, UnkeptStateError
 from sequencer.state_machine._machine import StateMachine
+from sequencer.state_machine._pieces import Encoded
 from sequencer.state_machine._plain_form import encode_plain
 from sequencer.state_machine._round_trip import Fields, Items, shapes_in
 from sequencer.state_machine._running_machines import RunningMachines, timers_name
 from sequencer.state_machine._snapshot import ExactBody
-from sequencer.state_machine._state import Kept, StateCodec, split_attributes
+from sequencer.state_machine._state import Kept, StateCodec, is_same, split_attributes
 from sequencer.state_machine.versions import LogVersion
 
 _DECLARE = "If the code still sets this attribute, declare it in the class."
@@ -96,7 +97,7 @@ def _foreign(codec: StateCodec, names: Iterable[str]) -> list[str]:
     return [name for name in undeclared if not is_own_attribute(codec.cls, name, fields)]
 
 
-def _decode(codec: StateCodec, plain: bytes, exact: bytes) -> StateMachine:
+def _decode(codec: StateCodec, plain: Encoded, exact: Encoded) -> StateMachine:
     try:
         return codec.decode(plain, exact, is_whole=True)
     except (MisuseError, MemoryError):
@@ -114,16 +115,18 @@ def _machine_changes(codec: StateCodec, machine: StateMachine, saved: dict[str, 
             yield Change(path, Kind.LOST)
             continue
         find = _exact_changes if is_exact else _plain_changes
-        yield from (Change(path + one.path, one.kind) for one in find(codec, name, values[name], bytes(data)))
+        yield from (Change(path + one.path, one.kind) for one in find(codec, name, values[name], data))
     # Digests do not cover attributes in slots, and release 0.1.0 did not save them.
     covered = values.keys() if codec.has_hooks else vars(machine).keys()
     yield from (Change(codec.path(name), Kind.ADDED) for name in sorted(covered - saved.keys()))
 
 
-def _plain_changes(codec: StateCodec, name: str, found: object, data: bytes) -> Iterator[Change]:
-    if (again := codec.plain(name, found)) == data:
+def _plain_changes(
+    codec: StateCodec, name: str, found: object, data: bytes | msgspec.Raw
+) -> Iterator[Change]:
+    if is_same(again := codec.plain(name, found), data):
         return
-    yield from find_changes(data, again or encode_plain(found, has_sets=True))
+    yield from find_changes(bytes(data), again or encode_plain(found, has_sets=True))
     # The items of a `frozenset` that is a key have the order of their process.
     if again is None or not any(
         isinstance(one, Items) and one.cls is frozenset for one in shapes_in(codec.shape(name))
@@ -131,11 +134,13 @@ def _plain_changes(codec: StateCodec, name: str, found: object, data: bytes) -> 
         yield Change("", Kind.MOVED)
 
 
-def _exact_changes(codec: StateCodec, name: str, found: object, data: bytes) -> Iterator[Change]:
-    if codec.keep_one(name, found).data == data:
+def _exact_changes(
+    codec: StateCodec, name: str, found: object, data: bytes | msgspec.Raw
+) -> Iterator[Change]:
+    if is_same(codec.keep_one(name, found).data, data):
         return
     form = CheckingForm(codec.shape(name))
-    form.read(data, found)
+    form.read(bytes(data), found)
     yield from sorted(form.changes.values(), key=lambda change: not change.kind.loses)
     if codec.plain(name, found) is None:
         # The digest covers the exact form then, with the modules of its classes.

@@ -1,8 +1,8 @@
 """Checks whether a snapshot restores a value of a declared type unchanged.
 
 `msgspec` decodes by the declared type: an int in a `float` field becomes a float, a tuple in a `list` becomes a list,
-and a `defaultdict` becomes a dict. So values are compared with the type before they are encoded. All values of one type
-are compared together, because most of that runs in C and takes less time than encoding them.
+and a `defaultdict` becomes a dict. So values are compared with the type before they are encoded. Native code walks
+through containers and structs. It leaves all other values to this module, which compares those of one type together.
 
 The check also finds mutable objects with more than one reference; see rule 1 of `_state`.
 """
@@ -16,13 +16,13 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from functools import cached_property
-from itertools import chain
-from operator import attrgetter, itemgetter
-from typing import Annotated, Any, Literal, TypeVar, Union, get_args, get_origin
+from operator import attrgetter
+from typing import Annotated, Any, Literal, NamedTuple, TypeVar, Union, get_args, get_origin
 from uuid import UUID
 
 import msgspec
 
+from sequencer._native import TypeWalk
 from sequencer.state_machine.expiring import ExpiringMap
 from sequencer.state_machine.messages import is_message, schema_of
 
@@ -37,7 +37,7 @@ class SharedError(Exception):
 
 
 class Reached:
-    """Mutable objects found so far, by identity."""
+    """Mutable objects found so far, by identity. Those that cannot have a second reference may be missing."""
 
     def __init__(self) -> None:
         self.ids: set[int] = set()
@@ -60,6 +60,36 @@ class Reached:
             self.ids.add(id(found))
 
 
+class _Plan(NamedTuple):
+    """Description of a type for `TypeWalk`."""
+
+    kind: str
+    classes: Sequence[type] = ()
+    is_mutable: bool = False
+    inner: Sequence["_Plan"] = ()
+    names: Sequence[str] = ()
+
+
+class _Planner:
+    """Describes a type and its inner types. `left` are those whose values the walk returns instead of checking them."""
+
+    def __init__(self) -> None:
+        self.left: list[Shape] = []
+        self._seen: set[Shape] = set()
+
+    def plan(self, shape: "Shape") -> _Plan:
+        # A class may contain itself, so each one is described once.
+        is_repeated = isinstance(shape, Fields) and shape in self._seen
+        self._seen.add(shape)
+        if not is_repeated and (plan := shape.plan(self.plan)) is not None:
+            return plan
+        self.left.append(shape)
+        return _Plan("left")
+
+
+_PlanOf = Callable[["Shape"], _Plan]
+
+
 class Shape:
     """Declared type.
 
@@ -79,7 +109,20 @@ class Shape:
         Raises:
             SharedError: A mutable object has more than one reference.
         """
-        raise NotImplementedError
+        walk, shapes = self._walk
+        if (found := walk.run(items)) is None:
+            return False
+        reached.add(found[0])
+        return all(shape.fits(left, reached) for shape, left in zip(shapes, found[1], strict=True) if left)
+
+    def plan(self, of: _PlanOf) -> _Plan | None:
+        """Describe the type for the native walk; None if its own `fits` checks the values."""
+        return None
+
+    @cached_property
+    def _walk(self) -> tuple[TypeWalk, list["Shape"]]:
+        planner = _Planner()
+        return TypeWalk(planner.plan(self)), planner.left
 
     def inner(self) -> Iterable["Shape"]:
         """Return the types that this type consists of."""
@@ -93,11 +136,8 @@ class Leaf(Shape):
         self.accepted = frozenset(accepted)
         self.classes = tuple(cls for cls in accepted if cls not in _LEAVES)
 
-    def fits(self, items: Sequence[Any], reached: Reached) -> bool:
-        found = set(map(type, items))
-        if bytearray in found:
-            reached.add([item for item in items if type(item) is bytearray])
-        return found <= self.accepted
+    def plan(self, of: _PlanOf) -> _Plan:
+        return _Plan("leaf", tuple(self.accepted))
 
 
 class Choice(Shape):
@@ -130,14 +170,8 @@ class Items(Shape):
         self.cls = cls
         self.item = item
 
-    def fits(self, items: Sequence[Any], reached: Reached) -> bool:
-        if set(map(type, items)) - {self.cls}:
-            return False
-        if self.cls not in (tuple, frozenset):
-            reached.add(items)
-        if self.cls is deque and set(map(attrgetter("maxlen"), items)) - {None}:
-            return False
-        return not items or self.item.fits(list(chain.from_iterable(items)), reached)
+    def plan(self, of: _PlanOf) -> _Plan:
+        return _Plan("items", [self.cls], self.cls not in (tuple, frozenset), [of(self.item)])
 
     def inner(self) -> Iterable[Shape]:
         return (self.item,)
@@ -149,12 +183,8 @@ class Tuple(Shape):
     def __init__(self, items: Sequence[Shape]) -> None:
         self.items = items
 
-    def fits(self, items: Sequence[Any], reached: Reached) -> bool:
-        if set(map(type, items)) - {tuple} or set(map(len, items)) - {len(self.items)}:
-            return False
-        return not items or all(
-            shape.fits(list(map(itemgetter(place), items)), reached) for place, shape in enumerate(self.items)
-        )
+    def plan(self, of: _PlanOf) -> _Plan:
+        return _Plan("places", [tuple], inner=list(map(of, self.items)))
 
     def inner(self) -> Iterable[Shape]:
         return self.items
@@ -167,14 +197,8 @@ class Dict(Shape):
         self.key = key
         self.value = value
 
-    def fits(self, items: Sequence[Any], reached: Reached) -> bool:
-        if set(map(type, items)) - {dict}:
-            return False
-        reached.add(items)
-        if not any(items):
-            return True
-        values = list(chain.from_iterable(map(dict.values, items)))
-        return self.key.fits(list(chain.from_iterable(items)), reached) and self.value.fits(values, reached)
+    def plan(self, of: _PlanOf) -> _Plan:
+        return _Plan("dict", [dict], is_mutable=True, inner=[of(self.key), of(self.value)])
 
     def inner(self) -> Iterable[Shape]:
         return self.key, self.value
@@ -199,14 +223,24 @@ class Fields(Shape):
         """Types of the fields, by name."""
         return self._shapes()
 
+    def plan(self, of: _PlanOf) -> _Plan | None:
+        if self._has_dict:
+            return None
+        kind = "places" if issubclass(self.cls, tuple) else "slots"
+        return _Plan(
+            kind, [self.cls], self._can_change, list(map(of, self.fields.values())), list(self.fields)
+        )
+
     def fits(self, items: Sequence[Any], reached: Reached) -> bool:
+        if not self._has_dict:
+            return super().fits(items, reached)
         if set(map(type, items)) - {self.cls}:
             return False
         if self._can_change:
             reached.add(items)
         if not items:
             return True
-        if self._has_dict and any(extra_names(item, self.fields) for item in items):
+        if any(extra_names(item, self.fields) for item in items):
             return False
         return all(
             shape.fits(list(map(attrgetter(name), items)), reached) for name, shape in self.fields.items()
@@ -252,6 +286,12 @@ class Either(Shape):
             and all(isinstance(member, Fields | Leaf | Choice | Clock) for member in members)
         )
         self.schemas = {cls: schema_of(cls, "").schema_id for cls in classes} if is_by_schema else {}
+
+    def plan(self, of: _PlanOf) -> _Plan | None:
+        leaves = [one for one in self.members if isinstance(one, Leaf)]
+        if len(leaves) < len(self.members):
+            return None
+        return _Plan("leaf", [cls for one in leaves for cls in one.accepted])
 
     def fits(self, items: Sequence[Any], reached: Reached) -> bool:
         by_type: dict[type, list[Any]] = {}

@@ -5,30 +5,28 @@ sequenced queries, older versions of messages, saving and restoring the state ar
 digests.
 """
 
-import hashlib
 import logging
 from collections.abc import Callable
 from typing import TypeAlias
 
 import msgspec
-from msgspec.msgpack import Encoder
 
 from sequencer._interruptions import is_interruption
 from sequencer.state_machine import _guard
 from sequencer.state_machine._context import Reject
 from sequencer.state_machine._errors import HandlerTimeout, OutputRefused
+from sequencer.state_machine._pieces import Array, pieces_of
 from sequencer.state_machine._query_rollback import Undoing
 from sequencer.state_machine._routes import Call, Decode, Method, Route
 from sequencer.state_machine._running_context import RunningContext
 from sequencer.state_machine._running_machines import RunningMachines
-from sequencer.state_machine._snapshot import KeptMachines
+from sequencer.state_machine._snapshot import KeptMachines, hash_of, machines_array
 from sequencer.state_machine.inputs import Record
 from sequencer.state_machine.messages import schema_of
 from sequencer.state_machine.query_failures import failure_record
 
 _FAILURES_LOGGED = 64
 _LOG = logging.getLogger(__name__)
-_ENCODER = Encoder()
 
 NativeRoute: TypeAlias = tuple[int, int, Decode, list[Call], list[Call]]
 """Schema id, version, decoder, validators and handlers."""
@@ -183,9 +181,8 @@ class Runner:
         """Compute the digest of state, timers, random numbers, the current epoch and pending outputs."""
         machines = self._machines
         timers, next_timer = machines.save_timers()
-        whole = (machines.save(), timers, next_timer, epoch, last_output, waiting)
-        digest = hashlib.blake2b(_ENCODER.encode(whole), digest_size=8).digest()
-        return int.from_bytes(digest, "little")
+        whole = Array((machines_array(machines.save()), timers, next_timer, epoch, last_output, waiting))
+        return int.from_bytes(hash_of(pieces_of(whole), 8), "little")
 
 
 def _native_routes(routes: dict[int, Route]) -> list[NativeRoute]:

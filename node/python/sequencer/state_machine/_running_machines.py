@@ -69,6 +69,12 @@ class RunningMachines:
             )
         self.routes = make_routes(machines, self.contexts, self.payloads)
 
+    def drop(self) -> None:
+        """Free the state. Whatever would encode it raises an error from now on, since no codec has a state machine."""
+        machines, self.machines = self.machines, []
+        for machine in machines:
+            vars(machine).clear()
+
     @property
     def started(self) -> tuple[str, ...]:
         """Names of the state machines that have a method marked with `@on_start`."""

@@ -17,13 +17,15 @@ snapshots are byte for byte as they write them.
 
 import hashlib
 import struct
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 import msgspec
-from msgspec.msgpack import Decoder, Encoder
+from msgspec.msgpack import Decoder
 
 from sequencer.errors import UnsupportedError
 from sequencer.state_machine._errors import DamagedSnapshotError
+from sequencer.state_machine._pieces import Array, Encoded, Piece, Pieces, pieces_of
 from sequencer.state_machine.inputs import Divergence, Record
 from sequencer.types import Position
 
@@ -40,7 +42,7 @@ class SavedMachine(msgspec.Struct, frozen=True, array_like=True):
     """Saved state machine."""
 
     name: str
-    state: bytes
+    state: Encoded
     random: int
 
 
@@ -48,7 +50,7 @@ class KeptMachines(NamedTuple):
     """Saved state machines, and for each the part of its state that is in the exact form; empty if there is none."""
 
     machines: list[SavedMachine]
-    exact: list[bytes]
+    exact: list[Encoded]
 
 
 class SavedTimer(msgspec.Struct, frozen=True, array_like=True):
@@ -96,7 +98,7 @@ class Body(msgspec.Struct, frozen=True, array_like=True):
 class ExactBody(Body, frozen=True, array_like=True):
     """Body with the fields that format 2 may lack."""
 
-    exact: list[bytes] = msgspec.field(default_factory=list)
+    exact: list[Encoded] = msgspec.field(default_factory=list)
     """Exact form of the state, one entry for each state machine."""
     versions: dict[str, dict[int, int]] = msgspec.field(default_factory=dict)
     """`RunningMachines.message_versions` of the code that has written the snapshot."""
@@ -106,11 +108,15 @@ class ExactBody(Body, frozen=True, array_like=True):
     """Schemas of the messages that the code has handlers for; empty in exports, and before the first strict epoch."""
 
 
-_ENCODER = Encoder()
 _DECODER = Decoder(ExactBody)
 
 
-def pack(body: ExactBody, *, is_continued: bool = False) -> bytes:
+def machines_array(machines: Sequence[SavedMachine]) -> Array:
+    """Return saved state machines in the form for `pieces_of`."""
+    return Array(Array(msgspec.structs.astuple(one)) for one in machines)
+
+
+def pack(body: ExactBody, *, is_continued: bool = False) -> Pieces:
     """Encode a snapshot.
 
     Args:
@@ -118,12 +124,13 @@ def pack(body: ExactBody, *, is_continued: bool = False) -> bytes:
     """
     layout = _FORMAT_CONTINUED if is_continued else _FORMAT_EXACT if any(body.exact) else _FORMAT
     epochs = [one if one.is_strict else msgspec.structs.astuple(one)[:-1] for one in body.epochs]
-    parts = msgspec.structs.astuple(msgspec.structs.replace(body, epochs=epochs))
+    large = {"machines": machines_array(body.machines), "exact": Array(body.exact)}
+    parts = msgspec.structs.astuple(msgspec.structs.replace(body, epochs=epochs, **large))
     omitted = (
         0 if body.handled else 1 if body.next_id else 2 if body.versions else 4 if layout == _FORMAT else 3
     )
-    data = _ENCODER.encode(parts[: len(parts) - omitted])
-    return _HEAD.pack(_MAGIC, layout, len(data), _digest(data)) + data
+    data = Pieces(pieces_of(Array(parts[: len(parts) - omitted])))
+    return Pieces([_HEAD.pack(_MAGIC, layout, data.size, hash_of(data, _DIGEST_BYTES)), *data])
 
 
 def unpack(snapshot: bytes | memoryview) -> tuple[ExactBody, bool]:
@@ -148,7 +155,7 @@ def unpack(snapshot: bytes | memoryview) -> tuple[ExactBody, bool]:
         )
     if len(data) != length:
         raise _damaged(f"it has {len(data)} bytes instead of {length}")
-    if layout not in _FORMATS or _digest(data) != digest:
+    if layout not in _FORMATS or hash_of([data], _DIGEST_BYTES) != digest:
         raise _damaged("its checksum does not match")
     try:
         return _DECODER.decode(data), layout == _FORMAT_CONTINUED
@@ -160,5 +167,9 @@ def _damaged(why: str) -> DamagedSnapshotError:
     return DamagedSnapshotError(f"the snapshot is damaged: {why}", position=Position(0))
 
 
-def _digest(data: bytes | memoryview) -> bytes:
-    return hashlib.blake2b(data, digest_size=_DIGEST_BYTES).digest()
+def hash_of(pieces: Iterable[Piece], size: int) -> bytes:
+    """Return the BLAKE2b hash of the joined pieces, with so many bytes."""
+    found = hashlib.blake2b(digest_size=size)
+    for piece in pieces:
+        found.update(piece)
+    return found.digest()

@@ -29,6 +29,7 @@ from sequencer.state_machine._exact_form import FREE, ExactForm
 from sequencer.state_machine._field_types import Found, find_in_type
 from sequencer.state_machine._float_repair import with_whole_numbers
 from sequencer.state_machine._machine import StateMachine
+from sequencer.state_machine._pieces import Encoded, Pieces, joined, map_of
 from sequencer.state_machine._plain_form import UNSAVABLE, UNWRITABLE, decoder_of, encode_plain, readable
 from sequencer.state_machine._round_trip import (
     ATOMS,
@@ -96,24 +97,24 @@ class StateCodec:
         """Record what `__init__` has assigned, before anything changes it."""
         self._initial = {} if self.has_hooks else {name: _emptied(it) for name, it in vars(machine).items()}
 
-    def encode(self, machine: StateMachine) -> bytes:
+    def encode(self, machine: StateMachine) -> Pieces:
         """Encode the state for a digest.
 
         Values that cannot be saved are left out: a snapshot reports them, and they must not stop the service before.
         """
-        encoded: dict[str, msgspec.Raw] = {}
+        encoded: dict[str, bytes] = {}
         for name, found in sorted(self._values(machine).items()):
             try:
                 self._check_is_declared(name, found)
-                encoded[name] = msgspec.Raw(self.plain(name, found) or self._exact(name, found))
+                encoded[name] = self.plain(name, found) or self._exact(name, found)
             except MisuseError:
                 # Invariant: digests contain this text, so it never changes.
-                encoded[name] = msgspec.Raw(_ENCODER.encode("cannot be kept"))
-        return _ENCODER.encode(encoded)
+                encoded[name] = _ENCODER.encode("cannot be kept")
+        return map_of(encoded)
 
     def keep(
         self, machine: StateMachine, reached: _Reached | None = None, *, omitted: Collection[str] = ()
-    ) -> tuple[bytes, bytes]:
+    ) -> tuple[Pieces, Pieces]:
         """Encode the state for a snapshot.
 
         Args:
@@ -179,8 +180,8 @@ class StateCodec:
 
     def decode(
         self,
-        plain: bytes,
-        exact: bytes = b"",
+        plain: Encoded,
+        exact: Encoded = b"",
         *,
         unread: dict[str, str] | None = None,
         is_whole: bool = False,
@@ -323,7 +324,9 @@ class StateCodec:
         if name not in self.types:
             return _ANYTHING.decode(data)
         found = self.plain_decoder(name).decode(data)
-        if name in self._with_floats and encode_plain(found, has_sets=name in self._with_sets) != bytes(data):
+        if name in self._with_floats and not is_same(
+            encode_plain(found, has_sets=name in self._with_sets), data
+        ):
             found = with_whole_numbers(found, _ANYTHING.decode(data))
         return found if self.has_hooks else restored(found, like)
 
@@ -381,24 +384,24 @@ class StateCodec:
             return self._fits(name, found, FREE)
         local = Reached()
         try:
-            is_same = self._fits(name, found, local)
-            is_known = is_same and reached.keys().isdisjoint(local.ids)
+            fits = self._fits(name, found, local)
+            is_known = fits and reached.keys().isdisjoint(local.ids)
         except SharedError:
-            is_same, is_known = self._fits(name, found, FREE), False
+            fits, is_known = self._fits(name, found, FREE), False
         if is_known:
             reached.update(dict.fromkeys(local.ids, self.path(name)))
         else:
             # This check is slower, but its error names both references.
             check_reached_once(found, self.path(name), reached)
-        return is_same
+        return fits
 
     def _fits(self, name: str, found: object, reached: Reached) -> bool:
         if self.has_hooks:
             return self._shapes[name].fits([found], reached)
         content = content_of(found, self._initial.get(name))
-        is_same = (content is not None or found is None) and self._shapes[name].fits([content], reached)
+        fits = (content is not None or found is None) and self._shapes[name].fits([content], reached)
         reached.replace(content, found)
-        return is_same
+        return fits
 
     def _is_accepted(self, name: str, data: bytes) -> bool:
         """Return whether classes that validate their fields accept the current state."""
@@ -420,20 +423,25 @@ SAVED = "snapshot()"
 """Name under which the result of a state machine's own `snapshot` is saved."""
 
 
-def join_attributes(kept: Mapping[str, Kept], deleted: Collection[str]) -> tuple[bytes, bytes]:
+def join_attributes(kept: Mapping[str, Kept], deleted: Collection[str]) -> tuple[Pieces, Pieces]:
     """Encode the attributes in the plain form, and those in the exact form; the latter are empty if there are none."""
-    plain = {name: msgspec.Raw(data) for name, (data, is_exact) in kept.items() if not is_exact}
-    exact = {name: msgspec.Raw(data) for name, (data, is_exact) in kept.items() if is_exact}
+    plain = {name: data for name, (data, is_exact) in kept.items() if not is_exact}
+    exact = {name: data for name, (data, is_exact) in kept.items() if is_exact}
     exact |= dict.fromkeys(deleted, _GONE)
-    return _ENCODER.encode(plain), _ENCODER.encode(exact) if exact else b""
+    return map_of(plain), map_of(exact) if exact else Pieces()
 
 
-def split_attributes(plain: bytes, exact: bytes) -> tuple[dict[str, Kept], list[str]]:
+def split_attributes(plain: Encoded, exact: Encoded) -> tuple[dict[str, Kept], list[str]]:
     """Return the arguments of `join_attributes`, without copying the attributes."""
-    kept = {name: Kept(data, is_exact=False) for name, data in _FIELDS.decode(plain).items()}
-    others = _FIELDS.decode(exact) if exact else {}
+    kept = {name: Kept(data, is_exact=False) for name, data in _FIELDS.decode(joined(plain)).items()}
+    others = _FIELDS.decode(joined(exact)) if exact else {}
     kept |= {name: Kept(data, is_exact=True) for name, data in others.items() if data != _GONE}
     return kept, [name for name, data in others.items() if data == _GONE]
+
+
+def is_same(one: bytes | msgspec.Raw | None, other: bytes | msgspec.Raw) -> bool:
+    """Compare two encoded attributes without copying them."""
+    return one is not None and msgspec.Raw(one) == msgspec.Raw(other)
 
 
 def is_empty(data: bytes | msgspec.Raw) -> bool:

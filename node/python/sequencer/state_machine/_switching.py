@@ -9,6 +9,7 @@ from sequencer.state_machine._apply import Applying
 from sequencer.state_machine._attributes import live_attributes
 from sequencer.state_machine._errors import HandoverError
 from sequencer.state_machine._machine import StateMachine
+from sequencer.state_machine._pieces import Pieces, joined
 from sequencer.state_machine._snapshot import ExactBody, KeptMachines, SavedEpoch, pack, unpack
 from sequencer.state_machine._transfer import (
     continue_state,
@@ -123,7 +124,7 @@ class Switching(Applying):
             started=running.started,
             schemas={schema_id: route.version for schema_id, route in running.routes.messages.items()},
             # Unlike a snapshot, an export does not depend on whether an observer has made it.
-            state=memoryview(self._pack(kept, {}, running.routes.messages, is_continued=False)),
+            state=memoryview(joined(self._pack(kept, {}, running.routes.messages, is_continued=False))),
             queries=sample_queries(self.answer, queries),
         )
         return write_export(export)
@@ -251,7 +252,7 @@ class Switching(Applying):
         handled: Collection[int],
         *,
         is_continued: bool,
-    ) -> bytes:
+    ) -> Pieces:
         """Encode a snapshot at `position` with these state machines; `ExactBody` describes the other arguments."""
         position, time_ns, mark, index, epochs, reported = self._native.place()
         timers, next_timer = self._machines.save_timers()

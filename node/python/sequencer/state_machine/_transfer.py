@@ -23,6 +23,7 @@ from sequencer.state_machine._attributes import (
     live_attributes,
     summarize,
 )
+from sequencer.state_machine._collector import collector_paused
 from sequencer.state_machine._conversion import Converted, MachineState, Migration, convert, lower
 from sequencer.state_machine._errors import HandoverError, MisuseError
 from sequencer.state_machine._machine import START, StateMachine
@@ -234,7 +235,8 @@ def converting(old: int, new: int, position: Position, *, has_guard: bool) -> It
     if has_guard:
         _guard.watch(lambda: None)
     try:
-        yield
+        with collector_paused():
+            yield
     except MisuseError as error:
         which = f"from_version={old}" if new > old else f"to_version={new}"
         advice = (

@@ -4,6 +4,7 @@ from collections import deque
 from typing import Final
 
 from sequencer.state_machine._kernel import Kernel
+from sequencer.state_machine.expiring import ExpiringMap
 from sequencer.state_machine.messages import schema_of
 
 _COLLECTIONS: Final = (dict, list, set, deque, bytearray)
@@ -32,7 +33,7 @@ def handler_names(kernel: Kernel) -> dict[tuple[bool, int], str]:
 
 
 def collection_sizes(kernel: Kernel) -> dict[str, int]:
-    """Return the number of entries in each attribute that is a built-in collection, as `Machine.attribute`."""
+    """Return the number of entries in each attribute that is a collection, as `Machine.attribute`."""
     sizes = {}
     for machine in kernel.machines:
         # A handler may add an attribute at any time, but not during the copy.
@@ -41,4 +42,6 @@ def collection_sizes(kernel: Kernel) -> dict[str, int]:
                 base := next((one for one in _COLLECTIONS if issubclass(type(value), one)), None)
             ) is not None:
                 sizes[f"{type(machine).__name__}.{name}"] = base.__len__(value)
+            elif type(value) is ExpiringMap:
+                sizes[f"{type(machine).__name__}.{name}"] = value.stored
     return sizes

@@ -12,8 +12,9 @@ use crate::frame_header::Head;
 use crate::program::Program;
 use crate::replica_state::{Progress, Purpose};
 
-/// Longest log time between two regular digests while there are inputs.
-const PERIOD_NS: u64 = 30_000_000_000;
+/// Log time between two regular digests while there are inputs, unless they take long.
+const PERIOD_S: u64 = 30;
+const PERIOD_NS: u64 = PERIOD_S * 1_000_000_000;
 
 /// Where a digest is computed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,6 +31,12 @@ pub enum Side {
 
 /// Copies the process in which an engine runs, so that replicas need not wait for digests.
 pub trait Copying: Send + Sync {
+    /// Returns whether a regular digest is computed. It begins a period of `period_s` seconds, the longest of 30, 60, 120, ... that begins there; 0 if it is
+    /// due by the size of the log. So replicas that want only the digests of long periods still meet all others.
+    fn wants(&mut self, _period_s: u64) -> bool {
+        true
+    }
+
     /// Called before the digest at a position is computed; copies the process if that is worth it.
     fn begin(&mut self, position: u64) -> Side;
 
@@ -168,6 +175,8 @@ impl<P: Program> Engine<P> {
             && self.is_registered()
             && self.history_end(head.at).is_none()
         {
+            let doublings = ((head.time_ns / PERIOD_NS) ^ (self.time_ns / PERIOD_NS)).ilog2();
+            self.period_s = self.period_s.max(PERIOD_S << doublings);
             self.mark = self.mark.min(head.at);
             self.alarm = self.alarm.min(head.at);
         }
@@ -175,7 +184,9 @@ impl<P: Program> Engine<P> {
 
     pub(super) fn take_mark(&mut self, at: u64) -> Result<(), P::Fault> {
         self.mark = self.mark_after(at);
+        let period_s = std::mem::take(&mut self.period_s);
         if self.computes()
+            && self.copying.as_mut().is_none_or(|copying| copying.wants(period_s))
             && let Some(taken) = self.measure_aside(at, Purpose::Regular)?
         {
             self.taken = Some(taken);
