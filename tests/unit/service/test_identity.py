@@ -91,3 +91,26 @@ import rates
 print(*rates.fees())
 """
     assert run(tmp_path, request, program, LIBRARY) == [b"1", b"2"]
+
+
+def test_a_handler_finds_no_module_that_was_written_after_the_start(tmp_path, request):
+    program = """
+import importlib, time
+from pathlib import Path
+from sequencer.service._identity import pin_late_imports
+from sequencer.service.program import ReplicaCode
+from sequencer.state_machine import Kernel
+machines = ReplicaCode.load(["own:Own"]).machines
+pin_late_imports(machines)
+began_ns, added = time.time_ns(), Path("added.py")
+while not added.exists() or added.stat().st_ctime_ns <= began_ns:
+    added.write_text("")
+importlib.invalidate_caches()
+for name in ("unchanged", "added"):
+    try:
+        Kernel(machines, service=1, version=1).with_engine(lambda _: importlib.import_module(name))
+        print("found")
+    except ModuleNotFoundError:
+        print("missing")
+"""
+    assert run(tmp_path, request, program, LIBRARY | {"src/unchanged.py": ""}) == [b"found", b"missing"]

@@ -247,7 +247,6 @@ def test_an_old_replica_ends_in_front_of_a_message_that_only_the_new_build_reads
         assert scene.ground.run(5.0, lambda: new.is_ready)
         scene.customer.pay("garbage", 1)
         scene.pay_newest(FIRST)
-        # The old replica declares its own messages again after 30 s.
         scene.ground.run(35.0)
         assert old.process.is_ready
         scene.customer.image = wide
@@ -302,19 +301,71 @@ def with_a_new_handler(scene):
     return old, new, is_admitted
 
 
-@pytest.mark.parametrize("pause_s", [0.5, 10.0, 45.0])
-def test_an_old_replica_that_restarts_during_a_rollout_passes_no_message_of_a_new_handler(pause_s):
+@pytest.mark.parametrize("pause_s", [0.5, 45.0])
+def test_an_old_replica_that_restarts_during_a_rollout_waits_while_a_new_handler_runs(pause_s):
     def story(scene):
         old, new, is_admitted = with_a_new_handler(scene)
-        old.process.stop()
-        scene.site.start(old)
-        assert scene.ground.run(5.0, lambda: old.process.is_ready)
-        scene.ground.run(pause_s)
-        assert not is_admitted()
-        old.process.stop()
+        declared_at = scene.admin.schemas.catalogue().position
+        for _ in range(2):
+            scene.ground.run(pause_s)
+            old.process.stop()
+            scene.site.start(old)
+            assert not scene.ground.run(5.0, lambda: old.process.is_ready)
+            assert "lacks the handler that the running replicas have" in " ".join(
+                scene.site.run("status").text.split()
+            )
+        assert scene.admin.schemas.catalogue().position == declared_at
+        assert is_admitted()
+        assert scene.ground.run(2.0, lambda: not old.process.is_running) and new.process.is_ready
         scene.site.units.remove(old)
+
+    play(story, checks_code=True)
+
+
+def test_the_declaration_of_a_new_build_stands_as_long_as_it_runs():
+    def story(scene):
+        with_a_new_handler(scene)
+        declared_at = scene.admin.schemas.catalogue().position
+        scene.ground.run(40.0)
+        scene.ground.restart_node()
+        scene.ground.run(40.0)
+        assert scene.admin.schemas.catalogue().position == declared_at
+
+    play(story, checks_code=True)
+
+
+def test_an_abandoned_build_that_returns_is_checked_and_gets_its_message_back():
+    def story(scene):
+        old, new, is_admitted = with_a_new_handler(scene)
+        first = scene.admin.service(AUDIT).builds()[0].build
+        new.process.stop()
         scene.ground.run(35.0)
-        assert is_admitted() and new.process.is_ready
+        assert not is_admitted() and scene.admin.service(AUDIT).builds()[-1].build == first
+        scene.site.start(new)
+        assert scene.ground.run(5.0, lambda: new.process.is_ready) and is_admitted()
+        assert scene.ground.run(2.0, lambda: not old.process.is_running)
+        scene.site.units.remove(old)
+
+    play(story, checks_code=True)
+
+
+def test_a_replica_ends_in_front_of_a_message_that_the_declared_build_passes():
+    def story(scene):
+        old, registering, is_admitted = with_a_new_handler(scene)
+        # Without the option, the loss of this handler does not withdraw its message.
+        registering.process.stop()
+        scene.site.units.remove(registering)
+        scene.site.install(new := Unit(AUDIT, 1, 18, registering.image, ["run", "MODULE:CLASS"]))
+        assert scene.ground.run(5.0, lambda: new.process.is_ready)
+        scene.ground.run(1.0)
+        old.process.stop()
+        old.is_trusted = True
+        scene.site.start(old)
+        scene.ground.run(2.0)
+        assert is_admitted()
+        assert scene.ground.run(2.0, lambda: "a newer build of service audit does not" in new.process.error)
+        assert old.process.is_ready
+        scene.site.units.remove(new)
 
     play(story, checks_code=True)
 
@@ -328,8 +379,11 @@ def test_after_an_abandoned_rollout_a_message_of_the_new_handler_is_refused_or_w
         assert is_admitted() == (pause_s < 30)
         scene.ground.run(1.0)
         if pause_s < 30:
-            scene.site.start(old)
-            assert scene.ground.run(5.0, lambda: "but a newer build of service audit" in old.process.error)
+            for _ in range(2):
+                scene.site.start(old)
+                assert scene.ground.run(
+                    5.0, lambda: "but a newer build of service audit" in old.process.error
+                )
             scene.site.start(new)
         scene.site.units.remove(old if pause_s < 30 else new)
         assert scene.is_ready(AUDIT, 5.0)

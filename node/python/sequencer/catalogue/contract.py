@@ -90,6 +90,30 @@ def conflicts(candidate: Part, catalogue: Catalogue) -> list[Conflict]:
     ]
 
 
+def lost_handlers(candidate: Part, catalogue: Catalogue) -> list[Conflict]:
+    """Return the messages that somebody may send, and for which only the declared code of a service has a method."""
+    read = {one.schema for one in candidate.current(READS)}
+    senders = {schema: CLIENTS for schema, owner in catalogue.owners.items() if owner.service is None}
+    for part in catalogue.parts:
+        senders = {one.schema: str(part) for one in _sent(part, catalogue)} | senders
+    lost = {
+        one.schema: one for one in deployed_as(candidate, catalogue).current(READS) if one.schema not in read
+    }
+    return [
+        Conflict(
+            schema=schema,
+            message=one.form.name,
+            version=one.version,
+            sender=senders[schema],
+            reader=str(candidate),
+            other=senders[schema],
+            reason="it lacks the handler that the running replicas have",
+        )
+        for schema, one in lost.items()
+        if schema in senders
+    ]
+
+
 def is_unchanged(candidate: Part, catalogue: Catalogue) -> bool:
     """Return whether a candidate only reads and sends what its program does today, whatever the others become."""
     deployed = deployed_as(candidate, catalogue)

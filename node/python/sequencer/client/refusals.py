@@ -116,7 +116,12 @@ def refusal_error(why: "Why") -> SequencerError:
                 f"add {schema} to spec.clientSchemas of the service that handles it, or without Kubernetes, start "
                 f"that service with --client-schema {schema}"
             )
-            if facts.get("version") == 0 and facts.get("newest"):
+            if facts.get("newest") == 0:
+                text = (
+                    f"The code that has handled schema {schema} is gone, so nobody would answer this message"
+                )
+                hint = "start that code again, or send the message no more"
+            elif facts.get("version") == 0 and facts.get("newest"):
                 hint = f"pass the schema version of the payload: schema_version={facts['newest']}, or an older one"
             elif facts.get("newest"):
                 hint = (

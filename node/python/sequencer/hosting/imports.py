@@ -5,6 +5,7 @@ import contextlib
 import os
 import re
 import sys
+import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from importlib.util import find_spec, resolve_name
@@ -13,6 +14,7 @@ from types import CodeType, ModuleType
 from typing import Final, NamedTuple
 
 import sequencer
+from sequencer.state_machine._guard import is_watched
 
 _FOREIGN = {"site-packages", "dist-packages", "node_modules", "__pycache__"}
 
@@ -86,8 +88,12 @@ def imported_names(tree: ast.Module, name: str, file: Path) -> Iterator[str]:
 
 
 def pin_sources(files: Mapping[str, bytes]) -> None:
-    """Let the imports of this process run these contents, whatever the files hold by then."""
-    if files and _PINNED not in sys.meta_path:
+    """Let the imports of this process run these contents, whatever the files hold by then.
+
+    A handler finds no other file of the project that is written from now on.
+    """
+    _PINNED.since_ns = time.time_ns()
+    if _PINNED not in sys.meta_path:
         sys.meta_path.insert(sys.meta_path.index(PathFinder), _PINNED)
     _PINNED.files |= {os.path.abspath(file): source for file, source in files.items()}  # noqa: PTH100  # keeps links
 
@@ -97,15 +103,23 @@ class _PinnedFinder:
 
     def __init__(self) -> None:
         self.files: dict[str, bytes] = {}
+        self.since_ns = 0
 
     def find_spec(
         self, name: str, path: Sequence[str] | None, _target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        spec = PathFinder.find_spec(name, path)
-        if spec is None or spec.origin not in self.files:
+        spec = PathFinder.find_spec(name, path) if self.files or is_watched() else None
+        if spec is None or spec.origin is None:
             return None
-        spec.loader = _PinnedLoader(name, spec.origin)
-        return spec
+        if spec.origin in self.files:
+            spec.loader = _PinnedLoader(name, spec.origin)
+            return spec
+        file = Path(spec.origin)
+        if is_watched() and file.suffix == ".py" and is_own(file) and file.stat().st_ctime_ns > self.since_ns:
+            raise ModuleNotFoundError(
+                f"{file} was written after this replica had started; restart it", name=name
+            )
+        return None
 
 
 class _PinnedLoader(SourceFileLoader):

@@ -59,6 +59,10 @@ class BuildRecord:
             )
         return self._ruled == epoch
 
+    def renew(self) -> None:
+        """Name the build again, so that the one that has begun since then is checked if it returns."""
+        self._due_s = -math.inf
+
     def on_answer(self, tag: int, answer: bytes | None, now_s: float) -> None:
         """Process an answer; None if it was lost. A cluster that takes no such record stops no replica."""
         if tag != self._tag:

@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping
 from typing import Any, Final
 
 from sequencer import _native
-from sequencer.catalogue.contract import conflicts, is_unchanged, unread_outputs
+from sequencer.catalogue.contract import conflicts, is_unchanged, lost_handlers, unread_outputs
 from sequencer.catalogue.values import CATALOGUE_CLUSTER_VERSION, Catalogue, Part, read_pages
 from sequencer.client._facts import lookup_request
 from sequencer.service._record_sender import read_answer
@@ -38,8 +38,9 @@ class ContractChecks:
         declared: The service's declaration in its present epoch, and its position; None if there is none.
     """
 
-    def __init__(self, native: _native.Client, parts: Mapping[int, Part]) -> None:
-        self._native, self._parts = native, parts
+    def __init__(self, native: _native.Client, service: int, parts: Mapping[int, Part]) -> None:
+        self._native, self._service, self._parts = native, service, parts
+        self._active: int | None = None
         self.found: tuple[ContractCheck, ...] | None = () if parts else None
         self.trouble = ""
         self.declared: tuple[Part, int] | None = None
@@ -51,11 +52,11 @@ class ContractChecks:
         self._tag: int | None = None
         self._due_s = self._whole_s = -math.inf
 
-    def turn(self, now_s: float, *, checked: int | None) -> None:
-        """Keep the checks up to date. `checked` is the version that is active and needs none."""
-        versions = self._parts.keys() - {checked}
-        if versions != self._versions:
-            self._versions, self._head, self._due_s = versions, None, -math.inf
+    def turn(self, now_s: float, *, active: int | None, is_new: bool) -> None:
+        """Keep the checks up to date. The code of the `active` version needs one only while it is new."""
+        versions = self._parts.keys() - {None if is_new else active}
+        if (versions, active) != (self._versions, self._active):
+            self._versions, self._active, self._head, self._due_s = versions, active, None, -math.inf
             self.found = () if self._parts else None
         if versions and self._tag is None and now_s >= self._due_s:
             if now_s >= self._whole_s and any(one.conflicts for one in self.found or ()):
@@ -106,14 +107,18 @@ class ContractChecks:
                 self._ask(page["next"])
             else:
                 self._head = _head_of(self._pages[0])
-                self._check(read_pages(self._pages))
+                is_confirmed = self._service in self._head.get("confirmed", ())
+                self._check(read_pages(self._pages), is_confirmed=is_confirmed)
 
     def _ask(self, start: int) -> None:
-        self._tag = self._native.command(FrameKind.CLUSTER_VERSION, lookup_request("catalogue", str(start)))
+        self._tag = ask_catalogue(self._native, start)
 
-    def _check(self, catalogue: Catalogue) -> None:
+    def _check(self, catalogue: Catalogue, *, is_confirmed: bool) -> None:
         def check(version: int) -> ContractCheck:
             found = conflicts(self._parts[version], catalogue)
+            if is_confirmed and version == self._active:
+                # This code would answer beside replicas that handle more.
+                found += lost_handlers(self._parts[version], catalogue)
             return ContractCheck(
                 version=version,
                 catalogue_at=catalogue.position,
@@ -127,6 +132,11 @@ class ContractChecks:
         self.declared = next(((one, catalogue.declared_at[str(one)]) for one in current), None)
         self.found = tuple(map(check, sorted(self._versions)))
         self.unread = {one for part in self._parts.values() for one in unread_outputs(part, catalogue)}
+
+
+def ask_catalogue(native: _native.Client, start: int = _BEHIND_ALL_PARTS) -> int:
+    """Ask for a page of the catalogue, by default one without declarations; return the tag of the answer."""
+    return native.command(FrameKind.CLUSTER_VERSION, lookup_request("catalogue", str(start)))
 
 
 def _head_of(page: Mapping[str, Any]) -> dict[str, Any]:

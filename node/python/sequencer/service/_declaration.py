@@ -1,9 +1,8 @@
 """Sends the declaration of a service to the catalogue.
 
 Invariant: only a replica of the active version declares, and only when its epoch, its code or its known outputs have
-changed, or `_RECLAIM_S` after a replica with other messages has. That one may be gone by then, and the catalogue must
-describe the code that runs. The build that has begun last declares again at once, so its declaration stands
-while it runs.
+changed. While the declaration of another build is in force, it declares nothing, until the leader has known no replica
+of that build for `_ORPHANED_S`: the catalogue must describe the code that runs.
 """
 
 import logging
@@ -15,11 +14,11 @@ from sequencer import _native
 from sequencer._switch_records import Whereabouts
 from sequencer.catalogue.declaring import entries_of, service_part
 from sequencer.catalogue.values import Use, declaration_body, declaration_digest, read_declaration
-from sequencer.service._contract_checks import ContractChecks
+from sequencer.service._contract_checks import ContractChecks, ask_catalogue
 from sequencer.service._handler_check import HandlerCheck
+from sequencer.service._other_build import OtherBuild
 from sequencer.service._record_sender import busy_pause_s, read_answer
 from sequencer.service._settings import ServiceSettings
-from sequencer.service._wider_build import WiderBuild
 from sequencer.service.machine_loader import Machines, Previous, python_machines
 from sequencer.state_machine import Kernel
 from sequencer.types import FrameKind, Position
@@ -27,7 +26,8 @@ from sequencer.types import FrameKind, Position
 _LOG = logging.getLogger(__name__)
 _FINALIZED_S: Final = 10.0
 """Pause after the refusal of a cluster that is not finalized yet."""
-_RECLAIM_S: Final = 30.0
+_ORPHANED_S: Final = 30.0
+_LOOK_S: Final = 2.0
 _OF_OLD_LEADERS: Final = frozenset({"reserved_kind", "not_permitted", "malformed", "epoch_over"})
 
 
@@ -37,7 +37,7 @@ class Declaration:
     Attributes:
         parts, digests: Declarations of its code, and their digests, by version.
         contract: Whether its code could become active beside the other programs.
-        wider: Messages that only other builds of its version read.
+        other: Messages that the declared build reads differently.
     """
 
     def __init__(
@@ -46,12 +46,8 @@ class Declaration:
         settings: ServiceSettings,
         machines: Machines,
         previous: Previous,
-        build: int,
     ) -> None:
-        self._native, self._settings, self._build = native, settings, build
-        self._last_build: int | None = None
-        """The build that the log has named last, once this replica has read that."""
-        self._calm_s = -math.inf
+        self._native, self._settings = native, settings
         codes = {**previous, settings.version: python_machines(machines)}
         # Code in Rust has no classes. An empty declaration would claim that it handles and emits nothing.
         self.parts = {
@@ -62,12 +58,16 @@ class Declaration:
         self.digests = {version: declaration_digest(part) for version, part in self.parts.items()}
         self._sent: tuple[int, int, int] | None = None
         self._tag: int | None = None
-        self._again_s = self._reclaim_s = self._alone_s = math.inf
+        self._again_s = self._look_s = math.inf
+        self._orphaned_s = math.inf
+        """Time from which the declaration of another build counts as left behind; infinite while none is in force."""
+        self._look_tag: int | None = None
+        self._declared_at = 0
         self._repeats = 0
         self._is_refused = False
         self._check = HandlerCheck(settings, self.parts)
-        self.wider = WiderBuild(settings)
-        self.contract = ContractChecks(native, self.parts)
+        self.other = OtherBuild(settings)
+        self.contract = ContractChecks(native, settings.service, self.parts)
 
     def check(self, frames: bytes, at: Position, found: Whereabouts | None, now_s: float) -> None:
         """Compare the code with the declarations in a part of the log, before the kernel gets it.
@@ -75,25 +75,20 @@ class Declaration:
         Raises:
             ProblemError: The code lacks a handler, or cannot read a message that another build answers.
         """
-        if self._last_build is None and found is not None and found.builds:
-            self._last_build = found.builds[-1].build
         begin: int = at
         for start, _, name, fields in _native.find_records(frames, at=at, service=self._settings.service):
-            if name == "build" and fields["part"] == "service":
-                self._last_build = fields["build"]
-            elif name == "declared" and fields["part"] == "service":
+            if name == "declared" and fields["part"] == "service":
                 self._read(frames[begin - at : start - at], begin)
                 begin = start
-                if self._sent is not None:
-                    self._on_declared(fields, self._sent, now_s)
-                elif self._tag is None:
+                if self._tag is None:
                     self._check.note(fields, found)
+                self._on_declared(fields, start, now_s)
         self._read(frames[begin - at :], begin)
 
     def _read(self, frames: bytes, at: int) -> None:
         if self._tag is None:
             self._check.read(frames, at)
-        self.wider.read(frames, at)
+        self.other.read(frames, at)
 
     def meet_catalogue(self, version: int) -> bool:
         """Let changed code learn which handlers it lacks, since that declaration may lie in front of its snapshot.
@@ -103,41 +98,45 @@ class Declaration:
         """
         if self.contract.declared is None or version not in self.parts:
             return False
-        other, since = self.contract.declared
-        return self.wider.note_handlers(other, self.parts[version], since)
+        declared, since = self.contract.declared
+        return self.other.note_handlers(declared, self.parts[version], since)
 
-    def _on_declared(self, fields: Mapping[str, Any], sent: tuple[int, int, int], now_s: float) -> None:
-        epoch, version, _ = sent
-        if fields["digest"] == self.digests[version]:
-            # A replica of another build would reclaim the declaration in that time.
-            self._reclaim_s, self._alone_s = math.inf, now_s + 2 * _RECLAIM_S
+    def _on_declared(self, fields: Mapping[str, Any], at: int, now_s: float) -> None:
+        self.other.forget(before=at)
+        # A replica may read a part of the log again.
+        if self._sent is None or at <= self._declared_at:
             return
-        self._reclaim_s, self._alone_s = min(self._reclaim_s, now_s + _RECLAIM_S), math.inf
-        if fields["epoch"] == epoch:
-            self.wider.note(read_declaration(fields), self.parts[version])
-        else:
-            self.wider.forget()
+        (epoch, version, _), self._declared_at, self._orphaned_s = self._sent, at, math.inf
+        if fields["epoch"] == epoch and fields["digest"] != self.digests[version]:
+            self._orphaned_s, self._look_s = now_s + _ORPHANED_S, now_s + _LOOK_S
+            self.other.note(read_declaration(fields), self.parts[version], at)
+
+    def is_orphaned(self, now_s: float) -> bool:
+        """Return whether the declaration in force is that of a build which runs no more.
+
+        A replica that has paused asks the leader first.
+        """
+        return self._orphaned_s <= now_s < self._look_s and self._look_tag is None
 
     def turn(self, kernel: Kernel, now_s: float) -> None:
         """Declare, if there is news. The kernel must be that of the active version, whose epoch is open."""
-        if now_s >= self._alone_s:
-            self.wider.forget()
         emitted = kernel.emitted_schemas
         state = kernel.epoch, kernel.acting.version, len(emitted)
-        if self._reclaim_s < math.inf and self._last_build == self._build and now_s >= self._calm_s:
-            # Replicas of one build differ if their options do, so this must not repeat quickly.
-            self._reclaim_s, self._calm_s = now_s, now_s + _RECLAIM_S / 2
-        is_due = state != self._sent or now_s >= min(self._again_s, self._reclaim_s)
-        if not is_due or kernel.acting.version not in self.parts:
+        is_new_epoch = self._sent is None or state[:2] != self._sent[:2]
+        if is_new_epoch or self.is_orphaned(now_s):
+            self._sent, self._orphaned_s = None, math.inf
+        elif self._orphaned_s < math.inf:
+            if self._look_tag is None and now_s >= self._look_s:
+                self._look_tag = ask_catalogue(self._native)
+            return
+        if (state == self._sent and now_s < self._again_s) or kernel.acting.version not in self.parts:
             return
         self._repeats = self._repeats if state == self._sent else 0
         part = self.parts[kernel.acting.version]
         known = {(one.schema, one.version) for one in part.current(Use.EMITS | Use.REPLIES)}
         additions = [one for key in emitted.keys() - known for one in entries_of(emitted[key], Use.EMITS)]
         body = declaration_body(part, epoch=kernel.epoch, additions=additions)
-        if self._sent is None:
-            self._alone_s = now_s + 2 * _RECLAIM_S
-        self._sent, self._again_s, self._reclaim_s = state, math.inf, math.inf
+        self._sent, self._again_s = state, math.inf
         self._tag = self._native.command(FrameKind.CLUSTER_VERSION, body, source_id=self._settings.service)
 
     def on_leader(self) -> None:
@@ -148,6 +147,11 @@ class Declaration:
     def on_answer(self, tag: int, answer: bytes | None, now_s: float) -> None:
         """Process an answer; None if it was lost. No refusal stops the service."""
         self.contract.on_answer(tag, answer, now_s)
+        if tag == self._look_tag:
+            self._look_tag, self._look_s = None, now_s + _LOOK_S
+            confirmed = () if answer is None else read_answer(answer).get("confirmed", ())
+            if self._settings.service in confirmed:
+                self._orphaned_s = max(self._orphaned_s, now_s + _ORPHANED_S)
         if tag != self._tag:
             return
         reply = {"is_retryable": True} if answer is None else read_answer(answer)

@@ -140,7 +140,7 @@ class Host(ReplicaView):
         native = self._native = connect(settings) if connect else connect_replica(settings, environment)
         self.reads = handled_schemas(machines)
         self.records = RecordSender(native, settings)
-        self._declaration = Declaration(native, settings, machines, keeper.previous, keeper.build)
+        self._declaration = Declaration(native, settings, machines, keeper.previous)
         self.contract = self._declaration.contract
         archived = archived or ArchivedLog(
             [LogArchive(one, cluster=settings.cluster) for one in keeper.stores], silent_last
@@ -302,7 +302,7 @@ class Host(ReplicaView):
             self._canary_reads_always
             or self.switches.is_pending
             or kernel.reported
-            or self._declaration.wider
+            or self._declaration.other
         )
         return self._is_steady and not is_watched and kernel.awaited is None and not self.reader.unread
 
@@ -585,6 +585,8 @@ class Host(ReplicaView):
         kernel = self.kernel
         is_running = self.reader.has_read_all and self.mode is Mode.RUNNING and self.term > 0
         if is_running and kernel.is_registered and kernel.is_in_charge and kernel.awaited is None:
+            if self._declaration.is_orphaned(now_s):
+                self._build.renew()
             self._build.turn(kernel.epoch, self._follower.extent, now_s)
             if isinstance(kernel, Kernel):
                 self._declaration.turn(kernel, now_s)
@@ -596,7 +598,7 @@ class Host(ReplicaView):
         active = kernel.acting.version if isinstance(kernel, Kernel) and is_active else None
         is_new = self.snapshots.code.is_new
         if self.reader.has_read_all and self.term > 0:
-            self.contract.turn(now_s, checked=None if is_new else active)
+            self.contract.turn(now_s, active=active, is_new=is_new)
         if active is None or not is_new:
             return True
         if self._declaration.meet_catalogue(active):

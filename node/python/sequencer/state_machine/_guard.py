@@ -141,6 +141,11 @@ def watch(on_harmless: Callable[[], None] | None) -> None:
     _running[threading.get_ident()] = on_harmless
 
 
+def is_watched() -> bool:
+    """Return whether this thread runs a handler."""
+    return threading.get_ident() in _running
+
+
 def unwatch() -> None:
     """Allow all operations on this thread again."""
     _running.pop(threading.get_ident(), None)

@@ -27,8 +27,8 @@ impl Core {
     #[inline]
     pub(super) fn check_handlers(&self, schema: u16, version: u16) -> Result<(), Refusal> {
         match self.ledger.read_only_below(schema, version) {
-            Some(newest) if self.ledger.version() >= ClusterVersion::STRICT => {
-                Err(Refusal::UnknownSchema { schema, version, newest: (newest > 0).then_some(newest) })
+            newest @ Some(_) if self.ledger.version() >= ClusterVersion::STRICT => {
+                Err(Refusal::UnknownSchema { schema, version, newest })
             }
             _ => Ok(()),
         }

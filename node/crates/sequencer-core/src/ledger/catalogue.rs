@@ -282,6 +282,7 @@ impl Ledger {
             schemas: schemas.collect(),
             services: services.collect(),
             unknown: self.unknown_services().filter(|_| !only_inputs).collect(),
+            confirmed: Vec::new(),
             position: self.catalogue_position(),
             parts,
             next,
@@ -297,6 +298,8 @@ pub struct CataloguePage<'a> {
     services: Vec<(u32, &'a str)>,
     /// Services whose next messages no declaration describes.
     pub unknown: Vec<u32>,
+    /// Services with a working replica whose messages are the declared ones. The caller knows these.
+    pub confirmed: Vec<u32>,
     position: Position,
     parts: Vec<PartView<'a>>,
     next: Option<u64>,

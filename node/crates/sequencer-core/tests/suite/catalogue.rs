@@ -151,7 +151,7 @@ fn is_admitted(desk: &mut LeaderRequests) -> bool {
     let (session, epoch) = desk.open(&format!("at-{}", desk.node.stored.len()));
     let sent = Message { schema_id: 5, schema_version: 1, ..message(session, epoch, 1) };
     let ruling = desk.get(Request::Message(sent));
-    assert!(matches!(ruling, Ok(_) | Err(Refusal::UnknownSchema { newest: None, .. })), "{ruling:?}");
+    assert!(matches!(ruling, Ok(_) | Err(Refusal::UnknownSchema { newest: Some(0), .. })), "{ruling:?}");
     ruling.is_ok()
 }
 

@@ -40,10 +40,11 @@ pub(crate) fn answer(
         "catalogue" | "inputs" => {
             let from = key.parse().map_err(|_| Refusal::UnknownTopic)?;
             let mut page = core.ledger().catalogue_page(topic == "inputs", from);
-            if topic == "catalogue" {
-                page.unknown.extend(queries.mixed_services(core));
-                page.unknown.sort_unstable();
-                page.unknown.dedup();
+            for (service, is_declared) in queries.declaring(core).filter(|_| topic == "catalogue") {
+                let list = if is_declared { &mut page.confirmed } else { &mut page.unknown };
+                if let Err(at) = list.binary_search(&service) {
+                    list.insert(at, service);
+                }
             }
             json!(page)
         }

@@ -56,15 +56,15 @@ impl Queries {
         self.offers.iter().filter(|offer| offer.serve.service == id).map(describe).collect()
     }
 
-    /// Services with a working replica whose messages differ from those in the catalogue, because a rollout has not replaced it yet.
-    pub(crate) fn mixed_services(&self, core: &Core) -> impl Iterator<Item = u32> {
+    /// For each working replica that names its declaration: its service, and whether the catalogue has that declaration.
+    pub(crate) fn declaring(&self, core: &Core) -> impl Iterator<Item = (u32, bool)> {
         let ledger = core.ledger();
         self.offers.iter().filter_map(|offer| {
             let id = offer.serve.service;
             let report =
                 offer.report.as_ref().filter(|_| ledger.service(id).is_some_and(|it| offer.works(it)))?;
             let own = serde_json::from_slice::<Declaring>(&report.data).ok()?.declaration?;
-            (own != ledger.declaration_digest(id)?).then_some(id)
+            Some((id, own == ledger.declaration_digest(id)?))
         })
     }
 
