@@ -55,7 +55,7 @@ class Events:
         resource, node = Resource(self._exchange.namespace, KIND, "main"), image_named("sequencer-node")
         found = self._kubectl.get(KIND, "main", "--namespace", NAMESPACE)["spec"]["image"]
         resource.patch({"image": node.next_reference if found == node.reference else node.reference})
-        resource.wait_for("Ready", limit_s=READY_S)
+        self._await_ready(resource)
 
     def restart_members(self) -> None:
         """Restart all members of the cluster, one after another."""
@@ -79,13 +79,13 @@ class Events:
         found = self._kubectl.get("statemachineservice", GATEWAY, "--namespace", NAMESPACE)["spec"]
         kept = [one for one in found.get("env", ()) if one["name"] != "RELEASE"]
         resource.patch({"env": [*kept, {"name": "RELEASE", "value": str(time.time_ns())}]})
-        resource.wait_for("Ready", limit_s=READY_S)
+        self._await_ready(resource)
 
     def new_gateway_image(self) -> None:
         """Give the gateways an image with other code."""
         resource = Resource(self._exchange.namespace, "statemachineservice", GATEWAY)
         resource.patch({"image": self._images.pop()})
-        resource.wait_for("Ready", limit_s=READY_S)
+        self._await_ready(resource)
 
     def drain_active(self) -> None:
         """Drain the Kubernetes node of the active gateway."""
@@ -139,7 +139,16 @@ class Events:
     def _restart(self, kind: str, name: str) -> None:
         resource = Resource(self._exchange.namespace, kind, name)
         resource.patch({"restart": str(time.time_ns())})
-        resource.wait_for("Ready", limit_s=READY_S)
+        self._await_ready(resource)
+
+    def _await_ready(self, resource: Resource) -> None:
+        """Wait with one watch. A new `kubectl` several times a second would take a core from the pods."""
+        where = (resource.kind, resource.name, "--namespace", NAMESPACE)
+        generation = self._kubectl.get(*where)["metadata"]["generation"]
+        for fact in (f"{{.status.observedGeneration}}={generation}", "{.status.phase}=Ready"):
+            self._kubectl.run(
+                "wait", *where, f"--for=jsonpath={fact}", f"--timeout={READY_S}s", limit_s=2 * READY_S
+            )
 
     def _node_of(self, pod: str) -> str:
         found = self._kubectl.get("pod", pod, "--namespace", NAMESPACE)
