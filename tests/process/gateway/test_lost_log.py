@@ -35,6 +35,7 @@ def test_a_gateway_ends_when_its_log_is_replaced_and_then_skips_its_snapshot(tmp
                 shutil.rmtree(directory)
                 shutil.copytree(tmp_path / f"image-{node}", directory)
             cluster.start(*nodes)
+            cluster.leader()
             addresses = list(cluster.addresses.values())
             with Client(addresses, cluster=cluster.name) as client, client.open_session("other") as session:
                 session.publish(b"another history")

@@ -349,6 +349,28 @@ def test_an_abandoned_build_that_returns_is_checked_and_gets_its_message_back():
     play(story, checks_code=True)
 
 
+def test_a_returning_build_is_refused_for_a_message_that_the_old_code_has_passed():
+    def story(scene):
+        old, new, is_admitted = with_a_new_handler(scene)
+        new.process.stop()
+        # Without the option, the loss of this handler does not withdraw its message.
+        new.words = new.words[:2]
+        scene.site.start(new)
+        scene.ground.run(1.0)
+        new.process.stop()
+        scene.ground.run(35.0)
+        assert is_admitted()
+        scene.ground.run(0.1)
+        old.process.stop()
+        scene.site.start(new)
+        assert scene.ground.run(20.0, lambda: "which the code before it has passed" in new.process.error)
+        scene.site.units.remove(new)
+        scene.site.start(old)
+        assert scene.is_ready(AUDIT, 10.0)
+
+    play(story, checks_code=True)
+
+
 def test_a_replica_ends_in_front_of_a_message_that_the_declared_build_passes():
     def story(scene):
         old, registering, is_admitted = with_a_new_handler(scene)

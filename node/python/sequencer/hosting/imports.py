@@ -116,9 +116,11 @@ class _PinnedFinder:
             return spec
         file = Path(spec.origin)
         if is_watched() and file.suffix == ".py" and is_own(file) and file.stat().st_ctime_ns > self.since_ns:
-            raise ModuleNotFoundError(
-                f"{file} was written after this replica had started; restart it", name=name
+            text = (
+                f"{file} was written after this replica had started. Restore that file, and then restart the replica: "
+                "a restart with the new file may run it unchecked"
             )
+            raise ModuleNotFoundError(text, name=name)
         return None
 
 

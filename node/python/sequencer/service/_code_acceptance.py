@@ -8,7 +8,8 @@ behind those, so at the end of the log:
 3. If none runs, or the service has halted, it uses the newest digest in the log, or in the snapshot that the previous
    code has left. Nobody knows that position beforehand, so the kernel computes the log up to there once more.
 4. An unknown build that begins at a base in the middle of its epoch waits for as many live outputs as it has left out.
-5. The log names the build, and the replica answers from there on: see `_build_record`.
+5. Without a fresh digest, a message that only this code handles must lie in front of the newest one.
+6. The log names the build, and the replica answers from there on: see `_build_record`.
 
 Invariant: code is accepted only if it has computed all that the log has of its epoch, and has matched a fresh digest if
 a running replica gives one. Until then the replica is not ready, and a difference ends only this replica.
@@ -18,9 +19,12 @@ import logging
 import math
 from typing import Final
 
-from sequencer._native import decode_body
+from sequencer._bodies import NO_SERVICE
+from sequencer._native import decode_body, decode_inputs
+from sequencer.errors import FailedError
 from sequencer.hosting.service_frames import frames_of_service
 from sequencer.service._build_record import BuildRecord
+from sequencer.service._declaration import Declaration
 from sequencer.service._divergence import changed_code_error
 from sequencer.service._epoch_takeover import Restart
 from sequencer.service._follower import Follower
@@ -29,7 +33,16 @@ from sequencer.service._mode import Mode, Stage
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.state_machine import Diverged, Divergence, Kernel, Progress
-from sequencer.state_machine.inputs import CAUSE, EPOCH, KIND, PAYLOAD, SEQUENCE
+from sequencer.state_machine.inputs import (
+    AT,
+    CAUSE,
+    EPOCH,
+    KIND,
+    KINDS_OF_INPUT,
+    PAYLOAD,
+    SCHEMA_ID,
+    SEQUENCE,
+)
 from sequencer.state_machine.skips import skipped_position
 from sequencer.types import FrameKind, Position
 
@@ -58,8 +71,11 @@ class CodeAcceptance:
         snapshots: ReplicaSnapshots,
         requests: LeaderRequests,
         record: BuildRecord,
+        declaration: Declaration,
     ) -> None:
-        self._record = record
+        self._record, self._declaration = record, declaration
+        self._gained, self._gained_at = frozenset[int](), -1
+        """Schemas that only this code handles, once it looks for their messages; and the newest of those."""
         self._settings = settings
         self._follower = follower
         self._snapshots = snapshots
@@ -77,6 +93,13 @@ class CodeAcceptance:
 
     def read(self, frames: bytes, at: Position) -> None:
         """Note what other replicas have sent in a part of the log."""
+        if self._gained:
+            inputs, _ = decode_inputs(
+                frames, at=at, previous_term=0, kinds=KINDS_OF_INPUT, schemas=self._gained, service=NO_SERVICE
+            )
+            self._gained_at = max(
+                [self._gained_at, *(one[AT] for one in inputs if one[SCHEMA_ID] in self._gained)]
+            )
         for one in frames_of_service(frames, at, service=self._settings.service):
             if one[KIND] in (FrameKind.OUTPUT, FrameKind.PROGRESS):
                 self._has_run = self._is_heard = True
@@ -114,13 +137,38 @@ class CodeAcceptance:
             self._note_marker(now_s)
             if not self._has_matched() and (self._awaits_digest(now_s, term) or self._repeats_check()):
                 return
-            if self._lacks_outputs() or not self._is_named(now_s, term):
+            if self._looks_for_gained() or self._lacks_outputs() or not self._is_named(now_s, term):
                 return
             _LOG.info(
                 "the changed code has passed its check",
                 extra={"facts": {"outputs": follower.extent.compared}},
             )
         snapshots.code.accept()
+
+    def _looks_for_gained(self) -> bool:
+        """Read the log again for the messages that only this code handles, once; return False if that is not needed.
+
+        Raises:
+            FailedError: No digest shows whether such a message has changed the state.
+        """
+        follower, kernel = self._follower, self._follower.kernel
+        is_fresh = self._fresh_from is not None and any(
+            at > self._fresh_from for at in self._own.keys() & self._logged
+        )
+        if is_fresh or not isinstance(kernel, Kernel):
+            return False
+        if not self._gained and (gained := self._declaration.gained_handlers(kernel.acting.version)):
+            self._gained = gained
+            follower.restart(Restart(follower.extent.start))
+            return True
+        if self._gained_at >= max(self._logged, default=0):
+            self._snapshots.set_unchecked_aside()
+            raise FailedError(
+                f"The code of this replica ({self._settings.replica}) handles the message at {self._gained_at}, which "
+                "the code before it has passed, and no digest shows that this leaves the state as it was. It has sent "
+                "nothing. Start it beside a running replica of that code, or promote it as a higher version."
+            )
+        return False
 
     def _lacks_outputs(self) -> bool:
         """Without a running replica one output is enough, as for a trimmed log. A halted service gives none."""

@@ -101,6 +101,16 @@ class Declaration:
         declared, since = self.contract.declared
         return self.other.note_handlers(declared, self.parts[version], since)
 
+    def gained_handlers(self, version: int) -> frozenset[int]:
+        """Return the schemas that this code handles, and the declared build passes."""
+        if self.contract.declared is None or version not in self.parts:
+            return frozenset()
+        own, declared = (
+            frozenset(one.schema for one in part.current(Use.HANDLES))
+            for part in (self.parts[version], self.contract.declared[0])
+        )
+        return own - declared
+
     def _on_declared(self, fields: Mapping[str, Any], at: int, now_s: float) -> None:
         self.other.forget(before=at)
         # A replica may read a part of the log again.

@@ -166,7 +166,9 @@ class Host(ReplicaView):
             native, settings, self._follower, snapshots=keeper, reader=self.reader, requests=self.requests
         )
         self._build = BuildRecord(native, settings, keeper.build, self._declaration)
-        self._acceptance = CodeAcceptance(settings, self._follower, keeper, self.requests, self._build)
+        self._acceptance = CodeAcceptance(
+            settings, self._follower, keeper, self.requests, self._build, self._declaration
+        )
         self._past = UnreadablePast(self._follower, keeper, self.contract, self.records)
         self.gauged = self.kernel, self.kernel.gauge()
         self.sending = OutputSender(native, self.kernel, resend_s=settings.resend_s)
