@@ -134,12 +134,14 @@ impl Inner {
         };
         match self {
             Self::Nothing => Ok(true),
-            // SAFETY: the object is a list, and the index is below its size.
+            // SAFETY: the object is a list.
             Self::List(node) => all(0..unsafe { ffi::PyList_Size(object) }, |at| {
+                // SAFETY: the index is below its size.
                 fits(node, unsafe { ffi::PyList_GetItem(object, at) })
             }),
-            // SAFETY: the object is a tuple, and the index is below its size.
+            // SAFETY: the object is a tuple.
             Self::Tuple(node) => all(0..unsafe { ffi::PyTuple_Size(object) }, |at| {
+                // SAFETY: the index is below its size.
                 fits(node, unsafe { ffi::PyTuple_GetItem(object, at) })
             }),
             // SAFETY: as above.
