@@ -77,6 +77,7 @@ def test_a_slow_query_is_named_by_its_outermost_function_and_its_innermost_line(
         history_end=0,
         answering_machines=[Book],
         lag_bytes=0,
+        snapshots=SimpleNamespace(copy_share=0.0),
     )
     sampler = Sampler(replica, SimpleNamespace(version=1, replica=1))
 

@@ -166,9 +166,9 @@ def copies() -> Iterator[ProcessCopies]:
 
 def test_a_copy_reports_its_peak_of_memory_as_a_share_of_that_of_the_process(copies: ProcessCopies) -> None:
     resident = int(Path("/proc/self/statm").read_text().split()[1]) * mmap.PAGESIZE
-    assert copies.run(1, lambda _: None) and copies.run(2, lambda _: len(b"x" * resident))
+    assert copies.run(1, lambda _: None) and copies.run(2, lambda _: len(b"x" * (resident // 8)))
     idle, busy = (outcome.memory_share for outcome in copies.wait())
-    assert 0 < idle < 0.5 < 0.95 < busy
+    assert idle > 0 and 0.1 < busy - idle < 0.3
 
 
 def test_a_copy_holds_no_descriptor_of_the_replica(copies: ProcessCopies, tmp_path: Path) -> None:

@@ -102,8 +102,8 @@ from sequencer.service.program import ReplicaCode
 from sequencer.state_machine import Kernel
 machines = ReplicaCode.load(["own:Own"]).machines
 pin_late_imports(machines)
-began_ns, added = time.time_ns(), Path("added.py")
-while not added.exists() or added.stat().st_ctime_ns <= began_ns:
+began_s, added = time.time(), Path("added.py")
+while not added.exists() or added.stat().st_ctime <= began_s:
     added.write_text("")
 importlib.invalidate_caches()
 for name in ("unchanged", "added"):

@@ -23,6 +23,7 @@ from sequencer.monitoring import make_trace
 from sequencer.node.gateway_status import gateway_problems
 from sequencer.replay import ClusterLog
 from sequencer.service import Mode, echo, native
+from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.state_machine import Kernel, MisuseError, StateMachine, handles, message, on_timer
 from sequencer.state_machine._snapshot import pack, unpack
 from sequencer.state_machine.notices import Notice, TimerNotice, read_notice
@@ -377,7 +378,9 @@ def test_the_same_version_without_a_handler_does_not_start_with_an_empty_directo
 
 
 @pytest.mark.parametrize("is_used", [False, True])
-def test_a_handler_that_a_version_has_gained_is_needed_once_its_message_has_come(make_bank, is_used):
+def test_a_handler_that_a_version_has_gained_is_needed_once_its_message_has_come(
+    make_bank, monkeypatch, is_used
+):
     class WiderTill(Till, name="Till"):
         @handles(Receipt)
         def receipt(self, receipt, ctx):
@@ -393,8 +396,13 @@ def test_a_handler_that_a_version_has_gained_is_needed_once_its_message_has_come
     if is_used:
         bank.publish(msgspec.msgpack.encode(Receipt("")), 499)
     bank.kill(loses_disk=True)
+    begin, begun = ReplicaSnapshots.begin, []
+    monkeypatch.setattr(
+        ReplicaSnapshots, "begin", lambda *args, **named: begun.append(1) or begin(*args, **named)
+    )
     with pytest.raises(ProgramFailedError, match="lost that handler") if is_used else nullcontext():
         bank.start_version(Till, 1)
+    assert len(begun) < 20
 
 
 def test_a_trimmed_position_is_skipped_only_if_a_replica_has_halted_there(make_bank):

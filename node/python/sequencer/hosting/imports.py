@@ -5,7 +5,6 @@ import contextlib
 import os
 import re
 import sys
-import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from importlib.util import find_spec, resolve_name
@@ -14,6 +13,7 @@ from types import CodeType, ModuleType
 from typing import Final, NamedTuple
 
 import sequencer
+from sequencer.environment import SYSTEM
 from sequencer.state_machine._guard import is_watched
 
 _FOREIGN = {"site-packages", "dist-packages", "node_modules", "__pycache__"}
@@ -92,7 +92,7 @@ def pin_sources(files: Mapping[str, bytes]) -> None:
 
     A handler finds no other file of the project that is written from now on.
     """
-    _PINNED.since_ns = time.time_ns()
+    _PINNED.since_s = SYSTEM.clock.time()
     if _PINNED not in sys.meta_path:
         sys.meta_path.insert(sys.meta_path.index(PathFinder), _PINNED)
     _PINNED.files |= {os.path.abspath(file): source for file, source in files.items()}  # noqa: PTH100  # keeps links
@@ -103,7 +103,7 @@ class _PinnedFinder:
 
     def __init__(self) -> None:
         self.files: dict[str, bytes] = {}
-        self.since_ns = 0
+        self.since_s = 0.0
 
     def find_spec(
         self, name: str, path: Sequence[str] | None, _target: ModuleType | None = None
@@ -115,7 +115,7 @@ class _PinnedFinder:
             spec.loader = _PinnedLoader(name, spec.origin)
             return spec
         file = Path(spec.origin)
-        if is_watched() and file.suffix == ".py" and is_own(file) and file.stat().st_ctime_ns > self.since_ns:
+        if is_watched() and file.suffix == ".py" and is_own(file) and file.stat().st_ctime > self.since_s:
             text = (
                 f"{file} was written after this replica had started. Restore that file, and then restart the replica: "
                 "a restart with the new file may run it unchecked"

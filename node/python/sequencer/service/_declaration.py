@@ -63,6 +63,7 @@ class Declaration:
         """Time from which the declaration of another build counts as left behind; infinite while none is in force."""
         self._look_tag: int | None = None
         self._declared_at = 0
+        """Position of the newest declaration that this replica has read."""
         self._repeats = 0
         self._is_refused = False
         self._check = HandlerCheck(settings, self.parts)
@@ -99,7 +100,8 @@ class Declaration:
         if self.contract.declared is None or version not in self.parts:
             return False
         declared, since = self.contract.declared
-        return self.other.note_handlers(declared, self.parts[version], since)
+        is_outdated = since < self._declared_at
+        return not is_outdated and self.other.note_handlers(declared, self.parts[version], since)
 
     def gained_handlers(self, version: int) -> frozenset[int]:
         """Return the schemas that this code handles, and the declared build passes."""
@@ -114,9 +116,10 @@ class Declaration:
     def _on_declared(self, fields: Mapping[str, Any], at: int, now_s: float) -> None:
         self.other.forget(before=at)
         # A replica may read a part of the log again.
-        if self._sent is None or at <= self._declared_at:
+        is_news, self._declared_at = at > self._declared_at, max(at, self._declared_at)
+        if self._sent is None or not is_news:
             return
-        (epoch, version, _), self._declared_at, self._orphaned_s = self._sent, at, math.inf
+        (epoch, version, _), self._orphaned_s = self._sent, math.inf
         if fields["epoch"] == epoch and fields["digest"] != self.digests[version]:
             self._orphaned_s, self._look_s = now_s + _ORPHANED_S, now_s + _LOOK_S
             self.other.note(read_declaration(fields), self.parts[version], at)

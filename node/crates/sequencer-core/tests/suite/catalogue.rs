@@ -141,7 +141,7 @@ fn a_schema_is_released_only_if_no_running_code_needs_its_owner() {
 /// Lets service 7 gain a handler for schema 5 of clients, and lose it again; returns whether a client may then send it.
 fn is_admitted_after_a_lost_handler(desk: &mut LeaderRequests) -> bool {
     declare(desk, 2, &[(5, HANDLES | DeclaredEntry::FROM_CLIENTS, "a")]).expect("valid");
-    own(desk, 5, SchemaOwner::Class(0));
+    own(desk, 5, SchemaOwner::Class(1));
     assert!(is_admitted(desk));
     declare(desk, 1, &[(6, HANDLES, "b")]).expect("valid");
     is_admitted(desk)
