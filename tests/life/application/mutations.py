@@ -68,7 +68,7 @@ MUTATIONS = {
     ),
     # Ways out.
     "divergence-needs-the-whole-past": _mutation(
-        156,
+        233,
         "rule",
         ("sequencer.admin._service_health:_describe_divergence", "remedies | {", "{"),
     ),
