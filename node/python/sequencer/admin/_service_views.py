@@ -31,7 +31,7 @@ def read_view(admin: Admin, url: str, service_id: int) -> ServiceView | str:
 
 
 def judge_with_view(service: ServiceStatus, view: ServiceView | str | None, options: str) -> ServiceHealth:
-    """Return the health of a service. It is not up if its view could not be read; None means that there is none."""
+    """Return the health of a service. An unreadable view makes a working service `unknown`; None means no view."""
     health = judge_service(view if isinstance(view, ServiceView) else service, options)
     if isinstance(view, str) and health.state == "up":
         why = f"the leader has not said whether its replicas hang. {view}"

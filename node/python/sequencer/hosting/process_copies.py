@@ -220,7 +220,12 @@ class ProcessCopies:
             outcomes += found
         return outcomes
 
-    def works_up_to(self, position: float) -> bool:
+    @property
+    def is_running(self) -> bool:
+        """Whether any copy is running."""
+        return bool(self._running)
+
+    def works_up_to(self, position: int) -> bool:
         """Return whether a copy of the state at this position, or at an earlier one, is still running."""
         return any(copy.position <= position for copy in self._running)
 

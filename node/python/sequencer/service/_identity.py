@@ -122,10 +122,9 @@ def _late_sources(machines: Machines) -> Sources:
 
 
 @cache
-def _late_imports(name: str, _digest: str, file: str) -> tuple[str, ...]:
+def _late_imports(name: str, _revision: str, file: str) -> tuple[str, ...]:
     """Return the imported names of a module, unless all its import statements have run."""
-    source = _read(Path(file))
-    if not file.endswith(".py") or not _INDENTED_IMPORT.search(source):
+    if not file.endswith(".py") or not _INDENTED_IMPORT.search(source := _read(Path(file))):
         return ()
     try:
         return tuple(imported_names(ast.parse(source), name, Path(file)))

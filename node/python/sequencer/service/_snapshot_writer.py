@@ -7,7 +7,6 @@ No failure leaves this module as an error: see `hosting.failed_saves`.
 """
 
 import logging
-import math
 from collections.abc import Sequence
 from concurrent.futures import Future
 from typing import Final, NamedTuple
@@ -90,7 +89,7 @@ class SnapshotWriter:
     @property
     def is_copying(self) -> bool:
         """Whether a copy of the process is running, whose cost is not known yet."""
-        return self._copies.works_up_to(math.inf)
+        return self._copies.is_running
 
     @property
     def marking(self) -> int:

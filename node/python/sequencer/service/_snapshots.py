@@ -398,7 +398,7 @@ class ReplicaSnapshots:
             self._writer.save(kernel, msgspec.structs.replace(head, digest=found.digest), may_copy=False)
         self._on_marked(found)
 
-    def turn(self, *, reported_at: Position, is_ready: bool = False) -> None:
+    def turn(self, *, reported_at: Position, is_ready: bool) -> None:
         """Process finished work, take a snapshot if one is due, and let the uploads work.
 
         Args:

@@ -2,8 +2,8 @@
 
 1. All work on the whole state adds to one debt of rest, also that at markers, which is never put off.
 2. A snapshot, a digest after a silence, and one that is due by the size of the log wait until the debt is paid.
-3. Digests that are due by log time ignore the debt, so that all replicas compute the same ones. A slow replica takes
-   only those that begin a period of 60 s, or 120 s, and so on; each of them also begins all shorter periods.
+3. Digests that are due by log time ignore the debt, so that all replicas compute the same ones. A slow replica
+   doubles its period from 30 s until the cost fits. Faster replicas compute digests at those positions too.
 4. Slow replicas begin their snapshots in turn, by the wall clock, so that they do not all pause for a fork at once.
 
 Invariant: work is only put off. The digests of rule 3 cause less debt than their period pays, so no snapshot starves.
