@@ -33,9 +33,12 @@ def find(state: Path, machine: str | None = None) -> list[int]:
 
 
 def roots(state: Path, machine: str) -> list[int]:
-    """Return the root processes of a simulated host, which no other process of this host has started."""
+    """Return the root processes of a simulated host, which no other process of this host has started.
+
+    A host starts short commands all the time. One that ends during the search has no parent, and is no root.
+    """
     pids = set(find(state, machine))
-    return sorted(pid for pid in pids if _parent(pid) not in pids)
+    return sorted(pid for pid in pids if _parent(pid) not in {*pids, None})
 
 
 def end(state: Path, machine: str | None = None, limit_s: float = 20) -> None:
@@ -82,8 +85,8 @@ def _has_ended(pid: int) -> bool:
         return True
 
 
-def _parent(pid: int) -> int:
+def _parent(pid: int) -> int | None:
     try:
         return int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
     except OSError:
-        return 0
+        return None

@@ -6,6 +6,7 @@ them.
 
 import itertools
 import os
+import subprocess
 import time
 from collections.abc import Callable
 from ipaddress import ip_address, ip_network
@@ -16,7 +17,7 @@ import pytest
 from e2e.bring_up import bring_up
 from e2e.cluster import ClusterError, LackError, conda_forge, programs, until
 from e2e.cluster.cache import key_of, locked, mark_used
-from e2e.cluster.local import LocalProvider
+from e2e.cluster.local import LocalProvider, processes
 from e2e.cluster.local.layout import CLUSTERS_MAX, NODES_MAX, SERVICE_CIDR, Layout
 from e2e.cluster.provider import KubeNode, choose
 from e2e.images import Image
@@ -149,6 +150,23 @@ def test_programs_of_other_pins_are_kept_apart(tmp_path: Path) -> None:
     second.write_text("v2")
     assert key_of(first) != key_of(second)
     assert key_of("ab", "c") != key_of("a", "bc")
+
+
+def test_a_command_that_ends_during_the_search_is_not_taken_for_its_host(tmp_path, monkeypatch) -> None:
+    marked, find = os.environ | processes.marks(tmp_path, "node1"), processes.find
+    with (
+        subprocess.Popen(["cat"], stdin=subprocess.PIPE, env=marked) as command,
+        subprocess.Popen(["cat"], stdin=subprocess.PIPE, env=marked) as host,
+    ):
+
+        def find_and_end(state, machine):
+            until("both run", lambda: len(find(state, machine)) == 2, limit_s=30, look="")
+            found = find(state, machine)
+            command.communicate()
+            return found
+
+        monkeypatch.setattr(processes, "find", find_and_end)
+        assert processes.roots(tmp_path, "node1") == [host.pid]
 
 
 def test_a_lock_is_had_once(tmp_path: Path) -> None:
