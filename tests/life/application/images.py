@@ -76,6 +76,7 @@ class Image:
         fee: Cents that wallets takes beyond each payment.
         is_lenient: Whether the shop wants a notice instead of a halt for an output that it cannot read.
         has_express: Whether `Paid` has a further kind, which clients do not know, and which wallets always sends.
+        counts_closed: Whether audit also handles `Closed`, which changes only its state.
         migration: A service, and its version whose attribute has the other name.
     """
 
@@ -91,6 +92,7 @@ class Image:
     fee: int = 0
     is_lenient: bool = False
     has_express: bool = False
+    counts_closed: bool = False
     migration: tuple = ("", 0)
 
     def __str__(self):
@@ -236,6 +238,7 @@ class Shop(StateMachine):
         ctx.emit(Settled(paid.key, cents, {shop}))
 
 class Audit(StateMachine):
+    closed: int = 0
     {self._state(AUDIT)}
 
     @handles(Pay)
@@ -244,6 +247,10 @@ class Audit(StateMachine):
         {audit} += cents
         {self._branch(AUDIT)}
         ctx.emit(Noted(pay.key, cents, {audit}))
+
+    {"@handles(Closed)" * self.counts_closed}
+    def count(self, closed: Closed, ctx):
+        self.closed += 1
 
 class Statement(reader.Sink):
     attempts = 2
@@ -300,6 +307,8 @@ def edit(image, name, dice):
             return Edit(replace(image, form="versioned"), both)
         case "attribute":
             return Edit(replace(image, renamed=tuple(sorted({*image.renamed} ^ {service}))), (service,))
+        case "handler":
+            return Edit(replace(image, counts_closed=not image.counts_closed), (AUDIT,))
         case "narrower input":
             return Edit(replace(image, pay_memo=MEMO_BYTES // 2), readers_of_pay, True)
         case "narrower output":

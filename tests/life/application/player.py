@@ -30,6 +30,7 @@ _REPAIRS_MAX = 150
 _CONSENTS = tuple(one for one in CONSENTS if one != "--may-lose")
 _FIRST = re.compile(r"Deploy (?:service|reader) (\w+) first")
 _MIGRATE = "Convert attributes in a method marked with `@migrates`"
+_KEEP_HANDLER = "would lose waiting messages of type Closed. Keep the handlers"
 _DEFAULT = re.compile(r"`Pay.cents` has another default than (\d+)")
 _CONFLICT = re.compile(r"--accept-conflict ('[^']+')")
 
@@ -292,6 +293,8 @@ class Player:
             image = unit.image
             if _MIGRATE in refusal and not image.migration[0]:
                 image = replace(image, migration=(service, self.active(service)))
+            if _KEEP_HANDLER in refusal:
+                image = replace(image, counts_closed=True)
             if default := _DEFAULT.search(refusal):
                 image = replace(image, default_cents=int(default[1]))
             if image != unit.image:

@@ -4,7 +4,7 @@ import random
 from typing import NamedTuple
 
 from life.application.images import FAULTY, HARMLESS
-from life.application.oracle import READER, SERVICES
+from life.application.oracle import AUDIT, READER, SERVICES
 from sequencer._native import CLUSTER_VERSION
 
 
@@ -115,4 +115,18 @@ def plan(seed):
         words.insert(dice.randint(1, len(words)), word)
     if is_careful and setting.checks_code and seed % 4 < 2:
         words += ["apply", "pay", "apply:revert", "pay", f"lose_disk:{SERVICES[seed // 4 % len(SERVICES)]}"]
+    if seed % 5 == 0:
+        words += _handler_episode(random.Random(f"handler {seed}"), is_careful)  # noqa: S311
     return setting, [step._replace(dice=dice.getrandbits(16)) for step in parse(", ".join(words))]
+
+
+def _handler_episode(dice, is_careful):
+    """Return steps in which audit gains a handler, and may lose it again."""
+    words = []
+    for _ in range(dice.randint(1, 2)):
+        words += [
+            f"release:handler{'' if is_careful else dice.choice(('', '+forgotten', '+forgotten'))}",
+            "pay",
+        ]
+        words.append(f"{dice.choice(('restart', 'kill', 'lose_disk', 'snapshot'))}:{AUDIT}")
+    return words
