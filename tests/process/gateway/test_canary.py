@@ -256,6 +256,24 @@ def test_by_default_only_a_difference_stops_a_new_version(group, cluster, monkey
     asyncio.run(story())
 
 
+def test_by_default_a_comparison_that_outlasts_the_trial_still_counts(group, cluster, monkeypatch):
+    async def as_of_a_large_state(state):
+        await asyncio.sleep(2 * _canary._TRIAL_S)
+        return await state_digests(state)
+
+    state_digests = _canary.state_digests
+    monkeypatch.setattr(_canary, "_TRIAL_S", 1.0)
+    monkeypatch.setattr(_canary, "state_digests", as_of_a_large_state)
+    cluster.finalize()
+
+    async def story():
+        async with group() as start:
+            await start(Counts, check_code=None).becomes(GatewayState.ACTIVE)
+            assert "another state" in await start(Miscounts, check_code=None).fails()
+
+    asyncio.run(story())
+
+
 def test_without_an_active_gateway_a_stored_snapshot_is_the_reference(group, tmp_path):
     stores = (str(tmp_path / "store"),)
 

@@ -7,7 +7,8 @@
    reads it in the log, as every later process of its version does.
 
 If no holder answers, a snapshot of the admitted code takes the place of its evidence; see _snapshots.py. Without
-`check_code`, only a difference stops a canary: it goes on after `_TRIAL_S`, or as soon as no gateway is active.
+`check_code`, only a difference stops a canary: it goes on after `_TRIAL_S` and its first comparison, or as soon as
+no gateway is active.
 
 This module keeps invariant 8 of docs/internals/gateways.md.
 """
@@ -44,7 +45,10 @@ _LOG = logging.getLogger(__name__)
 _LOOK_S: Final = 0.02
 _SEND_EVERY_S: Final = 0.25
 _REST_FACTOR: Final = 10
-"""After an answer, the holder ignores questions for this many times as long as the answer took."""
+"""After an answer, the holder ignores questions for this many times as long as encoding its state took.
+
+It also ignores them for as long as the digests took, which rest by themselves.
+"""
 _PENDING_MAX: Final = 16
 _TELL_EVERY_S: Final = 5.0
 _TRIAL_S: Final = 5.0
@@ -116,7 +120,8 @@ class Canary:
             return False
         if self._code in versions.equal or (versions.holder is None and role.grant is None):
             return True
-        return settings.check_code is None and (role.grant is None or self._clock() >= self._ends_s)
+        is_over = self._clock() >= self._ends_s and not (self._is_busy and self._last is None)
+        return settings.check_code is None and (role.grant is None or is_over)
 
     @property
     def is_unprovable(self) -> bool:
@@ -277,11 +282,18 @@ class Canary:
 
     async def _complete(self, evidence: Evidence, state: bytes | None, messages: int, began_s: float) -> None:
         """Add the digests of the state to the evidence; keep it as a canary, or publish it as the holder."""
+        encoded_s = self._clock()
         if state is not None:
             evidence = msgspec.structs.replace(evidence, state=await self._digests(state))
         now_s = self._clock()
-        self._is_busy, self._rest_until_s = False, now_s + _REST_FACTOR * (now_s - began_s)
+        self._is_busy, self._rest_until_s = (
+            False,
+            2 * now_s - encoded_s + _REST_FACTOR * (encoded_s - began_s),
+        )
         if self._member.state is GatewayState.CANARY:
+            if self._last is None and not self._own:
+                # The holder needs as long for a large state, and its first answer must count.
+                self._ends_s = max(self._ends_s, 2 * now_s - began_s)
             _keep(self._own, evidence.position, (evidence, messages))
         else:
             self._member.announce(encode_check(evidence))

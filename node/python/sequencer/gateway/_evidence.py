@@ -26,6 +26,8 @@ _WHOLE_BYTES: Final = 4096
 """A larger value is decoded one level at a time, so that the event loop can run in between."""
 _STEP_BYTES: Final = 2048
 """Part of a state that is digested between two turns of the event loop; about half a millisecond of work."""
+_PAUSE_S: Final = 0.002
+"""Rest between two steps. Without it, a pod uses up its CPU limit, and Linux stops it for the rest of each 100 ms."""
 _MASK: Final = 2**64 - 1
 _decode_level = msgspec.msgpack.Decoder(dict[Any, msgspec.Raw] | list[msgspec.Raw]).decode
 _encode_content = msgspec.msgpack.Encoder(enc_hook=repr, order="deterministic").encode
@@ -157,7 +159,7 @@ async def state_digests(state: bytes, *, depth: int = _NAMED_DEPTH) -> dict[str,
     done = 0
     for size in _add_parts(parts, "state", msgspec.Raw(state), depth):
         if done >= _STEP_BYTES:
-            await asyncio.sleep(0)
+            await asyncio.sleep(_PAUSE_S)
             done = 0
         done += size
     return parts
