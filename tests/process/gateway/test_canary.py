@@ -57,6 +57,10 @@ class Miscounts(Counts):
     step = 2
 
 
+class MiscountsToo(Counts):
+    step = 3
+
+
 class Reshaped(Counts):
     state_version = 2
 
@@ -270,6 +274,50 @@ def test_by_default_a_comparison_that_outlasts_the_trial_still_counts(group, clu
         async with group() as start:
             await start(Counts, check_code=None).becomes(GatewayState.ACTIVE)
             assert "another state" in await start(Miscounts, check_code=None).fails()
+            # The holder rests now, and ignores the first question of the next version.
+            assert "another state" in await start(MiscountsToo, check_code=None).fails()
+
+    asyncio.run(story())
+
+
+def test_by_default_a_holder_that_is_gone_for_a_moment_admits_nobody(group, cluster, monkeypatch):
+    monkeypatch.setattr(_canary, "_TRIAL_S", WAIT_S)
+    cluster.finalize()
+
+    async def story():
+        async with group() as start:
+            active = await start(Counts, check_code=None).becomes(GatewayState.ACTIVE)
+            active.host._canary._rest_until_s = float("inf")
+            canary = await start(Miscounts, check_code=None).becomes(GatewayState.CANARY)
+            await active.stop()
+            start(Counts, check_code=None)
+            assert "another state" in await canary.fails()
+
+    asyncio.run(story())
+
+
+def test_by_default_a_canary_that_is_stopped_leaves_no_snapshot(group, cluster, tmp_path):
+    cluster.finalize()
+
+    async def story():
+        async with group() as start:
+            active = await start(Counts, check_code=None).becomes(GatewayState.ACTIVE)
+            active.host._canary._rest_until_s = float("inf")
+            await (await start(Miscounts, check_code=None).becomes(GatewayState.CANARY)).stop()
+
+    asyncio.run(story())
+    assert not list((tmp_path / "1").glob("snapshot-*"))
+
+
+def test_by_default_a_new_version_computes_the_newest_snapshot_again(group, cluster, tmp_path):
+    options = {"check_code": None, "stores": (str(tmp_path / "store"),)}
+    cluster.finalize()
+
+    async def story():
+        async with group() as start:
+            await (await start(Counts, **options).becomes(GatewayState.ACTIVE)).stop()
+            assert "another state" in await start(Miscounts, **options).fails()
+            await start(CountsToo, **options).becomes(GatewayState.ACTIVE)
 
     asyncio.run(story())
 

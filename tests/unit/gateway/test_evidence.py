@@ -1,10 +1,17 @@
 """Evidence of gateways and the versions that the log admits, as plain values."""
 
 import asyncio
+import tracemalloc
 
 import msgspec
 import pytest
-from sequencer.gateway._evidence import Routes, route_difference, state_difference, state_digests
+from sequencer.gateway._evidence import (
+    Routes,
+    route_difference,
+    state_difference,
+    state_digest,
+    state_digests,
+)
 from sequencer.gateway._versions import Finding, Versions
 
 
@@ -23,6 +30,43 @@ def test_states_are_equal_in_any_order_and_a_difference_names_its_field(size):
     assert state_difference(own, digests(state(range(size), last=7)), 8) == (
         "it computes another state from the log up to 8, in state.view.accounts"
     )
+
+
+@pytest.mark.parametrize(
+    ("state", "expected"),
+    [
+        (
+            {
+                "a": {(n, "x"): [n, {"k": b"y" * n}] for n in range(150)},
+                "b": list(range(70_000)),
+                "c": "t" * 5000,
+            },
+            {
+                "state.a": 9192665069234452030,
+                "state.b": 15231921536352088769,
+                "state.c": 11448344647334380323,
+            },
+        ),
+        ([{"n": n} for n in range(900)], {"state": 12254391145855079419}),
+        (b"\x92" + msgspec.msgpack.encode("x" * 5000), {"state": 7945662356298539323}),
+        (msgspec.msgpack.encode({"a": 1}) + b"more", {"state": 12656808132415399187}),
+        (b"", {"state": 16476032584258269876}),
+        (b"\x81\x81\x01\x01" + msgspec.msgpack.encode("x" * 5000), {"state": 14632492057144925868}),
+    ],
+    ids=range(6),
+)
+def test_digests_are_those_of_released_gateways(state, expected):
+    assert digests(state) == expected
+
+
+def test_no_step_decodes_a_large_level_at_once():
+    state = msgspec.msgpack.encode({"seen": {f"key-{number}": number for number in range(20_000)}})
+    tracemalloc.start()
+    try:
+        state_digest(state)
+        assert tracemalloc.get_traced_memory()[1] < len(state) // 2
+    finally:
+        tracemalloc.stop()
 
 
 def test_other_encodings_are_compared_as_bytes():

@@ -59,6 +59,8 @@ class Admission:
         self._proving: asyncio.Task[None] | None = None
         self._declaring: asyncio.Task[None] | None = None
         self.wait = "", ""
+        self.has_passed = False
+        """Whether this process has stood in line."""
         member.on_granted, member.on_active = self._on_granted, self._declare
 
     async def readable_from(self) -> int:
@@ -79,7 +81,7 @@ class Admission:
             await self._tell(trouble)
             self.prove()
         else:
-            self._member.stand_in_line()
+            self._stand_in_line()
 
     def prove(self) -> None:
         """Become a canary, which stands in line once it has passed both checks."""
@@ -110,7 +112,11 @@ class Admission:
         await self._canary.prove(lambda: self._client.open_session(self._settings.canary_session))
         await self._candidate.wait(self._tell)
         if self._member.state is GatewayState.CANARY:
-            self._member.stand_in_line()
+            self._stand_in_line()
+
+    def _stand_in_line(self) -> None:
+        self.has_passed = True
+        self._member.stand_in_line()
 
     async def _tell(self, text: str) -> None:
         self.wait = self._candidate.reason, text

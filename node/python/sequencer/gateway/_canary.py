@@ -8,7 +8,7 @@
 
 If no holder answers, a snapshot of the admitted code takes the place of its evidence; see _snapshots.py. Without
 `check_code`, only a difference stops a canary: it goes on after `_TRIAL_S` and its first comparison, or as soon as
-no gateway is active.
+no gateway is active. If the holder goes before that comparison, it gets `_TRIAL_S` to come back.
 
 This module keeps invariant 8 of docs/internals/gateways.md.
 """
@@ -104,24 +104,24 @@ class Canary:
         self._by_snapshot: Finding | None = None
         self._failure: Finding | None = None
         self._ends_s = float("inf")
+        self._holder_seen_s = float("-inf")
+        """When a gateway was last active while this one still needed its first comparison."""
 
     @property
     def is_admitted(self) -> bool:
         """Whether this version may wait for the role, as far as the log was read."""
         settings, role, versions = self._settings, self._role, self._role.versions
-        is_on = (
-            role.cluster_version >= STRICT_CLUSTER_VERSION
-            if settings.check_code is None
-            else settings.check_code
-        )
-        if not is_on or settings.accept_code == self._code:
+        if not settings.is_compared(self._code, role.cluster_version):
             return True
         if self._failure is not None or self._code in versions.differing:
             return False
         if self._code in versions.equal or (versions.holder is None and role.grant is None):
             return True
-        is_over = self._clock() >= self._ends_s and not (self._is_busy and self._last is None)
-        return settings.check_code is None and (role.grant is None or is_over)
+        if settings.check_code:
+            return False
+        if role.grant is None:
+            return self._clock() >= self._holder_seen_s + _TRIAL_S
+        return self._clock() >= self._ends_s and (self._last is not None or versions.holder == RELEASED)
 
     @property
     def is_unprovable(self) -> bool:
@@ -154,6 +154,8 @@ class Canary:
             why = f"{self._covered} of {needed} messages were compared"
         else:
             why = "the active gateway has recorded no route, and has no state of this `state_version` to compare"
+        if not self._settings.check_code:
+            why += ". Without --check-code, it goes on after one comparison, or if no gateway is active"
         return f"Version {self._code} of the gateway is not proved: {why}. {self._consent('To go on without a proof')}"
 
     def read(self, position: int, payload: bytes, *, is_of_holder: bool) -> None:
@@ -195,7 +197,10 @@ class Canary:
             while not self.is_admitted:
                 if (difference := self._role.versions.differing.get(self._code)) is not None:
                     raise self._error(difference)
-                if (message := self._next_message()) is not None:
+                message = self._next_message()
+                if self._role.grant is not None:
+                    self._holder_seen_s = self._clock() if self._last is None else float("-inf")
+                if message is not None:
                     self._send_at_s = self._clock() + _SEND_EVERY_S
                     with contextlib.suppress(RetryableError, SessionClosedError):
                         if session is None or session.end is not None:
@@ -291,9 +296,6 @@ class Canary:
             2 * now_s - encoded_s + _REST_FACTOR * (encoded_s - began_s),
         )
         if self._member.state is GatewayState.CANARY:
-            if self._last is None and not self._own:
-                # The holder needs as long for a large state, and its first answer must count.
-                self._ends_s = max(self._ends_s, 2 * now_s - began_s)
             _keep(self._own, evidence.position, (evidence, messages))
         else:
             self._member.announce(encode_check(evidence))

@@ -5,14 +5,16 @@ Recipients and contents appear only as checksums.
 """
 
 import asyncio
+import contextlib
 import hashlib
 import zlib
-from collections.abc import Generator, Mapping
+from collections.abc import Generator, Iterator, Mapping
 from itertools import zip_longest
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from sequencer._native import msgpack_end
 from sequencer.client.messages import DECODING_ERRORS
 from sequencer.gateway._versions import Finding
 
@@ -29,7 +31,8 @@ _STEP_BYTES: Final = 2048
 _PAUSE_S: Final = 0.002
 """Rest between two steps. Without it, a pod uses up its CPU limit, and Linux stops it for the rest of each 100 ms."""
 _MASK: Final = 2**64 - 1
-_decode_level = msgspec.msgpack.Decoder(dict[Any, msgspec.Raw] | list[msgspec.Raw]).decode
+_UNREADABLE: Final = (*DECODING_ERRORS, TypeError)
+_decode_keys = msgspec.msgpack.Decoder(dict[Any, None]).decode
 _encode_content = msgspec.msgpack.Encoder(enc_hook=repr, order="deterministic").encode
 
 
@@ -147,6 +150,60 @@ def state_difference(own: Mapping[str, int], other: Mapping[str, int], position:
     )
 
 
+class _Span(NamedTuple):
+    """Part of an encoded state. Its entries are found one by one, since decoding a large level would block."""
+
+    data: bytes
+    start: int
+    end: int
+
+    @property
+    def view(self) -> memoryview:
+        return memoryview(self.data)[self.start : self.end]
+
+    @property
+    def is_map(self) -> bool:
+        return self._first >> 4 == 8 or self._first in (0xDE, 0xDF)
+
+    @property
+    def _first(self) -> int:
+        return self.data[self.start] if self.start < self.end else 0
+
+    @property
+    def _behind_head(self) -> int:
+        return self.start + 1 + (2 << (self._first & 1)) * (self._first >= 0xDC)
+
+    @property
+    def size(self) -> int:
+        """Number of entries, if it is an array or a map."""
+        return (
+            int.from_bytes(self.data[self.start + 1 : self._behind_head])
+            if self._first >= 0xDC
+            else self._first & 15
+        )
+
+    def entries(self) -> Iterator[tuple[object, "_Span"]]:
+        """Yield key and value of each entry; an array has None for keys.
+
+        Raises:
+            TypeError: It is neither an array nor a map in msgpack, or one of its keys is no key.
+        """
+        is_map, at, key = self.is_map, self._behind_head, None
+        if not (is_map or self._first >> 4 == 9 or self._first in (0xDC, 0xDD)):
+            raise TypeError
+        for _ in range(self.size):
+            if is_map:
+                (key,) = _decode_keys(b"\x81" + self.data[at : (at := self._behind(at))] + b"\xc0")
+            yield key, _Span(self.data, at, at := self._behind(at))
+        if at != self.end:
+            raise TypeError
+
+    def _behind(self, at: int) -> int:
+        if (end := msgpack_end(self.data, at, 1)) is None:
+            raise TypeError
+        return end
+
+
 async def state_digests(state: bytes, *, depth: int = _NAMED_DEPTH) -> dict[str, int]:
     """Return digests of the parts of an encoded state by name. Other tasks run meanwhile.
 
@@ -157,7 +214,7 @@ async def state_digests(state: bytes, *, depth: int = _NAMED_DEPTH) -> dict[str,
     """
     parts: dict[str, int] = {}
     done = 0
-    for size in _add_parts(parts, "state", msgspec.Raw(state), depth):
+    for size in _add_parts(parts, "state", _Span(state, 0, len(state)), depth):
         if done >= _STEP_BYTES:
             await asyncio.sleep(_PAUSE_S)
             done = 0
@@ -168,48 +225,38 @@ async def state_digests(state: bytes, *, depth: int = _NAMED_DEPTH) -> dict[str,
 def state_digest(state: bytes) -> int:
     """Return one digest of an encoded state, which ignores the same orders as `state_digests`. This blocks."""
     parts: dict[str, int] = {}
-    for _ in _add_parts(parts, "state", msgspec.Raw(state), 0):
+    for _ in _add_parts(parts, "state", _Span(state, 0, len(state)), 0):
         pass
     return parts["state"]
 
 
-def _add_parts(
-    parts: dict[str, int], name: str, value: msgspec.Raw, depth: int
-) -> Generator[int, None, None]:
-    level = _level(value) if depth else None
-    if isinstance(level, dict) and 0 < len(level) <= _NAMED_MAX and all(_is_name(key) for key in level):
-        for key, inner in level.items():
-            yield from _add_parts(parts, f"{name}.{key}", inner, depth - 1)
-    else:
-        parts[name] = yield from _digest(value)
+def _add_parts(parts: dict[str, int], name: str, value: _Span, depth: int) -> Generator[int, None, None]:
+    if depth and value.is_map and 0 < value.size <= _NAMED_MAX:
+        with contextlib.suppress(*_UNREADABLE):
+            fields = list(value.entries())
+            if all(_is_name(key) for key, _ in fields):
+                for key, inner in fields:
+                    yield from _add_parts(parts, f"{name}.{key}", inner, depth - 1)
+                return
+    parts[name] = yield from _digest(value)
 
 
 def _is_name(key: object) -> bool:
     return isinstance(key, str) and key.isidentifier() and len(key) <= 32
 
 
-def _level(value: msgspec.Raw) -> dict[Any, msgspec.Raw] | list[msgspec.Raw] | None:
-    try:
-        level: dict[Any, msgspec.Raw] | list[msgspec.Raw] = _decode_level(value)
-    except (*DECODING_ERRORS, TypeError):
-        return None
-    return level
-
-
-def _digest(value: msgspec.Raw) -> Generator[int, None, int]:
+def _digest(value: _Span) -> Generator[int, None, int]:
     """Return the digest of a value, and yield the size of each step in front of it."""
-    yield len(value)
-    if len(value) <= _WHOLE_BYTES:
-        try:
-            return _hash(_settled(msgspec.msgpack.decode(value)).encode())
-        except (*DECODING_ERRORS, TypeError):
-            pass
-    if (level := _level(value)) is None:
-        return _hash(bytes(value))
-    total = 0
-    for key, inner in level.items() if isinstance(level, dict) else ((None, one) for one in level):
-        total += _hash(repr((key, (yield from _digest(inner)))).encode())
-    return total & _MASK
+    yield min(value.end - value.start, _WHOLE_BYTES)
+    if value.end - value.start <= _WHOLE_BYTES:
+        with contextlib.suppress(*_UNREADABLE):
+            return _hash(_settled(msgspec.msgpack.decode(value.view)).encode())
+    with contextlib.suppress(*_UNREADABLE):
+        total = 0
+        for key, inner in value.entries():
+            total += _hash(repr((key, (yield from _digest(inner)))).encode())
+        return total & _MASK
+    return _hash(value.view)
 
 
 def _settled(value: object) -> str:
@@ -221,5 +268,5 @@ def _settled(value: object) -> str:
     return repr((value.code, bytes(value.data)) if isinstance(value, msgspec.msgpack.Ext) else value)
 
 
-def _hash(data: bytes) -> int:
+def _hash(data: bytes | memoryview) -> int:
     return int.from_bytes(hashlib.blake2b(data, digest_size=8).digest())

@@ -55,6 +55,7 @@ class LogMessage(NamedTuple):
         """The same as `timestamp_ns`, so that the message can tell an `ExpiringMap` the time."""
         return self.timestamp_ns
 
+    @property
     def _is_strict(self) -> bool:
         """A gateway has no epochs, and its `ExpiringMap` must equal that of an earlier release."""
         return False

@@ -513,9 +513,12 @@ class GatewayHost:
         # Until the gateway has caught up, the cluster version of a group's start may be newer than its position.
         if self._reader.has_failed or (self._began_with_group and not self._is_live):
             return False
-        if not self.settings.is_checked(self.member.code):
-            return self.state is not GatewayState.CANARY
-        return self.member.code in self._role.versions.equal and self._canary.is_admitted
+        code, versions = self.member.code, self._role.versions
+        if self.settings.is_checked(code):
+            return code in versions.equal and self._canary.is_admitted
+        is_new = self.settings.is_compared(code, self._role.cluster_version) and versions.holder is not None
+        is_trusted = not is_new or code in versions.equal or self._admission.has_passed
+        return is_trusted and self.state is not GatewayState.CANARY
 
     def _save(self, *, is_last: bool = False) -> Coroutine[Any, Any, None]:
         return self._snapshots.save(

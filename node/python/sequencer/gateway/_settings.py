@@ -5,6 +5,7 @@ from pathlib import Path
 
 import msgspec
 
+from sequencer._starts import STRICT_CLUSTER_VERSION
 from sequencer.errors import ConfigError
 
 MIB = 1 << 20
@@ -109,6 +110,11 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True):
     def is_checked(self, code: str) -> bool:
         """Return whether a version needs a proof."""
         return bool(self.check_code) and self.accept_code != code
+
+    def is_compared(self, code: str, cluster_version: int) -> bool:
+        """Return whether a difference stops a version."""
+        is_on = cluster_version >= STRICT_CLUSTER_VERSION if self.check_code is None else self.check_code
+        return is_on and self.accept_code != code
 
     def check(self) -> None:
         """Check the limits of all settings.

@@ -3,7 +3,7 @@
 The state and the holder of the role depend on the log up to this position alone. A gateway can therefore restore the
 snapshot of another process, and one stored snapshot is sufficient for the whole group.
 
-A new version with `check_code` starts from an older snapshot, or from the beginning of the log. The newest snapshot is
+A new version that is compared starts from an older snapshot, or from the beginning of the log. The newest snapshot is
 then its *reference*: on its way there, it must compute the same state.
 
 All work on the disk happens on one executor, so that a slow disk never blocks the event loop. A state that takes long
@@ -166,7 +166,7 @@ class GatewaySnapshots:
             return None, None
         content = newest.content
         is_known = self._code == content.code or self._code in (content.versions or Versions()).equal
-        if is_known or not self._settings.is_checked(self._code):
+        if is_known or not self._settings.is_compared(self._code, content.cluster_version):
             return newest, None
 
         def decode_older(snapshot: Snapshot) -> Start | None:

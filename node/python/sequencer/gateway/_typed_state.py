@@ -92,7 +92,7 @@ class TypedState:
         reached: dict[int, str] = {}
         parts: dict[str, object] = {_VERSIONS: self._versions} if self._versions else {}
         for name in sorted(self._types):
-            data, is_exact = self._codec.keep_one(name, getattr(self._gateway, name), reached)
+            data, is_exact, _ = self._codec.keep_one(name, getattr(self._gateway, name), reached)
             parts[name + _EXACT * is_exact] = bytes(data) if is_exact else msgspec.Raw(data)
         return msgspec.msgpack.encode(parts)
 
@@ -118,7 +118,7 @@ class TypedState:
         for name, held in versions.items():
             if why := compare_versions(held, self._versions.get(name, {})):
                 reasons[name] = why
-        restored = self._codec.decode(*join_attributes(kept, ()), unread=reasons)
+        restored = self._codec.decode(join_attributes(kept, ()), unread=reasons)
         if reasons:
             name = min(reasons)
             raise MisuseError(
