@@ -1,6 +1,6 @@
 """Native functions and classes of the Rust crates, exported by the crate `sequencer-python`."""
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, Literal, Self, TypeAlias, TypedDict, final, type_check_only
 
@@ -29,9 +29,13 @@ __all__ = [
     "MachineContext",
     "NativeEcho",
     "Node",
+    "Rows",
+    "RowsToFree",
     "Run",
     "ServiceClock",
     "SteppedNode",
+    "TableCore",
+    "TableMapping",
     "TypeWalk",
     "certified_name",
     "decode_body",
@@ -46,6 +50,8 @@ __all__ = [
     "encode_request",
     "encode_version",
     "find_records",
+    "forbid_writes",
+    "msgpack_end",
     "read_log",
     "run_load",
     "scan_log",
@@ -449,6 +455,7 @@ class ServiceClock:
     def __new__(cls) -> Self: ...
     def timers(self) -> tuple[list[tuple[int, int, int, bytes]], int]:
         """Return number, due time, kind and payload of each timer, by number; and the number that the next one gets."""
+    def count_timers(self) -> int: ...
     def first_due_ns(self, at_least_ns: int) -> int | None:
         """Return the earliest due time from this time on; None without such a timer."""
     def load(self, timers: list[tuple[int, int, int, bytes]], next_number: int) -> None:
@@ -1512,6 +1519,77 @@ class TypeWalk:
     def __new__(cls, plan: _Plan) -> Self: ...
     def run(self, items: Iterable[object]) -> tuple[list[object], list[list[object]]] | None:
         """Return what is left to check of these values; None if one of them has another type."""
+
+@final
+class Rows:
+    """The content of a table at one moment. A copy costs nothing."""
+
+    def __new__(cls) -> Self: ...
+    @staticmethod
+    def load(pieces: Iterable[bytes], count: int, digest: bytes, size: int, cursor: bytes) -> Rows:
+        """Read what `pieces` has given, cut anywhere; ValueError if that does not match the other arguments."""
+    def __len__(self) -> int: ...
+    @property
+    def digest(self) -> bytes:
+        """Sum of the hashes of the rows."""
+    @property
+    def size(self) -> int:
+        """Bytes of all `pieces`."""
+    @property
+    def cursor(self) -> bytes:
+        """Encoded key from which the next `put` looks for expired rows."""
+    def with_cursor(self, cursor: bytes) -> Rows: ...
+    def changes_since(self, before: Rows) -> Rows:
+        """Return the rows that were written since an earlier state, and a mark for each one that was removed."""
+    def apply(self, changes: Rows) -> None:
+        """Make such changes, and take their cursor. No other thread may use this object meanwhile."""
+    def copy(self) -> Rows: ...
+    def pieces(self) -> Iterator[bytes]:
+        """Yield the saved form; ValueError at the end if the rows do not match their digest."""
+    def scan(
+        self,
+        start: bytes = ...,
+        stop: bytes | None = None,
+        *,
+        is_reversed: bool = False,
+        is_expiring: bool = False,
+    ) -> Iterator[tuple[Any, bytes, int]]:
+        """Yield key, encoded value and end of the rows between two encoded keys."""
+
+@final
+class RowsToFree:
+    """Keeps rows alive until a thread has time to free them."""
+
+    def __new__(cls, rows: Sequence[Rows]) -> Self: ...
+    def free(self) -> None: ...
+
+def msgpack_end(data: bytes, start: int, count: int) -> int | None:
+    """Return the end of so many values of msgpack from an offset on; None if the data ends before."""
+
+@disjoint_base
+class TableCore:
+    """Base class of tables; see `sequencer.state_machine.tables`."""
+
+    def __new__(cls, *_arguments: object, **_keywords: object) -> Self: ...
+    def _bind(
+        self, key: tuple[bytes, bool], encode: Callable[[Any], bytes], decode: Callable[[bytes], Any]
+    ) -> None: ...
+    def _load(self, rows: Rows) -> None: ...
+    def _rows(self) -> Rows: ...
+    def _retire(self) -> None: ...
+    def _clear(self) -> None: ...
+    def _remove(self, key: object) -> bool: ...
+    def _bound(self, key: object) -> bytes: ...
+    def _get_at(self, key: object, now_ns: int) -> Any: ...  # noqa: ANN401  # any row
+    def _put_until(self, key: object, value: object, end_ns: int, now_ns: int | None) -> None: ...
+
+class TableMapping(TableCore):
+    """Base class of `Table`, which declares the types of its methods."""
+
+    def get(self, key: Any, default: Any = None) -> Any: ...  # noqa: ANN401  # any row
+
+def forbid_writes(is_forbidden: bool) -> bool:
+    """Say whether writes to tables fail on this thread; return the setting before."""
 
 def short_hashes(buffers: Sequence[bytes | memoryview]) -> list[str]:
     """Return the BLAKE2b hash of each buffer, as 32 hexadecimal digits. With AVX2, four buffers are hashed at once.

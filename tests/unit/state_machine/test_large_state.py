@@ -77,12 +77,12 @@ def test_a_snapshot_needs_the_memory_of_its_bytes_once():
     kernel = kernel_with(dict[int, Order], orders={key: Order([key] * 20) for key in range(50_000)})
     tracemalloc.start()
     try:
-        pieces = kernel._snapshot_pieces()
+        pieces = list(kernel._snapshot_pieces())
         _, peak = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
     # The encoder's buffer grows by half.
-    assert peak < 1.6 * pieces.size
+    assert peak < 1.6 * sum(map(len, pieces))
 
 
 def test_a_restore_runs_no_collection_and_leaves_none_due():

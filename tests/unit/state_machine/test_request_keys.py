@@ -477,7 +477,7 @@ def test_the_map_equals_a_dict_that_is_filtered_at_each_lookup(steps):
         if keep:
             model[key] = now + keep, Done(str(now))
             puts.append((now, 1 + sum(then > now - 9 for then, _ in puts)))
-        restarted = codec.decode(*codec.keep(restarted))
+        restarted = codec.decode(codec.keep(restarted))
         live = {key: value for key, (end, value) in model.items() if now < end}
         assert list(steady.given.items(at(now))) == list(live.items())
         assert all(steady.given.get(key, at(now)) == live.get(key) for key in model)
@@ -499,7 +499,7 @@ def test_outside_of_a_strict_epoch_the_queue_keeps_the_order_of_earlier_releases
     keys = ExpiringMap()
     for second in range(100):
         message = LogMessage(0, second * 10**9, FrameKind.MESSAGE, 0, 0, 0, 0, 0, None)
-        lenient = SimpleNamespace(time_ns=message.time_ns, _is_strict=lambda: False)
+        lenient = SimpleNamespace(time_ns=message.time_ns, _is_strict=False)
         keys.put(second, 0, message if is_gateway else lenient, keep=MINUTE * (1000 if second == 0 else 1))
     assert (keys.stored, list(keys._keys)) == (100, list(range(100)))
 
@@ -525,3 +525,23 @@ def test_misuse_of_the_map_names_the_remedy():
     for keep in (60, timedelta(0)):
         with pytest.raises(MisuseError, match="positive timedelta"):
             ExpiringMap().put("a", 1, at(0), keep=keep)
+
+
+def test_a_handler_may_put_a_short_lived_entry_behind_a_long_lived_one():
+    class Mixed(StateMachine):
+        given: ExpiringMap[str, int]
+
+        def __init__(self):
+            self.given = ExpiringMap()
+
+        @handles(Request)
+        def give(self, request: Request, ctx):
+            self.given.put(request.key, 0, ctx, keep=MINUTE * (999 if request.key == "long" else 1))
+
+    log = MemoryLog()
+    service = log.start(Mixed)
+    for key in ("long", *"abcdef"):
+        log.publish(Request(key))
+        log.advance(2 * MINUTE)
+    assert service.machine(Mixed).given.stored == 2
+    log.check()

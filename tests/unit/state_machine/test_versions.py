@@ -417,8 +417,8 @@ def test_a_snapshot_before_the_promotion_needs_the_code_of_the_previous_version(
         Kernel.restore(snapshot, [TellerWithFee], service=1, version=2)
     with pytest.raises(RejectedError, match="the state of version 1, whose code this replica lacks"):
         Kernel.restore(snapshot, [TellerWithFee], service=1, version=3, previous={2: [TellerWithFee]})
-    newer = snapshot[:8] + (5).to_bytes(4, "little") + snapshot[12:]
-    with pytest.raises(UnsupportedError, match="format 5"):
+    newer = snapshot[:8] + (7).to_bytes(4, "little") + snapshot[12:]
+    with pytest.raises(UnsupportedError, match="format 7"):
         Kernel.restore(newer, [TellerWithFee], service=1, version=2)
 
 

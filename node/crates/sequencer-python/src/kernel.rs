@@ -1,6 +1,7 @@
 //! `Engine`: engine of `sequencer-service` for state machines in Python. It calls their methods for each message; `sequencer.state_machine._runner` handles
 //! rare operations.
 
+mod atomic;
 mod context;
 mod flat;
 mod machines;
@@ -19,7 +20,8 @@ use sequencer_service::python::{
 use sequencer_service::{Divergence, Epoch, Halt, Head, Outbox, Place, Schema, Stop, Trouble, Unfit};
 use sequencer_wire::{Diverged, FrameKind};
 
-pub(crate) use context::{MachineContext, ServiceClock};
+pub(crate) use context::{MachineContext, ServiceClock, locked};
+pub(crate) use nesting::msgpack_end;
 
 use crate::error::Error;
 use machines::{Machines, Routes};

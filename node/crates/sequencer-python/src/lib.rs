@@ -24,6 +24,7 @@ mod replica_loop;
 mod sealing;
 mod stepped;
 mod system;
+mod table;
 mod type_walk;
 
 /// Functions and classes of the Rust crates, exported by `sequencer-python`.
@@ -42,7 +43,7 @@ mod _native {
     use super::gateway_reader::{GatewayReader, Shortcut};
 
     #[pymodule_export]
-    use super::kernel::{Engine, MachineContext, ServiceClock};
+    use super::kernel::{Engine, MachineContext, ServiceClock, msgpack_end};
 
     #[pymodule_export]
     use super::bodies::{
@@ -64,6 +65,9 @@ mod _native {
 
     #[pymodule_export]
     use super::type_walk::TypeWalk;
+
+    #[pymodule_export]
+    use super::table::{Rows, RowsToFree, TableCore, TableMapping, forbid_writes};
 
     #[pymodule_export]
     use super::client::{Client, certified_name};

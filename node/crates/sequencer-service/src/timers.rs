@@ -27,6 +27,8 @@ pub struct Timers {
     pub next_number: u64,
     /// Due time of the first timer.
     pub due_ns: u64,
+    /// Number of the next timer at the last [`Self::begin`], and the timers that were cancelled since.
+    journal: Option<(u64, Vec<Timer>)>,
 }
 
 impl Timers {
@@ -35,7 +37,7 @@ impl Timers {
     pub fn new(timers: Vec<Timer>, next_number: u64) -> Self {
         let due_of = timers.iter().map(|timer| (timer.number, timer.due_ns)).collect();
         let by_due = timers.into_iter().map(|timer| ((timer.due_ns, timer.number), timer)).collect();
-        let mut timers = Self { by_due, due_of, next_number, due_ns: NEVER_NS };
+        let mut timers = Self { by_due, due_of, next_number, due_ns: NEVER_NS, journal: None };
         timers.find_first();
         timers
     }
@@ -54,9 +56,42 @@ impl Timers {
     /// Cancels a timer; returns false if it has already run, or does not exist.
     pub fn cancel(&mut self, number: u64) -> bool {
         let Some(due_ns) = self.due_of.remove(&number) else { return false };
-        self.by_due.remove(&(due_ns, number));
+        let timer = self.by_due.remove(&(due_ns, number));
+        if let Some((_, cancelled)) = &mut self.journal {
+            cancelled.extend(timer);
+        }
         self.find_first();
         true
+    }
+
+    /// Returns a pending timer.
+    #[must_use]
+    pub fn get(&self, number: u64) -> Option<&Timer> {
+        self.by_due.get(&(*self.due_of.get(&number)?, number))
+    }
+
+    /// Begins to record which timers are set and cancelled.
+    pub fn begin(&mut self) {
+        self.journal = Some((self.next_number, Vec::new()));
+    }
+
+    /// Ends the record, and keeps its changes.
+    pub fn commit(&mut self) {
+        self.journal = None;
+    }
+
+    /// Ends the record, and takes its changes back.
+    pub fn undo(&mut self) {
+        let Some((first, cancelled)) = self.journal.take() else { return };
+        for timer in cancelled {
+            self.due_of.insert(timer.number, timer.due_ns);
+            self.by_due.insert((timer.due_ns, timer.number), timer);
+        }
+        for number in first..self.next_number {
+            self.cancel(number);
+        }
+        self.next_number = first;
+        self.find_first();
     }
 
     /// Removes and returns the first timer that is due at `time_ns` and has a number below `barrier`.

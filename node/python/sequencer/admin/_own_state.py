@@ -8,11 +8,18 @@ says nothing: it may have been lost, or cut by a recovery window. A store that d
 """
 
 from collections.abc import Callable, Iterator
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from sequencer._problems import Problem, Step
-from sequencer._switch_records import Exported, ExportPlace, SwitchKind, SwitchMethod, read_records
+from sequencer._switch_records import (
+    Exported,
+    ExportPart,
+    ExportPlace,
+    SwitchKind,
+    SwitchMethod,
+    read_records,
+)
 from sequencer.errors import SequencerError
 from sequencer.node.service_view import ServiceView
 from sequencer.types import Position
@@ -106,20 +113,22 @@ class OwnState:
         return self._ask(has_it)
 
     def _has_export(self, request: int) -> bool:
-        from sequencer.hosting.exports import ExportStores
+        from sequencer.backup._exports import BaseExport, export_problem
+        from sequencer.state_machine.exports import parent_of
 
-        records = (
-            record
-            for at, frames in self._read(request)
-            for *_, record in read_records(frames, at, service=self._view.id)
-        )
-        exported = next(
-            (one for one in records if isinstance(one, Exported) and one.request == request), None
-        )
-        if exported is None or exported.place is not ExportPlace.STORE:
-            return exported is not None
-        exports = ExportStores(self._stores, cluster=self._cluster, service=self._view.id)
-        return bool(self._ask(lambda store: exports.is_listed(store, exported) or None))
+        parent = None
+        for at, frames in self._read(request):
+            for *_, record in read_records(frames, at, service=self._view.id):
+                if isinstance(record, ExportPart) and (record.request, record.offset) == (request, 0):
+                    parent = parent_of(record.data)
+                elif isinstance(record, Exported) and record.request == request:
+                    parent = parent if record.place is ExportPlace.LOG else None
+                    export = BaseExport(
+                        self._view.id, Position(record.position), record.epoch, at, record, parent
+                    )
+                    find = partial(export_problem, cluster=self._cluster, export=export, reads=False)
+                    return not export.needs_store or bool(self._ask(lambda store: not find([store]) or None))  # noqa: B023  # called at once
+        return False
 
     def _read(self, position: int) -> Iterator[tuple[Position, bytes]]:
         from sequencer.backup import LogArchive

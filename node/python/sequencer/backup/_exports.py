@@ -2,6 +2,7 @@
 
 ```text
 clusters/CLUSTER/services/ID/exports/REQUEST-HASH.data       for a switch or a base; never deleted
+clusters/CLUSTER/services/ID/links/EPOCH/REQUEST-HASH.data   exports with tables, which that of a switch may continue
 ```
 The *base* of a service is its newest converted transfer, or its newest `base` export. Replicas without state start
 there, and need no older code. A small export is part of the log. `sequencer.hosting` writes the others.
@@ -9,12 +10,18 @@ there, and need no older code. A small export is part of the log. `sequencer.hos
 
 import hashlib
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple
+from contextlib import suppress
+from functools import cache
+from itertools import chain
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
 
 from sequencer._switch_records import (
     Base,
     Converted,
     Exported,
+    ExportPart,
     ExportPlace,
     ExportPurpose,
     ExportWanted,
@@ -27,10 +34,15 @@ from sequencer.backup._log_archive import LogArchive
 from sequencer.backup._origin import line_of
 from sequencer.errors import CorruptionError, StorageError
 from sequencer.object_store import ObjectStore
+from sequencer.state_machine.exports import Parent, parent_of
 from sequencer.types import Position
 
+_PARENTS: Final[dict[str, Parent | None]] = {}
+"""Parents of the exports that were read, by name. The name has the hash, so they never change."""
+_PARENTS_MAX: Final = 10_000
 
-def hash_of(parts: Iterable[bytes]) -> int:
+
+def hash_of(parts: Iterable[bytes | memoryview]) -> int:
     """Return the hash of an export, as the records contain it."""
     digest = hashlib.sha256()
     for part in parts:
@@ -43,6 +55,16 @@ def export_name(cluster: str, service: int, exported: Exported, folder: str = "e
     return f"clusters/{cluster}/services/{service}/{folder}/{exported.request:020d}-{exported.hash:016x}.data"
 
 
+def links_of(epoch: int) -> str:
+    """Return the folder of the exports that others of an epoch may continue."""
+    return f"links/{epoch}"
+
+
+def parent_record(child: Exported, parent: Parent) -> Exported:
+    """Return the record of the export that a link continues, as far as a store needs it."""
+    return replace(child, request=parent.request, hash=parent.hash, size=parent.size, place=ExportPlace.STORE)
+
+
 class BaseExport(NamedTuple):
     """Export that was, or still is, the base of a service."""
 
@@ -53,6 +75,13 @@ class BaseExport(NamedTuple):
     since: Position
     """Position of the record that has made it the base."""
     record: Exported
+    parent: Parent | None = None
+    """Export that this one continues, if this one is a link in the log."""
+
+    @property
+    def needs_store(self) -> bool:
+        """Whether a part of it is not in the log."""
+        return self.record.place is ExportPlace.STORE or self.parent is not None
 
 
 class BaseFinder:
@@ -63,6 +92,7 @@ class BaseFinder:
         self._requests: set[int] = set()
         self._transfer: int | None = None
         self._exported: Exported | None = None
+        self._parent: Parent | None = None
 
     def read(self, frames: bytes, at: Position) -> list[BaseExport]:
         """Take verified frames, and return the bases that they complete."""
@@ -73,6 +103,8 @@ class BaseFinder:
                     self._requests.add(position)
                 case SwitchRecord(method=SwitchMethod.TRANSFER):
                     self._transfer = position
+                case ExportPart(offset=0) if record.request == self._transfer:
+                    self._parent = parent_of(record.data)
                 case Exported(problem="") if record.request in self._requests:
                     base = Position(min(record.position, record.request))
                     found.append(BaseExport(self._service, base, record.epoch, position, record))
@@ -80,7 +112,10 @@ class BaseFinder:
                     self._exported = record
                 case Converted() if self._exported is not None and self._exported.request == record.request:
                     start = Position(record.start)
-                    found.append(BaseExport(self._service, start, record.epoch, position, self._exported))
+                    parent = self._parent if self._exported.place is ExportPlace.LOG else None
+                    found.append(
+                        BaseExport(self._service, start, record.epoch, position, self._exported, parent)
+                    )
                 case _:
                     pass
         return found
@@ -104,36 +139,69 @@ def find_base_export(archives: Sequence[LogArchive], service: int, base: Base, e
 
 
 def export_problem(stores: Sequence[ObjectStore], cluster: str, export: BaseExport, *, reads: bool) -> str:
-    """Return why no store has an export, in the folder of a cluster or of an ancestor; empty if one has it.
+    """Return why no store has an export, or one that it continues; empty if each of them is in some store.
 
     Args:
-        reads: Also compare its hash. Otherwise it is enough that a store lists it.
+        cluster: The folders of its ancestors count as well.
+        reads: Also compare the hashes. Otherwise it is enough that a store lists the objects.
 
     Raises:
-        ConfigError: Its key is missing.
+        ConfigError: A key is missing.
         UnavailableError, NotAuthorizedError: A store does not answer.
     """
-    record, problem = export.record, "is missing in"
-    if record.place is not ExportPlace.STORE:
-        return ""
-    for store in stores:
-        for owner, end in line_of(store, cluster):
-            name = export_name(owner, export.service, record)
-            if end is not None and end <= record.request:
-                break
-            for listed in (one for one in store.list(name.rpartition("/")[0]) if one.name == name):
-                if _is_intact(store, name, record) if reads else not store.lacks_key(listed):
-                    return ""
-                problem = "is damaged in" if reads else "needs a missing key in"
-    places = ", ".join(str(store.location) for store in stores)
-    file = export_name("CLUSTER", export.service, record)
-    return (
-        f"The state with which epoch {export.epoch} goes on at {record.position} {problem} {places} ({file})."
-    )
+    record, folder = export.record, "exports"
+    if export.parent is not None:
+        record, folder = parent_record(record, export.parent), links_of(record.epoch)
+    search = _Search(stores, cluster, export.service, reads=reads)
+    while record.place is ExportPlace.STORE:
+        problem, parent = search.find(record, folder)
+        if problem:
+            places = ", ".join(str(store.location) for store in stores)
+            file = export_name("CLUSTER", export.service, record, folder)
+            state = f"The state with which epoch {export.epoch} goes on at {record.position}"
+            return f"{state} {problem} {places} ({file})."
+        if parent is None:
+            break
+        record, folder = parent_record(record, parent), links_of(record.epoch)
+    return ""
 
 
-def _is_intact(store: ObjectStore, name: str, record: Exported) -> bool:
-    try:
-        return hash_of(store.download(name, record.size)) == record.hash
-    except (CorruptionError, StorageError):
-        return False
+class _Search:
+    """Looks for exports in stores, and lists each folder once."""
+
+    def __init__(self, stores: Sequence[ObjectStore], cluster: str, service: int, *, reads: bool) -> None:
+        self._stores, self._service, self._reads = stores, service, reads
+        self._line = cache(lambda store: list(line_of(store, cluster)))
+        self._listing = cache(lambda store, folder: {one.name: one for one in store.list(folder)})
+
+    def find(self, record: Exported, folder: str) -> tuple[str, Parent | None]:
+        """Return what is wrong with an export, as a verb; or else the export that it continues."""
+        problem = "is missing in"
+        for store in self._stores:
+            for owner, end in self._line(store):
+                name = export_name(owner, self._service, record, folder)
+                if end is not None and end <= record.request:
+                    break
+                if (listed := self._listing(store, name.rpartition("/")[0]).get(name)) is None:
+                    continue
+                if not self._reads and store.lacks_key(listed):
+                    problem = "needs a missing key in"
+                    continue
+                try:
+                    return "", self._read_parent(store, name, record)
+                except (CorruptionError, StorageError):
+                    problem = "is damaged in"
+        return problem, None
+
+    def _read_parent(self, store: ObjectStore, name: str, record: Exported) -> Parent | None:
+        with suppress(KeyError):
+            if not self._reads:
+                return _PARENTS[name]
+        parts = store.download(name, record.size)
+        first = next(parts, b"")
+        if self._reads and hash_of(chain([first], parts)) != record.hash:
+            raise StorageError(f"{name} has another hash")
+        if len(_PARENTS) >= _PARENTS_MAX:
+            _PARENTS.clear()
+        parent = _PARENTS[name] = parent_of(first)
+        return parent

@@ -72,7 +72,11 @@ def rehearse_transfer(data: bytes, continue_from: ContinueFrom, clock: Clock) ->
         # Only the higher version has the code for both directions. Its export says what the way down has dropped.
         return found
     try:
-        obstacles, lost_back = compare_way_back(export, read_export(kernel.export(export.version)))
+        if isinstance(kernel, Kernel):
+            returned = kernel._describe_export(export.version)
+        else:
+            returned = read_export(kernel.export(export.version))
+        obstacles, lost_back = compare_way_back(export, returned)
     except (HandoverError, MisuseError) as error:
         return found._replace(way_back=str(error))
     return found._replace(way_back="; ".join(obstacles), lost_back=lost_back)
@@ -85,7 +89,7 @@ def rehearse_in_process(observer: Kernel, queries: Sequence[Query], clock: Clock
         MisuseError: The state cannot be saved.
     """
     before, own = observer.acting.version, observer.version
-    export = read_export(observer.export(before, queries))
+    export = observer._draft_export(before, queries).export
     try:
         # A `promote` frame converts by rules of its own, and cannot become void.
         observer.copy().switch(LogVersion.of(own))
@@ -94,7 +98,7 @@ def rehearse_in_process(observer: Kernel, queries: Sequence[Query], clock: Clock
     except HandoverError as error:
         return Rehearsed(export, problem=str(error))
     convert_s = clock() - began_s
-    found = Rehearsed(export, kernel, convert_s, read_export(kernel.export(own)).digest, lost=lost)
+    found = Rehearsed(export, kernel, convert_s, kernel._draft_export(own).export.digest, lost=lost)
     try:
         returned = kernel.continue_here(LogVersion(before, own).number, epoch=None).kernel.attribute_facts()
     except HandoverError as error:

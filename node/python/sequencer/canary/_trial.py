@@ -248,12 +248,15 @@ class Trial(Findings):
 
     # Beginning a round.
 
-    def begin_transfer(self, begun: Round, data: bytes, continue_from: ContinueFrom) -> None:
+    def begin_transfer(
+        self, begun: Round, data: bytes, continue_from: ContinueFrom, size: int | None = None
+    ) -> None:
         """Begin a round from an export, if `has_room`.
 
         Args:
             begun: The round, as far as it is known before the conversion.
             continue_from: Converts an export to a silent kernel of the new version.
+            size: Bytes that each round adds to the log or the stores; by default those of `data`.
         """
         self._answered(begun.request)
 
@@ -262,7 +265,7 @@ class Trial(Findings):
                 self._settings, lambda _: rehearse_transfer(data, continue_from, self._clock), begun.request
             )
 
-        self._begin(begun, make, len(data)).send(Begin())
+        self._begin(begun, make, len(data) if size is None else size).send(Begin())
 
     def begin_in_process(self, observer: Kernel, request: int) -> None:
         """Take a copy of an observer that stands at a marker. Its round waits for `sample`."""

@@ -73,7 +73,7 @@ class _Evidence:
                     _Order(message.position, record),
                     (source, epoch, sequence + 1, record.schema_id),
                 )
-        elif type(message.value) is Notice and message.cause in self._commands:
+        elif isinstance(message.value, Notice) and message.cause in self._commands:
             self.givers[message.cause].setdefault(source, message.position)
         elif message.position in self._commands and message.kind is FrameKind.MESSAGE and self._announced:
             order, expected = self._announced

@@ -106,7 +106,7 @@ class FixState:
             facts.time_ns = message.timestamp_ns
             self.apply_record(decode_record(value, message.position), message)
             return
-        if type(value) is Notice:
+        if isinstance(value, Notice):
             if value.schema_id in self._commands and self.sessions:
                 facts.notices = facts.notices or []
                 is_skip = value.reason == "skipped"

@@ -6,6 +6,7 @@ are any, and otherwise into the log, up to 64 MiB. In both cases, an `exported` 
 ```text
 clusters/CLUSTER/services/ID/exports/REQUEST-HASH.data       for a switch or a base; stays unless the switch is void
 clusters/CLUSTER/services/ID/rehearsals/REQUEST-HASH.data    for a rehearsal; the newest few stay
+clusters/CLUSTER/services/ID/links/EPOCH/REQUEST-HASH.data   for a rehearsal with tables; see `service._export_chain`
 ```
 REQUEST is the position of the record that asked for the export, with 20 digits. HASH has 16 hexadecimal digits.
 
@@ -15,10 +16,15 @@ Invariants:
 3. The first intact copy counts, when saving and when loading. No store waits for another one.
 """
 
+import contextlib
 import logging
+import mmap
+import shutil
+import tempfile
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import Executor, Future
 from dataclasses import dataclass
+from itertools import chain
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
@@ -32,10 +38,13 @@ from sequencer._switch_records import (
     SwitchRecord,
 )
 from sequencer.backup import export_name, hash_of, line_of
+from sequencer.backup._exports import links_of, parent_record
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import ConfigError, CorruptionError, SequencerError, StorageError
 from sequencer.hosting.store_race import first_answer, wait_for_any
 from sequencer.object_store import ObjectStore
+from sequencer.state_machine._links import LoadedExport, Tables, is_with_tables, load_export
+from sequencer.state_machine.exports import parent_of, read_export
 from sequencer.types import Position
 
 T = TypeVar("T")
@@ -140,14 +149,18 @@ class ExportStores:
     def __len__(self) -> int:
         return len(self._stores)
 
-    def save(self, path: Path, exported: Exported, *, is_lasting: bool) -> ExportUpload:
+    def save(
+        self, path: Path, exported: Exported, *, is_lasting: bool, is_chained: bool = False
+    ) -> ExportUpload:
         """Start to upload the file of an export to the stores. Each upload reads its copy back to verify it.
 
         Args:
             is_lasting: Whether a switch or the base needs the export. If not, it replaces those of older rehearsals,
                 and busy stores get no copy unless all are busy, so that uploads do not pile up at a store that hangs.
+            is_chained: Whether it is a lasting export of a rehearsal, which a link may continue.
         """
-        name = export_name(self._cluster, self._service, exported, _LASTING if is_lasting else _REHEARSALS)
+        folder = links_of(exported.epoch) if is_chained else _LASTING if is_lasting else _REHEARSALS
+        name = export_name(self._cluster, self._service, exported, folder)
         idle = [one for one in self._stores if one not in self._uploads or self._uploads[one].done()]
         copies = []
         for store in self._stores if is_lasting or not idle else idle:
@@ -158,15 +171,29 @@ class ExportStores:
                 executor.submit(_thin, store, name.rpartition("/")[0])
         return ExportUpload(name, copies)
 
-    def load(self, exported: Exported) -> bytes:
-        """Fetch an export from the first store that returns it intact. This blocks; any thread may call it.
+    def end_chains(self, first: Exported) -> None:
+        """In the background, delete the chains of an epoch in front of an export that begins a new one."""
+        folder = export_name(self._cluster, self._service, first, links_of(first.epoch)).rpartition("/")[0]
+        for store in self._stores:
+            self._environment.executor("exports", 1).submit(_thin, store, folder, first.request)
+
+    def load(
+        self, exported: Exported, *, is_chained: bool = False, scratch: Path | None = None
+    ) -> bytes | memoryview:
+        """Fetch one export from the first store that returns it intact. This blocks; any thread may call it.
+
+        Args:
+            is_chained: Whether it is probably a part of a chain.
+            scratch: Folder for the file of a large export with tables. The result is then a view of that mapped file.
 
         Raises:
             SequencerError: No store returns it. If one of them could not be read, this is its error.
         """
 
-        def fetch(store: ObjectStore) -> tuple[ObjectStore, bytes] | None:
-            data = self._load_from(store, exported)
+        def fetch(store: ObjectStore) -> tuple[ObjectStore, bytes | memoryview] | None:
+            links = links_of(exported.epoch)
+            folders = (links, _LASTING, _REHEARSALS) if is_chained else (_LASTING, _REHEARSALS, links)
+            data = self._load_from(store, exported, folders, scratch)
             return None if data is None else (store, data)
 
         stores = sorted(self._stores, key=lambda one: one is not self._fastest)
@@ -175,25 +202,21 @@ class ExportStores:
             raise StorageError(
                 f"The state that was exported at {exported.position} is in an object store, but "
                 f"{f'not in {named}' if named else 'none is named'}. Name the store of the replicas that have "
-                "exported it (--store)."
+                f"exported it (--store). If it is named, {exported.request:020d}-{exported.hash:016x}.data is lost."
             )
         self._fastest, data = found
         return data
 
-    def is_listed(self, store: ObjectStore, exported: Exported) -> bool:
-        """Return whether a store lists the export of a switch or a base. This blocks, and raises the store's errors."""
-        names = (export_name(one, self._service, exported) for one, _ in line_of(store, self._cluster))
-        return any(one.name == name for name in names for one in store.list(name.rpartition("/")[0]))
-
-    def _load_from(self, store: ObjectStore, exported: Exported) -> bytes | None:
+    def _load_from(
+        self, store: ObjectStore, exported: Exported, folders: Sequence[str], scratch: Path | None
+    ) -> bytes | memoryview | None:
         for cluster, _ in line_of(store, self._cluster):
-            for kind in (_LASTING, _REHEARSALS):
-                name = export_name(cluster, self._service, exported, kind)
-                try:
-                    data = b"".join(_download(store, name, exported.size))
-                except StorageError:
-                    continue
-                return _verified(data, exported, str(store.location))
+            for folder in folders:
+                name = export_name(cluster, self._service, exported, folder)
+                with contextlib.suppress(StorageError):
+                    return _gather(
+                        _download(store, name, exported.size), exported, scratch, str(store.location)
+                    )
         return None
 
 
@@ -225,23 +248,43 @@ def _download(store: ObjectStore, name: str, size: int) -> Iterable[bytes]:
     return [data]
 
 
-def _thin(store: ObjectStore, folder: str) -> None:
-    """Delete the exports of old rehearsals. A store that forbids deletion keeps them."""
+def _thin(store: ObjectStore, folder: str, first: int | None = None) -> None:
+    """Delete the exports in front of a request; by default all but the newest few. A store may forbid that."""
     try:
         requests = {one.name: one.name.rpartition("/")[2].partition("-")[0] for one in store.list(folder)}
-        kept = sorted(set(requests.values()))[-_REHEARSALS_KEPT:]
-        store.delete([name for name, request in requests.items() if request not in kept])
+        newest = sorted(set(requests.values()))[-_REHEARSALS_KEPT:]
+        oldest = min(newest, default="") if first is None else f"{first:020d}"
+        store.delete([name for name, request in requests.items() if request < oldest])
     except SequencerError as error:
         _LOG.info("old exports stay in a store", extra={"facts": {"why": str(error)}})
 
 
-def _verified(data: bytes, exported: Exported, where: str) -> bytes:
-    if (len(data), hash_of([data])) != (exported.size, exported.hash):
+def _gather(
+    parts: Iterable[bytes], exported: Exported, scratch: Path | None, where: str
+) -> bytes | memoryview:
+    """Return a verified export. Its rows go into tables, so a mapped file saves the memory for a second copy."""
+    parts = iter(parts)
+    first = next(parts, b"")
+    with contextlib.suppress(CorruptionError):
+        if exported.size <= _WHOLE_BYTES_MAX or not is_with_tables(first):
+            scratch = None
+    if scratch is None or shutil.disk_usage(scratch).free < 2 * exported.size:
+        data = b"".join(chain([first], parts))
+        _verify(len(data), hash_of([data]), exported, where)
+        return data
+    with tempfile.TemporaryFile(dir=scratch) as file:
+        found = hash_of(part for part in chain([first], parts) if file.write(part))
+        file.flush()
+        _verify(file.tell(), found, exported, where)
+        return memoryview(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ))
+
+
+def _verify(size: int, found: int, exported: Exported, where: str) -> None:
+    if (size, found) != (exported.size, exported.hash):
         raise CorruptionError(
             f"The state that was exported at {exported.position} is incomplete or damaged in {where}.",
             position=Position(exported.position),
         )
-    return data
 
 
 @dataclass(frozen=True)
@@ -260,19 +303,59 @@ class LoggedExport:
     parts: Sequence[bytes]
     stores: ExportStores | None
 
+    @property
+    def needs_store(self) -> bool:
+        """Whether loading it may have to wait for a store."""
+        return self.record.place is ExportPlace.STORE or any(map(parent_of, self.parts[:1]))
+
     def load(self) -> bytes:
-        """Return the verified bytes. This blocks if they are in a store; any thread may call it.
+        """Return the verified bytes, with all rows of its tables. This blocks for stores; any thread may call it.
 
         Raises:
             CorruptionError: They are damaged, or the reader has missed parts.
             SequencerError: The export has no bytes, or no store returns them.
         """
+        data = self.fetch()
+        return bytes(data) if parent_of(data) is None else self.unpack(data).complete()
+
+    def fetch(self, *, is_chained: bool = False, scratch: Path | None = None) -> bytes | memoryview:
+        """Return the bytes of this export alone; see `load` and `ExportStores.load`."""
         record = self.record
         if record.place is ExportPlace.LOG:
-            return _verified(b"".join(self.parts), record, "the log")
+            return _gather(self.parts, record, None, "the log")
         if record.place is ExportPlace.STORE:
-            return (self.stores or ExportStores((), cluster="", service=0)).load(record)
+            return self._stores.load(record, is_chained=is_chained, scratch=scratch)
         raise StorageError(record.problem or f"The state at {record.position} has not left its process.")
+
+    def unpack(
+        self,
+        data: bytes | memoryview,
+        known: tuple[Exported, Tables] | None = None,
+        scratch: Path | None = None,
+    ) -> LoadedExport:
+        """Unpack the result of `fetch`. For a link, fetch the exports before it; the errors are those of `load`.
+
+        Args:
+            known: Another export, and its running tables. If it is in the chain, these are changed in place.
+        """
+        links = [data]
+        tables: Tables = {}
+        while (parent := parent_of(links[-1])) is not None:
+            if known is not None and (known[0].request, known[0].hash) == parent[:2]:
+                tables = known[1]
+                break
+            links.append(
+                self._stores.load(parent_record(self.record, parent), is_chained=True, scratch=scratch)
+            )
+        while True:
+            loaded = load_export(read_export(links.pop()), tables)
+            if not links:
+                return loaded
+            tables = loaded.running
+
+    @property
+    def _stores(self) -> ExportStores:
+        return self.stores or ExportStores((), cluster="", service=0)
 
 
 class ExportReader:

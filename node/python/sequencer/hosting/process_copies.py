@@ -11,7 +11,7 @@ memory of that moment, computes the digest or writes the snapshot, sends the out
    later progress overtakes the digest of a marker, which the log would then refuse.
 
 A state that is encoded within a few milliseconds is not worth a copy. That holds only until the process has grown:
-the state may then take any time.
+the state may then take any time. Tables do not count, because their clones cost nothing.
 
 This module uses the operating system directly. No copy is made in an environment without `forks`.
 """
@@ -131,10 +131,14 @@ class ProcessCopies:
 
     Args:
         wants: Says whether to compute the regular digest that begins a period of so many seconds.
+
+    Attributes:
+        is_quick: Says whether the state is known to be encoded at once, however large the process is.
     """
 
     def __init__(self, wants: Callable[[int], bool] = lambda _: True) -> None:
         self.wants = wants
+        self.is_quick: Callable[[], bool] = lambda: False
         self._running: list[_Copy] = []
         self._writer: int | None = None
         """The pipe, in a copy."""
@@ -146,7 +150,8 @@ class ProcessCopies:
     @property
     def is_worth_it(self) -> bool:
         """Whether encoding the state takes long, or its duration is unknown."""
-        return self._quick_bytes is None or _resident_bytes() - self._quick_bytes >= _GROWTH_BYTES
+        may_be_slow = self._quick_bytes is None or _resident_bytes() - self._quick_bytes >= _GROWTH_BYTES
+        return may_be_slow and not self.is_quick()
 
     def begin(self, position: int) -> Literal["here", "original", "copy", "omitted"]:
         """Copy the process if its state should be encoded in a copy; return where the caller is."""

@@ -18,11 +18,14 @@ computed from lost log, is renamed to `doubtful-...`.
 
 import contextlib
 import fcntl
+import io
 import logging
+import mmap
 import os
 import struct
 import zlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator
+from itertools import chain
 from pathlib import Path
 from types import TracebackType
 from typing import NamedTuple, Self
@@ -31,12 +34,15 @@ import msgspec
 
 from sequencer._anchors import Anchor
 from sequencer.errors import ConfigError, CorruptionError, StorageError
+from sequencer.state_machine._snapshot import has_tables
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
 _HEAD = struct.Struct("<8sII")
 _MAGIC = b"SEQSNAP1"
 _PIECE_BYTES = 1 << 20
+_SYNC_BYTES = 8 << 20
+"""Rows are synced in such steps. One large sync would stall the log of a node on the same disk."""
 _KEPT = 2
 _PREFIX = "snapshot-"
 _MARKED = "-marker"
@@ -106,7 +112,8 @@ class Snapshot(NamedTuple):
 
     path: Path
     head: SnapshotHead
-    kernel: bytes
+    kernel: bytes | memoryview
+    """With tables, a view of the mapped file, so that the process need not hold their rows twice."""
 
 
 class SnapshotDirectory:
@@ -147,7 +154,7 @@ class SnapshotDirectory:
     ) -> None:
         self._let_go()
 
-    def save(self, head: SnapshotHead, kernel: bytes | Sequence[bytes | memoryview]) -> int:
+    def save(self, head: SnapshotHead, kernel: bytes | memoryview | Iterable[bytes | memoryview]) -> int:
         """Write a snapshot, whole or in pieces, delete those that are no longer needed, and return its size in bytes.
 
         Raises:
@@ -155,16 +162,21 @@ class SnapshotDirectory:
         """
         encoded = msgspec.msgpack.encode(head)
         crc = zlib.crc32(struct.pack("<I", len(encoded)))
-        body = (encoded, kernel) if isinstance(kernel, bytes) else (encoded, *kernel)
-        for piece in body:
-            crc = zlib.crc32(piece, crc)
-        pieces = (_HEAD.pack(_MAGIC, crc, len(encoded)), *body)
+        pieces = chain([encoded], [kernel] if isinstance(kernel, bytes | memoryview) else kernel)
         # The snapshot at a marker may be written while another one is not finished.
         temporary = self.path / f"{_TEMPORARY}-{head.position}"
         path = self._path(head.position, "" if head.digest is None else _MARKED)
         try:
             with temporary.open("wb") as file:
-                file.writelines(pieces)
+                size = file.seek(_HEAD.size)
+                for piece in pieces:
+                    crc = zlib.crc32(piece, crc)
+                    size += file.write(piece)
+                    if size % _SYNC_BYTES < len(piece) < _SYNC_BYTES:
+                        file.flush()
+                        os.fsync(file.fileno())
+                file.seek(0)
+                file.write(_HEAD.pack(_MAGIC, crc, len(encoded)))
                 file.flush()
                 os.fsync(file.fileno())
             temporary.replace(path)
@@ -179,12 +191,13 @@ class SnapshotDirectory:
                 if old not in (at_marker, needed) and position_of(old) != distant:
                     old.unlink(missing_ok=True)
         except OSError as error:
-            # The incomplete file would keep the disk full.
-            with contextlib.suppress(OSError):
-                temporary.unlink()
             text = f"The snapshot at {head.position} cannot be written to {path}: {error.strerror}."
             raise StorageError(text) from error
-        return sum(map(len, pieces))
+        finally:
+            # An incomplete file would keep the disk full.
+            with contextlib.suppress(OSError):
+                temporary.unlink()
+        return size
 
     @property
     def temporary(self) -> Path:
@@ -342,13 +355,26 @@ def read_snapshot(path: Path) -> Snapshot:
                 f"{path} is not a snapshot that this release can read.", position=Position(0)
             )
         _, crc, head_bytes = _HEAD.unpack(start)
-        encoded, kernel = file.read(min(head_bytes, os.fstat(file.fileno()).st_size)), file.readall()
-    if zlib.crc32(kernel, zlib.crc32(start[12:] + encoded)) != crc:
+        encoded = file.read(min(head_bytes, os.fstat(file.fileno()).st_size))
+        kernel, found = _read_kernel(file, zlib.crc32(start[12:] + encoded))
+    if found != crc:
         raise CorruptionError(f"{path} is damaged: its checksum does not match.", position=Position(0))
     try:
         return Snapshot(path, msgspec.msgpack.decode(encoded, type=SnapshotHead), kernel)
     except msgspec.DecodeError as error:
         raise CorruptionError(f"{path} is damaged: {error}.", position=Position(0)) from error
+
+
+def _read_kernel(file: io.FileIO, crc: int) -> tuple[bytes | memoryview, int]:
+    """Return the rest of a file, and the checksum with it."""
+    start = file.tell()
+    if not has_tables(os.pread(file.fileno(), _HEAD.size, start)):
+        kernel = file.readall()
+        return kernel, zlib.crc32(kernel, crc)
+    # A disk that fails gives an error here. Behind a mapping, it would end the process.
+    while data := file.read(_PIECE_BYTES):
+        crc = zlib.crc32(data, crc)
+    return memoryview(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ))[start:], crc
 
 
 def read_head(path: Path) -> SnapshotHead | None:

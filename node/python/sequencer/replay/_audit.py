@@ -250,7 +250,8 @@ class Audit:
         from sequencer.object_store import ObjectStore
 
         log, service, stores = self._log, self._code.service, None
-        if logged.record.place is ExportPlace.STORE and log.cluster is not None:
+        # A link in the log continues exports in the stores.
+        if log.cluster is not None:
             places = [ObjectStore(url) for url in log.earlier.stores]
             stores = ExportStores(places, cluster=log.cluster, service=service)
         reader = ExportReader(stores)

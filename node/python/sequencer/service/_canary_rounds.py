@@ -6,12 +6,16 @@
 | `export_wanted` for samples | observers of that version | their own copy; the export supplies the queries |
 | snapshot marker | all observers | their own copy, with the last queries |
 
+Between two rounds, a standby keeps large tables current: it requests exports for the active version itself, at which
+nobody begins a round. So the export of a switch has only the rows of the last moments.
+
 Observers request snapshot markers only if the cluster or the active version does not know the records.
 
 Invariant: only a candidate for a promotion requests rounds. So a version that was replaced costs the active one nothing
 until somebody asks whether it could return.
 """
 
+import contextlib
 import math
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -21,11 +25,14 @@ import msgspec
 from sequencer._bodies import is_wanted
 from sequencer._switch_records import ExportPart, ExportPurpose, ExportWanted, Record
 from sequencer.canary import Round, Trial
+from sequencer.errors import SequencerError
 from sequencer.hosting.exports import LoggedExport
 from sequencer.hosting.service_frames import frames_of_service
 from sequencer.state_machine import Kernel
-from sequencer.state_machine.exports import Query, read_export
+from sequencer.state_machine._links import LoadedExport
+from sequencer.state_machine.exports import Query, read_export, write_export
 from sequencer.state_machine.inputs import AT, END, PAYLOAD
+from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind, Position
 
 if TYPE_CHECKING:
@@ -42,6 +49,16 @@ _KNOWN_SAMPLES_S: Final = 60.0
 _AGAIN_S_MIN: Final = 5.0
 _AGAIN_S_MAX: Final = 600.0
 """Times after which an unanswered request is repeated. They grow, because an export may take long."""
+_CATCH_UP_BYTES: Final = 64 << 10
+"""Log behind the tables of a standby from which on it requests their changes."""
+_CATCH_UP_S_MIN: Final = 0.25
+_CATCH_UP_SHARE: Final = 3
+"""Such requests lie apart by that time, or by this multiple of the last export's duration; by a second at most."""
+_CURRENT_BYTES: Final = 3 * _CATCH_UP_BYTES
+_CATCH_UP_S_MAX: Final = 8.0
+"""A round waits until the tables are so close to the end of the log, or for this time."""
+_HELD_S: Final = 180.0
+"""Time for which a version that is no candidate keeps its tables behind a round; longer than the round counts."""
 
 
 class _Loading(NamedTuple):
@@ -50,7 +67,7 @@ class _Loading(NamedTuple):
     export: LoggedExport
     waited_s: float
     """Time that its parts took through the log."""
-    future: Future[tuple[bytes, float]]
+    future: Future[tuple[bytes | LoadedExport, float]]
 
 
 class RoundDriver:
@@ -60,7 +77,7 @@ class RoundDriver:
         self._host, self._trial = host, trial
         self._version = host.settings.version
         self._clock = host.environment.clock.monotonic
-        self._executor = host.environment.executor("rehearsals", 1)
+        self._executor = host.tables.executor
         self._ask_s, self._again_s = -math.inf, _AGAIN_S_MIN
         self._queries: list[Query] = []
         self._loading: dict[ExportPurpose, _Loading] = {}
@@ -77,6 +94,10 @@ class RoundDriver:
         self._unsampled: dict[int, float] = {}
         """Time until which each round waits for its queries."""
         self._marker_s, self._samples_s = math.inf, _SAMPLES_S
+        self._catching_up: Future[object] | None = None
+        self._round_s = self._catch_up_s = -math.inf
+        self._loaded_s = math.inf
+        self._host.tables.clear()
         self._answered()
 
     def close(self) -> None:
@@ -128,6 +149,16 @@ class RoundDriver:
     def on_export(self, export: LoggedExport, *, is_observer: bool) -> None:
         """Begin to load an export, if it is meant for this replica."""
         request, record = export.request, export.record
+        if isinstance(request, ExportWanted) and request.purpose is ExportPurpose.REHEARSAL:
+            self._catch_up_s = self._clock() + max(
+                _CATCH_UP_S_MIN, _CATCH_UP_SHARE * min(record.seconds_ns / 1e9, 0.3)
+            )
+            if (
+                request.version == self._active
+                and self._host.tables.position is not None
+                and not record.problem
+            ):
+                self._catching_up = self._executor.submit(self._catch_up, export)
         if not isinstance(request, ExportWanted) or request.version != self._version:
             return
         if request.purpose is ExportPurpose.SAMPLES and not is_observer:
@@ -137,9 +168,20 @@ class RoundDriver:
         waited_s = self._clock() - self._first_parts.pop(record.request, self._clock())
         self._loading[request.purpose] = _Loading(export, waited_s, self._executor.submit(self._load, export))
 
-    def _load(self, export: LoggedExport) -> tuple[bytes, float]:
+    def _load(self, export: LoggedExport) -> tuple[bytes | LoadedExport, float]:
         began_s = self._clock()
-        return export.load(), self._clock() - began_s
+        return self._host.tables.load(export), self._clock() - began_s
+
+    def _catch_up(self, export: LoggedExport) -> None:
+        # The next round fetches what is missing, and reports any failure.
+        with contextlib.suppress(SequencerError):
+            self._host.tables.load(export)
+
+    @property
+    def _active(self) -> int:
+        """The active version, unless it is the own one."""
+        version = LogVersion.read(self._host.active_version).version
+        return -1 if version == self._version else version
 
     def turn(self, now_s: float, *, is_observer: bool, is_candidate: bool) -> None:
         """Begin the rounds whose exports have arrived, let the workers go on, and request what is missing."""
@@ -149,7 +191,7 @@ class RoundDriver:
                 continue
             if purpose is ExportPurpose.SAMPLES:
                 self._take_samples(self._loading.pop(purpose))
-            elif trial.has_room:
+            elif trial.has_room and self._has_caught_up(now_s):
                 self._begin(self._loading.pop(purpose))
         # An observer that has stopped gets no samples any more.
         for request in [one for one, due_s in self._unsampled.items() if now_s >= due_s or not is_observer]:
@@ -163,12 +205,31 @@ class RoundDriver:
                 self._host.read_again(missing)
         if is_candidate and not self._loading:
             self._request(now_s, is_observer=is_observer)
+        is_loading = not all(one.future.done() for one in self._loading.values())
+        if (position := self._host.tables.position) is not None and not is_loading:
+            self._keep_current(now_s, position, is_candidate=is_candidate)
+
+    def _has_caught_up(self, now_s: float) -> bool:
+        """Return whether a loaded round may begin. A switch may follow it at once, and would wait for stale tables."""
+        position = self._host.tables.position
+        self._round_s, self._loaded_s = now_s, min(self._loaded_s, now_s)
+        is_current = position is None or self._host.reader.commit - position <= _CURRENT_BYTES
+        return is_current or now_s - self._loaded_s >= _CATCH_UP_S_MAX
+
+    def _keep_current(self, now_s: float, position: int, *, is_candidate: bool) -> None:
+        is_due = now_s >= self._catch_up_s and self._host.reader.commit - position >= _CATCH_UP_BYTES
+        if not is_candidate and now_s - self._round_s > _HELD_S:
+            self._host.tables.clear()
+        elif is_due and self._active > 0 and (self._catching_up is None or self._catching_up.done()):
+            self._catch_up_s = now_s + _AGAIN_S_MIN
+            self._host.records.send(ExportWanted(purpose=ExportPurpose.REHEARSAL, version=self._active))
 
     def _begin(self, loading: _Loading) -> None:
         record = loading.export.record
         export_s = record.seconds_ns / 1e9
         begun = Round(request=record.request, epoch=record.epoch, position=record.position, export_s=export_s)
         self._answered()
+        self._loaded_s = math.inf
         try:
             data, load_s = loading.future.result()
         except Exception as error:  # noqa: BLE001  # no rehearsal may end the replica
@@ -180,13 +241,23 @@ class RoundDriver:
             self._trial.refuse(msgspec.structs.replace(begun, problem=f"{what}: {str(error).rstrip('.')}"))
             return
         begun = msgspec.structs.replace(begun, transfer_s=loading.waited_s + load_s)
-        self._trial.begin_transfer(begun, data, self._host.snapshots.continue_from)
+        continue_from = self._host.snapshots.continue_from
+        if isinstance(data, bytes):
+            self._trial.begin_transfer(begun, data, continue_from)
+        else:
+            # Changed rows cross once, however many rounds there are.
+            self._trial.begin_transfer(
+                begun, write_export(data.header), lambda _: continue_from(data), data.plain_bytes
+            )
 
     def _take_samples(self, loading: _Loading) -> None:
         request, known = loading.export.record.request, set(self._queries)
         self._trial.pace.every_s_min, self._samples_s = _EVERY_S_MIN, _KNOWN_SAMPLES_S
         try:
-            self._queries = [one.query for one in read_export(loading.future.result()[0]).queries]
+            data = loading.future.result()[0]
+            self._queries = [
+                one.query for one in (read_export(data) if isinstance(data, bytes) else data).queries
+            ]
         except Exception as error:  # noqa: BLE001  # no rehearsal may end the replica
             problem = f"the active version cannot supply its queries: {str(error).rstrip('.')}"
             record = loading.export.record

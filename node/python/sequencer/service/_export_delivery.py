@@ -44,6 +44,7 @@ class ExportDelivery:
     Args:
         path: File with the export. It need not exist if the export has no place.
         is_lasting: Whether a switch or the base needs the export.
+        is_chained: Whether it is that of a rehearsal with tables, which such an export may continue.
 
     Attributes:
         path: As above.
@@ -63,6 +64,7 @@ class ExportDelivery:
         *,
         stores: ExportStores,
         is_lasting: bool,
+        is_chained: bool = False,
         environment: Environment,
     ) -> None:
         self._native = native
@@ -70,7 +72,7 @@ class ExportDelivery:
         self.path = path
         self._clock = environment.clock
         self._began_s = self._clock.monotonic()
-        self._is_lasting = is_lasting
+        self._is_lasting, self.is_chained = is_lasting or is_chained, is_chained
         self._upload: ExportUpload | None = None
         self._asked: dict[int, int | None] = {}
         """End of the part that each tag belongs to; None for the `exported` record."""
@@ -83,7 +85,7 @@ class ExportDelivery:
         self.exported = exported
         self.due_s = 0.0
         if exported.place is ExportPlace.STORE:
-            self._upload = stores.save(path, exported, is_lasting=is_lasting)
+            self._upload = stores.save(path, exported, is_lasting=self._is_lasting, is_chained=is_chained)
             self.due_s = math.inf
         self.is_uploading = self._upload is not None
 

@@ -7,6 +7,9 @@
 | a rehearsal | in front of the request, or where the replica has caught up | in a copy of the process |
 | the base | in front of the request, so that all replicas export the same | in a copy, which also restores it |
 
+With large tables and a store, exports form a chain; see `_export_chain`. If the rest of the state is small, a thread
+encodes clones of the tables in place of a copy.
+
 A version that has halted exports its state in front of the halting input instead, or that of its `_dispute`. Any
 failure becomes the `problem` of the `exported` record: a replica never ends because of an export.
 """
@@ -14,7 +17,8 @@ failure becomes the `problem` of the `exported` record: a replica never ends bec
 import itertools
 import logging
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -29,29 +33,38 @@ from sequencer._switch_records import (
     SwitchMethod,
     SwitchRecord,
 )
-from sequencer.backup import hash_of
 from sequencer.environment import Environment
-from sequencer.errors import FailedError, SequencerError
-from sequencer.hosting.exports import ExportStores, place_for
+from sequencer.hosting.exports import ExportStores, LoggedExport
 from sequencer.hosting.process_copies import CopyOutcome, ProcessCopies
+from sequencer.service._export_chain import ExportChain, is_chained
 from sequencer.service._export_delivery import ExportDelivery, failed
+from sequencer.service._export_files import (
+    Amend,
+    ExportInThread,
+    ExportWriter,
+    checked,
+    complete_export,
+    reason_of,
+)
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.state_machine import Kernel
-from sequencer.state_machine.exports import Export, Query, SampledQuery, read_export, write_export
+from sequencer.state_machine._links import Tables
+from sequencer.state_machine._pieces import Piece
+from sequencer.state_machine.exports import Export, Query, SampledQuery, write_export
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import Position
 
 Source: TypeAlias = Callable[[], Kernel | NativeKernel]
 """Returns the kernel whose state is exported. This may take long, and fail."""
-Amend: TypeAlias = Callable[[bytes], bytes]
-"""Completes the export of a state that was computed again after a divergence."""
 _LOG = logging.getLogger(__name__)
 _KEPT_MAX: Final = 4
 """Unanswered requests and deliveries that are kept; older ones are dropped."""
 _VOTES_MAX: Final = 600
 """Times that a vote for a base is sent, over some minutes, before the replica stops waiting for the others."""
+_LINK_VOTES_MAX: Final = 3
+"""Times that a vote for the link of a switch is sent, half a second apart, before all rows are exported."""
 _UPLOAD_WAIT_S: Final = 0.02
 """Time between two looks at the log while a switch waits for an upload. The end of the upload ends the wait."""
 
@@ -76,10 +89,18 @@ class Exporter:
         self._environment = environment
         self._copies = ProcessCopies()
         self._wanted: dict[Position, ExportWanted] = {}
-        self._running: dict[int, tuple[ExportWanted, Exported, Path]] = {}
-        """Request, place and file of the exports that copies are making."""
+        self._running: dict[int, tuple[ExportWanted, Exported, Path, bool]] = {}
+        """Request, place and file of the exports that copies are making, and whether they are chained."""
         self._paths = map(snapshots.directory.export_path, itertools.count())
         """Each export gets a new name: a request may be answered again before the earlier file is deleted."""
+        self._threads: dict[int, ExportInThread] = {}
+        self._writer = ExportWriter(environment.clock, has_stores=bool(snapshots.stores))
+        self._executor = environment.executor("exporting", 1)
+        self._chain = ExportChain()
+        self._firsts: set[int] = set()
+        """Requests whose own export begins a chain."""
+        self._is_link = False
+        """Whether the export for the switch is a link."""
         self._cancelled: set[int] = set()
         self._deliveries: dict[int, ExportDelivery] = {}
         self._switch: Position | None = None
@@ -90,18 +111,21 @@ class Exporter:
 
     @property
     def is_wanted(self) -> bool:
-        """Whether a request waits for `begin`, and no copy is at work."""
-        return bool(self._wanted) and not self._running
+        """Whether a request waits for `begin`, and neither a copy nor a link of a chain is under way."""
+        is_chaining = bool(self._threads) or any(one.is_chained for one in self._deliveries.values())
+        return bool(self._wanted) and not self._running and not is_chaining
 
     @property
     def is_busy(self) -> bool:
         """Whether `turn` has anything to look at."""
-        return bool(self._running or self._deliveries)
+        return bool(self._running or self._threads or self._deliveries)
 
     @property
     def is_exporting(self) -> bool:
         """Whether a copy of the process or an upload is at work."""
-        return bool(self._running) or any(one.is_uploading for one in self._deliveries.values())
+        return bool(self._running or self._threads) or any(
+            one.is_uploading for one in self._deliveries.values()
+        )
 
     def want(self, at: Position, request: ExportWanted) -> None:
         """Note a request for a rehearsal or for samples; it replaces an equal one."""
@@ -130,7 +154,7 @@ class Exporter:
             queries=tuple(SampledQuery(query, None) for query in queries),
         )
         path = next(self._paths)
-        exported = self._write(self._describe(at, kernel), path, lambda: write_export(samples))
+        exported = self._writer.write(self._describe(at, kernel), path, lambda: [write_export(samples)])
         self._deliver(exported, path, is_lasting=False)
         return True
 
@@ -159,14 +183,51 @@ class Exporter:
     ) -> None:
         """Export the state for a switch now, or say why that is impossible."""
         exported, path = self._describe(at, kernel, amend), next(self._paths)
+        self._is_link = False
         if problem:
             exported = failed(exported, problem)
         elif switch.method is SwitchMethod.TRANSFER:
             version = LogVersion.read(switch.version).version
-            exported = self._write(exported, path, lambda: (amend or bytes)(source().export(version)))
+            parent, before = self._chain.parent(kernel.epoch)
+            self._is_link = parent is not None and bool(self._chained_tables(kernel, version, amend))
+            if self._is_link and isinstance(kernel, Kernel):
+                exported = self._writer.write(
+                    exported, path, lambda: kernel._draft_export(version).chained(parent, before, tuple)
+                )
+            else:
+                exported = self._writer.write(
+                    exported, path, lambda: complete_export(source(), version, (), amend)
+                )
         self._switch = at
         self._deliver(exported, path, is_lasting=True)
         self._of_switch = self._deliveries[at]
+
+    def gives_up_link(self) -> bool:
+        """Return True once if the link for a switch gets too few votes: the other replicas may lack its parent."""
+        delivery = self._deliveries.get(self._switch or -1)
+        if self._is_link and delivery is not None and delivery.votes >= _LINK_VOTES_MAX:
+            self._is_link = False
+            self._chain.clear()
+            return True
+        return False
+
+    def on_rehearsed(self, export: LoggedExport) -> None:
+        """Take an export for a rehearsal from the log, before `finish`."""
+        logged, delivery = export.record, self._deliveries.get(export.record.request)
+        is_head = self._chain.on_exported(logged, export.at, self._environment.clock.monotonic())
+        if delivery is not None and delivery.is_chained:
+            if delivery.exported.hash != logged.hash:
+                delivery.discard()
+            elif is_head and logged.request in self._firsts:
+                self.stores.end_chains(logged)
+
+    def forget_chain(self) -> None:
+        """Export all rows next time, because the replica has another kernel."""
+        self._chain.clear()
+
+    def rest(self, now_s: float) -> None:
+        """Free what an idle exporter does not need."""
+        self._chain.turn(now_s)
 
     def on_void(self, at: Position) -> None:
         """Delete what this replica has stored for a switch that is void: nobody ever reads it."""
@@ -184,13 +245,17 @@ class Exporter:
     def clear(self) -> None:
         """Drop all requests, and end the copies."""
         self._copies.kill()
-        for request in [*self._wanted, *self._running, *self._deliveries]:
+        self._chain.interrupt()
+        for request in [*self._wanted, *self._running, *self._threads, *self._deliveries]:
             self._drop(request)
 
     def _drop(self, request: int) -> None:
         self._wanted.pop(Position(request), None)
+        self._firsts.discard(request)
         if request in self._running:
             self._cancelled.add(request)
+        if request in self._threads:
+            self._threads.pop(request).cancel()
         if (delivery := self._deliveries.pop(request, None)) is not None:
             delivery.delete_file(self._snapshots.chores)
 
@@ -198,6 +263,9 @@ class Exporter:
         """Take the results of copies, and let the deliveries work."""
         for outcome in self._copies.turn():
             self._on_outcome(outcome)
+        for request in [request for request, one in self._threads.items() if one.future.done()]:
+            done = self._threads.pop(request)
+            self._deliver(done.future.result(), done.path, is_lasting=False, is_chained=True)
         for request, delivery in list(self._deliveries.items()):
             if delivery.is_refused or (request != self._switch and delivery.votes > _VOTES_MAX):
                 self._drop(request)
@@ -230,6 +298,7 @@ class Exporter:
     def close(self) -> None:
         """End the copies, and have all files deleted."""
         self.clear()
+        self._executor.shutdown()
         for outcome in self._copies.wait():
             self._on_outcome(outcome)
 
@@ -256,26 +325,52 @@ class Exporter:
         place, is_base = self._describe(at, kernel, amend), request.purpose is ExportPurpose.BASE
         path = next(self._paths)
 
-        def export() -> bytes:
-            data = source().export(request.version, queries)
-            if is_base:
-                self._check(data, request.version)
-            return data if amend is None else amend(data)
+        tables = {} if is_base else self._chained_tables(kernel, request.version, amend)
+        parent, before = self._chain.parent(kernel.epoch, kernel.time_ns)
+        if tables:
+            self._chain.begin(at, kernel.position, kernel.time_ns, tables)
+            self._firsts |= {at} if parent is None else set()
+        if tables and isinstance(kernel, Kernel) and kernel._drafts_quickly(request.version):
+            try:
+                encode = partial(kernel._draft_export(request.version, queries).chained, parent, before)
+            except Exception as error:  # noqa: BLE001  # the state may be one that cannot be saved
+                self._deliver(failed(place, reason_of(error)), path, is_lasting=False)
+            else:
+                self._threads[at] = ExportInThread(self._writer, self._executor, place, path, encode)
+            return
+
+        def export() -> Iterable[Piece]:
+            if tables and isinstance(kernel, Kernel):
+                return kernel._draft_export(request.version, queries).chained(parent, before, tuple)
+            pieces = complete_export(source(), request.version, queries, amend)
+            return [checked(b"".join(pieces), self._snapshots.restore)] if is_base else pieces
+
+        def write() -> Exported:
+            return self._writer.write(place, path, export, is_chained=bool(tables))
 
         def work(outcome: CopyOutcome) -> None:
-            outcome.result = msgspec.json.encode(self._write(place, path, export)).decode()
+            outcome.result = msgspec.json.encode(write()).decode()
 
         if not self._environment.forks:
-            self._deliver(self._write(place, path, export), path, is_lasting=is_base)
+            self._deliver(write(), path, is_lasting=is_base, is_chained=bool(tables))
         elif self._copies.run(at, work):
-            self._running[at] = request, place, path
+            self._running[at] = request, place, path, bool(tables)
         else:
             self._deliver(
                 failed(place, "the process of the replica cannot be copied"), path, is_lasting=is_base
             )
 
+    def _chained_tables(self, kernel: Kernel | NativeKernel, version: int, amend: Amend | None) -> Tables:
+        """Return clones of the tables if an export for a version belongs to a chain; otherwise none."""
+        tables = (
+            kernel._chained_tables(version)
+            if isinstance(kernel, Kernel) and self.stores and not amend
+            else {}
+        )
+        return tables if is_chained(tables) else {}
+
     def _on_outcome(self, outcome: CopyOutcome) -> None:
-        request, place, path = self._running.pop(outcome.position)
+        request, place, path, is_chained = self._running.pop(outcome.position)
         if place.request in self._cancelled:
             self._cancelled.remove(place.request)
             self._snapshots.chores.delete(path)
@@ -287,44 +382,9 @@ class Exporter:
             exported = msgspec.structs.replace(exported, seconds_ns=round(outcome.cpu_s * 1e9))
         else:
             exported = failed(place, outcome.error.strip().rpartition("\n")[2] or "the export has failed")
-        self._deliver(exported, path, is_lasting=is_base)
+        self._deliver(exported, path, is_lasting=is_base, is_chained=is_chained)
 
-    def _write(self, place: Exported, path: Path, make: Callable[[], bytes]) -> Exported:
-        """Make an export, write it to a file, and return its record."""
-        clock = self._environment.clock
-        began_s = clock.monotonic()
-        try:
-            data = make()
-            export = read_export(data)
-            where = place_for(len(data), has_stores=bool(self.stores))
-        except SequencerError as error:
-            return failed(place, str(error))
-        except Exception as error:  # noqa: BLE001  # the code of a conversion must not end the active version
-            return failed(place, f"{type(error).__name__}: {error}")
-        try:
-            path.write_bytes(data)
-        except OSError as error:
-            return failed(
-                place, f"{path} cannot be written: {error.strerror}. Make room there, and try again"
-            )
-        return msgspec.structs.replace(
-            place,
-            k=export.k,
-            digest=export.digest,
-            size=len(data),
-            hash=hash_of([data]),
-            place=where,
-            seconds_ns=round((clock.monotonic() - began_s) * 1e9),
-        )
-
-    def _check(self, data: bytes, version: int) -> None:
-        """Check that a replica gets the same state from an export."""
-        export = read_export(data)
-        restored = self._snapshots.restore(export.snapshot or b"")
-        if read_export(restored.export(version)).digest != export.digest:
-            raise FailedError("the state that is restored from the export differs from the exported one")
-
-    def _deliver(self, exported: Exported, path: Path, *, is_lasting: bool) -> None:
+    def _deliver(self, exported: Exported, path: Path, *, is_lasting: bool, is_chained: bool = False) -> None:
         facts: dict[str, object] = {"request": exported.request, "position": exported.position}
         if exported.problem:
             _LOG.error("the state cannot be exported", extra={"facts": facts | {"why": exported.problem}})
@@ -341,5 +401,6 @@ class Exporter:
             path,
             stores=self.stores,
             is_lasting=is_lasting,
+            is_chained=is_chained,
             environment=self._environment,
         )

@@ -39,6 +39,7 @@ from sequencer.service._epoch_takeover import Restart
 from sequencer.service._exporter import Exporter
 from sequencer.service._follower import Follower, Listener
 from sequencer.service._handler_watch import HandlerWatch
+from sequencer.service._held_tables import HeldTables
 from sequencer.service._history_request import HistoryRequest
 from sequencer.service._identity import Identity
 from sequencer.service._leader_requests import LeaderRequests
@@ -60,7 +61,7 @@ from sequencer.service._status_reports import StatusReports
 from sequencer.service._steady_runs import SteadyRuns
 from sequencer.service._switches import Switches
 from sequencer.service._unreadable_past import UnreadablePast
-from sequencer.service.machine_loader import Machines, handled_schemas
+from sequencer.service.machine_loader import Machines, handled_schemas, python_machines
 from sequencer.state_machine import Kernel
 from sequencer.types import Position, Term
 
@@ -183,6 +184,7 @@ class Host(ReplicaView):
         self.queries = QueryQueue(native, self.kernel, clock=environment.clock.monotonic)
         self.watch = HandlerWatch(self, self._follower, self.queries, environment)
         self._exporter = Exporter(native, settings, keeper, environment)
+        self.tables = HeldTables(python_machines(machines), keeper.directory.path, environment)
         self.switches = Switches(
             settings,
             self._follower,
@@ -190,6 +192,7 @@ class Host(ReplicaView):
             reader=self.reader,
             records=self.records,
             exporter=self._exporter,
+            tables=self.tables,
             environment=environment,
             code=self.identity.code,
             queries=self.queries.sample,

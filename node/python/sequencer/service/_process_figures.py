@@ -5,6 +5,7 @@ Each figure is 0 where the system does not report it.
 
 import os
 import threading
+import time
 from pathlib import Path
 from typing import Final
 
@@ -52,3 +53,13 @@ def _read(path: str) -> str:
             return file.read(1 << 16).decode(errors="replace")
     except OSError:
         return ""
+
+
+def thread_cpu_s() -> float:
+    """Return the CPU time of the calling thread."""
+    return time.thread_time()
+
+
+def let_others_run() -> None:
+    """Give the interpreter to the other threads. Otherwise each of their steps would wait 5 ms for the caller."""
+    time.sleep(0.0002)

@@ -24,7 +24,7 @@ from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
 from sequencer.service.machine_loader import Machines, Previous, native_of, python_machines
 from sequencer.state_machine import BadInputPolicy, Kernel, MisuseError
-from sequencer.state_machine.exports import Continued
+from sequencer.state_machine.exports import Continued, Export
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
@@ -234,7 +234,7 @@ class SnapshotLoader:
         )
 
     def continue_from(
-        self, export: bytes, *, epoch: int | None, number: int | None, skips: frozenset[int]
+        self, export: bytes | Export, *, epoch: int | None, number: int | None, skips: frozenset[int]
     ) -> Continued[Kernel] | Continued[NativeKernel]:
         """Convert an export; see `Kernel.continue_from`."""
         options = self._options(skips)
@@ -247,7 +247,7 @@ class SnapshotLoader:
         continued.kernel.name = self._settings.name
         return continued
 
-    def kernel(self, snapshot: bytes | None, skips: frozenset[int]) -> Kernel | NativeKernel:
+    def kernel(self, snapshot: bytes | memoryview | None, skips: frozenset[int]) -> Kernel | NativeKernel:
         """Create a kernel from the bytes of a snapshot, or a blank one.
 
         Raises:
@@ -263,10 +263,10 @@ class SnapshotLoader:
             raise RejectedError(text, kind="starts_earlier")
         return kernel
 
-    def _create(self, snapshot: bytes | None, skips: frozenset[int]) -> Kernel | NativeKernel:
+    def _create(self, snapshot: bytes | memoryview | None, skips: frozenset[int]) -> Kernel | NativeKernel:
         options = self._options(skips)
         if (native := native_of(self._machines)) is not None:
-            return NativeKernel([native], snapshot=snapshot, **options)
+            return NativeKernel([native], snapshot=None if snapshot is None else bytes(snapshot), **options)
         machines = python_machines(self._machines)
         kernel = (
             Kernel(machines, previous=self._previous, **options)

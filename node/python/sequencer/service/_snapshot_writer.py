@@ -1,13 +1,15 @@
 """Encodes the state of a replica and writes it to disk, while the replica continues.
 
 A copy of the process encodes and writes a large state; see `hosting.process_copies`. A small state is encoded here, and
-the executor writes it, because the disk may be slow. In an environment without forks, every state counts as small.
+the executor writes it, because the disk may be slow. It also encodes the rows of tables, from their clones.
+In an environment without forks, every state counts as small.
 
 No failure leaves this module as an error: see `hosting.failed_saves`.
 """
 
 import logging
-from collections.abc import Sequence
+from collections import deque
+from collections.abc import Iterable
 from concurrent.futures import Future
 from typing import Final, NamedTuple
 
@@ -19,6 +21,7 @@ from sequencer.hosting.failed_saves import SNAPSHOT, FailedSaves, reason_of
 from sequencer.hosting.process_copies import CopyOutcome, ProcessCopies
 from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
 from sequencer.service._native_kernel import NativeKernel
+from sequencer.service._process_figures import thread_cpu_s
 from sequencer.service._work_budget import WorkBudget
 from sequencer.state_machine import Kernel, Progress
 from sequencer.types import Position
@@ -35,7 +38,7 @@ class _CopyTask(NamedTuple):
     has_snapshot: bool
 
 
-def _pieces_of(kernel: Kernel | NativeKernel) -> Sequence[bytes | memoryview]:
+def _pieces_of(kernel: Kernel | NativeKernel) -> Iterable[bytes | memoryview]:
     return kernel._snapshot_pieces() if isinstance(kernel, Kernel) else [kernel.snapshot()]
 
 
@@ -62,7 +65,7 @@ class SnapshotWriter:
         self._directory = directory
         self._forks = environment.forks
         self._executor = environment.executor("snapshots", 1)
-        self._writing: tuple[Position, Future[int]] | None = None
+        self._writing: deque[tuple[Position, Future[tuple[int, float]]]] = deque()
         self._copies = ProcessCopies(budget.wants_digest)
         self._tasks: dict[int, _CopyTask] = {}
         """Tasks of the running copies, by position."""
@@ -77,6 +80,8 @@ class SnapshotWriter:
     def follow(self, kernel: Kernel | NativeKernel, *, newest: Position, size: int) -> None:
         """Continue with a kernel that has just started, given the position and size of the newest snapshot."""
         self._can_copy = self._forks and kernel.copy_with(self._copies)
+        if isinstance(kernel, Kernel):
+            self._copies.is_quick = lambda: kernel._machines.is_mostly_tables()
         self.position, self.bytes = newest, size
         self.saved = min(self.saved, newest) if self.is_busy else newest
         self.failed_at = min(self.failed_at, kernel.position)
@@ -84,7 +89,7 @@ class SnapshotWriter:
     @property
     def is_busy(self) -> bool:
         """Whether a snapshot is being encoded or written."""
-        return self._writing is not None or any(task.has_snapshot for task in self._tasks.values())
+        return bool(self._writing) or any(task.has_snapshot for task in self._tasks.values())
 
     @property
     def is_copying(self) -> bool:
@@ -114,13 +119,14 @@ class SnapshotWriter:
         marks = [
             found for outcome in self._copies.turn() if (found := self._take(outcome, kernel)) is not None
         ]
-        if self._writing is not None and self._writing[1].done():
+        while self._writing and self._writing[0][1].done():
             self._finish_writing()
         return marks
 
     def save(self, kernel: Kernel | NativeKernel, head: SnapshotHead, *, may_copy: bool = True) -> None:
         """Take a snapshot."""
-        self._finish_writing()
+        if len(self._writing) >= MARKING_MAX:
+            self._finish_writing()
         if may_copy and self._is_worth_a_copy and self._copy(kernel, head, is_marker=False):
             return
         try:
@@ -129,7 +135,7 @@ class SnapshotWriter:
         except Exception as error:  # noqa: BLE001  # the application's own `snapshot` may raise anything
             self._note_failed(kernel.position, reason_of(error))
             return
-        self._writing = kernel.position, self._executor.submit(self._directory.save, head, pieces)
+        self._writing.append((kernel.position, self._executor.submit(self._write, head, pieces)))
         self.position = kernel.position
 
     def mark_in_copy(self, kernel: Kernel | NativeKernel, head: SnapshotHead | None) -> bool:
@@ -152,7 +158,8 @@ class SnapshotWriter:
 
     def finish(self) -> None:
         """Wait until all current snapshots are written, or have failed."""
-        self._finish_writing()
+        while self._writing:
+            self._finish_writing()
         for outcome in self._copies.wait():
             self._take(outcome, None)
 
@@ -207,14 +214,22 @@ class SnapshotWriter:
             self._note_failed(Position(outcome.position), outcome.failure)
         return found if task.is_marker else None
 
+    def _write(self, head: SnapshotHead, pieces: Iterable[bytes | memoryview]) -> tuple[int, float]:
+        """On the executor, write a snapshot; return its size and the CPU time."""
+        began_s = thread_cpu_s()
+        return self._directory.save(head, pieces), thread_cpu_s() - began_s
+
     def _finish_writing(self) -> None:
-        if self._writing is None:
-            return
-        (position, written), self._writing = self._writing, None
+        position, written = self._writing.popleft()
         try:
-            self._note_saved(position, written.result())
+            size, cpu_s = written.result()
         except (StorageError, MemoryError) as error:
             self._note_failed(position, reason_of(error))
+            return
+        self._note_saved(position, size)
+        # Only a real host has a CPU time that belongs to its clock.
+        if self._forks:
+            self._budget.note(cpu_s, has_snapshot=True)
 
     def _note_failed(self, position: Position, why: str) -> None:
         if self.position == position:

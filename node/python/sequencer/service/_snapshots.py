@@ -47,7 +47,7 @@ from sequencer.service._snapshot_writer import MARKING_MAX, SnapshotWriter
 from sequencer.service._work_budget import WorkBudget
 from sequencer.service.machine_loader import Machines, Previous
 from sequencer.state_machine import Kernel, Progress
-from sequencer.state_machine.exports import Continued
+from sequencer.state_machine.exports import Continued, Export
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
@@ -325,13 +325,15 @@ class ReplicaSnapshots:
         """Let the next `begin` start from an older snapshot if the code has changed, as the first one does."""
         self._loader.check_again()
 
-    def restore(self, snapshot: bytes, skips: frozenset[int] = frozenset()) -> Kernel | NativeKernel:
+    def restore(
+        self, snapshot: bytes | memoryview, skips: frozenset[int] = frozenset()
+    ) -> Kernel | NativeKernel:
         """Create another kernel from the bytes of a snapshot; see `Kernel.restore`."""
         return self._loader.kernel(snapshot, skips)
 
     def continue_from(
         self,
-        export: bytes,
+        export: bytes | Export,
         *,
         epoch: int | None = None,
         number: int | None = None,

@@ -28,7 +28,6 @@ from sequencer._switch_records import (
     Base,
     Converted,
     ExportPart,
-    ExportPlace,
     ExportPurpose,
     ExportWanted,
     Record,
@@ -42,8 +41,10 @@ from sequencer.errors import SequencerError
 from sequencer.hosting.exports import ExportReader, LoggedExport
 from sequencer.service._base_schedule import BaseSchedule
 from sequencer.service._divergence import converted_error
-from sequencer.service._exporter import Amend, Exporter
+from sequencer.service._export_files import Amend
+from sequencer.service._exporter import Exporter
 from sequencer.service._follower import Follower
+from sequencer.service._held_tables import HeldTables
 from sequencer.service._log_reader import LogReader
 from sequencer.service._mode import Mode, Stage
 from sequencer.service._native_kernel import NativeKernel
@@ -52,6 +53,7 @@ from sequencer.service._record_sender import RecordSender
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.state_machine import HandoverError, Kernel, MisuseError
+from sequencer.state_machine._links import LoadedExport
 from sequencer.state_machine.exports import Continued, Query, read_export
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import Position
@@ -70,7 +72,7 @@ class _Pending:
     at: Position
     record: SwitchRecord
     export: LoggedExport | None = None
-    fetch: Future[bytes] | None = None
+    fetch: Future[bytes | LoadedExport] | None = None
     continued: Continued[Kernel] | Continued[NativeKernel] | None = None
     exported: tuple[Position, int] | None = None
     """Position of this replica's export, and the last output of a dispute. Late outputs call for another export."""
@@ -110,6 +112,7 @@ class Switches:
         reader: LogReader,
         records: RecordSender,
         exporter: Exporter,
+        tables: HeldTables,
         environment: Environment,
         code: str,
         queries: Callable[[], Sequence[Query]],
@@ -122,6 +125,7 @@ class Switches:
         self._reader = reader
         self._records = records
         self._exporter = exporter
+        self._tables = tables
         self._environment = environment
         self._code = code
         self._queries = queries
@@ -150,6 +154,7 @@ class Switches:
     def on_kernel(self) -> None:
         """Forget what concerned the previous kernel."""
         self._end()
+        self._exporter.forget_chain()
 
     # Reading records.
 
@@ -236,6 +241,11 @@ class Switches:
 
     def _on_exported(self, export: LoggedExport) -> None:
         record, request, pending, origin = export.record, export.request, self._pending, self._start.origin
+        # A request that the reader has not seen may have been one for a rehearsal.
+        if request is None or (
+            isinstance(request, ExportWanted) and request.purpose is ExportPurpose.REHEARSAL
+        ):
+            self._exporter.on_rehearsed(export)
         differs = self._exporter.finish(record)
         if self._follower.dispute is not None:
             # The replicas are known to differ, and the first export counts.
@@ -335,6 +345,7 @@ class Switches:
         origin = Base(Position(converted.start), converted.epoch, converted.version, pending.at)
         frames = pending.between(continued.kernel.position, at)
         follower.adopt(continued.kernel, origin if pending.is_transfer else None, frames=frames)
+        self._tables.clear()
 
     def _end(self) -> None:
         self._pending = None
@@ -371,6 +382,8 @@ class Switches:
             self._records.send(ExportWanted(purpose=ExportPurpose.BASE, version=version))
         if exporter.is_busy:
             exporter.turn(now_s)
+        else:
+            exporter.rest(now_s)
 
     def _rehearse(self, mode: Mode, now_s: float) -> None:
         follower = self._follower
@@ -394,6 +407,8 @@ class Switches:
         follower = self._follower
         kernel, ahead = follower.kernel, follower.ahead
         place = kernel.position, 0 if follower.dispute is None else follower.dispute.last_k
+        if self._exporter.gives_up_link():
+            pending.exported = None
         if pending.exported == place or not self._may_export(mode, now_s):
             return
         if ahead is None or not (ahead.is_complete or mode is Mode.CONTRADICTING):
@@ -409,8 +424,8 @@ class Switches:
 
     def _vote(self, pending: _Pending, export: LoggedExport) -> None:
         record = pending.record
-        if export.record.place is ExportPlace.STORE:
-            pending.fetch = pending.fetch or self._environment.executor("exports", 1).submit(export.load)
+        if export.needs_store:
+            pending.fetch = pending.fetch or self._tables.fetch(export)
             with contextlib.suppress(TimeoutError):
                 pending.fetch.exception(_FETCH_WAIT_S)
             if not pending.fetch.done():
@@ -476,7 +491,10 @@ class Switches:
         record, follower = pending.record, self._follower
         assert pending.export is not None  # noqa: S101  # the callers have looked
         if pending.is_transfer:
-            data = interruptibly(pending.export.load) if pending.fetch is None else pending.fetch.result()
+            if pending.fetch is None and self._tables.position is not None:
+                pending.fetch = self._tables.fetch(pending.export)
+            alone = partial(self._tables.load_alone, pending.export)
+            data = interruptibly(alone if pending.fetch is None else pending.fetch.result)
             return self._snapshots.continue_from(
                 data, epoch=record.epoch, number=record.version, skips=follower.skips
             )

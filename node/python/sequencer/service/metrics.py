@@ -27,6 +27,7 @@ from sequencer.service._canary_page import canary_page
 from sequencer.service._host import Host
 from sequencer.service._processing_times import BUCKETS_S
 from sequencer.service._readiness import ReadyState
+from sequencer.state_machine.onlooker import failed_messages
 
 _LABELS = ["service", "version", "replica"]
 
@@ -149,6 +150,14 @@ class ServiceCollector(Collector):
         for reason, count in dict(self._host.kernel.bad_input_counts).items():
             bad.add_metric([*self._labels, reason.value], count)
         yield bad
+        failed = CounterMetricFamily(
+            "sequencer_service_failed_messages",
+            'Messages that `on_error="refuse"` has undone because of an exception, by method.',
+            labels=[*_LABELS, "method"],
+        )
+        for method, count in failed_messages(self._host.kernel).items():
+            failed.add_metric([*self._labels, method], count)
+        yield failed
         queries = CounterMetricFamily(
             "sequencer_service_queries",
             "Finished unsequenced queries, by outcome.",

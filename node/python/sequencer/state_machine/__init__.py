@@ -40,6 +40,7 @@ from sequencer.state_machine.inputs import (
     Record,
 )
 from sequencer.state_machine.messages import Schema, message, schema_of, upcast
+from sequencer.state_machine.tables import ExpiringTable, Table
 
 __all__ = [
     "BadInput",
@@ -51,6 +52,7 @@ __all__ = [
     "Diverged",
     "Divergence",
     "ExpiringMap",
+    "ExpiringTable",
     "HandoverError",
     "Input",
     "Kernel",
@@ -66,6 +68,7 @@ __all__ = [
     "Source",
     "StateMachine",
     "StoppedError",
+    "Table",
     "answers",
     "handles",
     "invariant",

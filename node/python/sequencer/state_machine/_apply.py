@@ -352,7 +352,9 @@ class Applying(EngineView):
         what = "a timer" if is_timer else f"schema {schema_id} version {schema_version}"
         hint = ""
         if isinstance(error, Reject):
-            hint = "; raise Reject only in a method marked with @validates"
+            hint = (
+                "; raise Reject only in a method marked with @validates, or in a handler with `atomic=True`"
+            )
         elif isinstance(error, OverflowError):
             hint = "; an int in a message is limited to 64 bits, so declare a larger number as Decimal or str"
         self.stopped = PoisonError(

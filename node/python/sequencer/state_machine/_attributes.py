@@ -6,7 +6,7 @@ An attribute of a running state machine is encoded only when somebody needs its 
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Mapping
 from functools import cached_property
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias, cast
 
 import msgspec
 
@@ -27,10 +27,18 @@ from sequencer.state_machine._plain_form import UNSAVABLE, UNWRITABLE, encode_pl
 from sequencer.state_machine._post_init import WatchingForm, has_post_init, rewritten
 from sequencer.state_machine._round_trip import ATOMS, UNKNOWN, shapes_in
 from sequencer.state_machine._state import Kept, StateCodec, is_empty
+from sequencer.state_machine._table_conversion import (
+    read_plainly,
+    read_table,
+    table_from,
+    table_outline,
+    twin_of,
+)
 from sequencer.state_machine._unions import is_blank
 from sequencer.state_machine.expiring import ExpiringMap
 from sequencer.state_machine.exports import AttributeFacts, ExportedAttribute, short_hash
 from sequencer.state_machine.instances import NoFormError, instances_in
+from sequencer.state_machine.tables import BaseTable
 
 _ADAPTED = frozenset((defaultdict, OrderedDict, Counter, deque))
 """Containers whose form depends on what `__init__` assigns; see `_containers`."""
@@ -51,6 +59,11 @@ class SavedAttribute(NamedTuple):
     def is_declared(self) -> bool:
         """See `ExportedAttribute`."""
         return self.facts.is_declared
+
+    @property
+    def versions(self) -> Mapping[int, int]:
+        """See `ExportedAttribute`."""
+        return self.facts.versions
 
     def also_holding(self, versions: Mapping[int, int]) -> "SavedAttribute":
         """Return it with these versions of messages, for the schemas that its own type does not name."""
@@ -98,16 +111,21 @@ class LiveAttribute:
             and codec.comparable(name, initial) == data,
         )
 
+    @property
+    def versions(self) -> dict[int, int]:
+        """See `ExportedAttribute`."""
+        return {} if is_unfilled(self.found) else message_versions(self.codec.shape(self.name))
+
     @cached_property
     def facts(self) -> ExportedAttribute:
-        """Description for an export."""
-        shape, is_exact = self.codec.shape(self.name), self.kept.is_exact
+        """Description for an export. That of a table lacks the outline, for which all rows may have to be read."""
+        shape, (_, is_exact, table) = self.codec.shape(self.name), self.kept
         return ExportedAttribute(
             **msgspec.structs.asdict(self.summary),
             is_declared=self.is_declared,
-            outline=outline(shape, [self.found], is_exact=is_exact),
+            outline=outline(shape, [self.found], is_exact=is_exact) if table is None else (),
             classes=ExactForm(shape).class_names if is_exact else (),
-            versions={} if is_unfilled(self.found) else message_versions(shape),
+            versions=self.versions,
         )
 
     def moves_to(self, codec: StateCodec, like: object) -> bool:
@@ -118,9 +136,26 @@ class LiveAttribute:
         """
         if codec.has_hooks or self.codec.has_hooks or {type(self.found), type(like)} & _ADAPTED:
             return False
+        if self.name in codec.tables and self.name in self.codec.tables:
+            own, other = self.codec.tables[self.name], codec.tables[self.name]
+            is_alike = message_versions(own.shape) == message_versions(other.shape)
+            return is_alike and other.reads(own.keep(cast(BaseTable, self.found)))
         if self.name in codec.types or self.name in self.codec.types:
             return codec.types.get(self.name) == self.codec.types.get(self.name)
         return type(self.found) in ATOMS
+
+    def without_table(self) -> SavedAttribute:
+        """Return the attribute for a version that may not read tables: a table becomes a dict or an `ExpiringMap`."""
+        if (table := self.kept.table) is None:
+            return SavedAttribute(self.facts, self.kept)
+        twin = LiveAttribute(
+            self.codec.twin(self.name), self.name, twin_of(table, self.codec.tables[self.name])
+        )
+        # With the type of the twin, a comparison of hashes would take the new order of the keys for a loss.
+        facts = msgspec.structs.replace(
+            twin.facts, type=table.description, is_initial=self.summary.is_initial
+        )
+        return SavedAttribute(facts, twin.kept)
 
 
 Attribute: TypeAlias = SavedAttribute | LiveAttribute
@@ -172,16 +207,33 @@ def decode_attribute(attribute: Attribute, codec: StateCodec, name: str, like: o
         MisfitError: The value does not fit.
         MisuseError: The attribute is live, and cannot be saved.
     """
-    shape, (data, is_exact) = codec.shape(name), attribute.kept
-    facts = foreign_facts(attribute, codec)
+    shape, (data, is_exact, table) = codec.shape(name), attribute.kept
+    own = codec.tables.get(name)
+    if own is not None and table is None:
+        twin, lost = decode_attribute(attribute, codec.twin(name), name, None)
+        try:
+            return Decoded(table_from(twin, own), lost)
+        except NoFormError as error:
+            raise _misfit_error(str(error), codec.path(name)) from error
+    facts = foreign_facts(attribute, codec) if own is None or table is None or not own.reads(table) else None
+    if own is not None and table is not None and facts is None:
+        return Decoded(own.make(table.rows), [])
     why, lost = "", list[str]()
     if facts is not None and name not in codec.types:
         if not _SCALARS.issuperset(facts.type.split(" | ")):
             why = f"it needs a declared type such as {facts.type or 'the one that the migration assigns'}"
     elif facts is not None:
-        why, lost = compare_outlines(facts.outline, outline(shape, is_exact=is_exact))
+        old = facts.outline if table is None or table.own is None else table_outline(table.own, table)
+        why, lost = compare_outlines(old, table_outline(own) if own else outline(shape, is_exact=is_exact))
     if not why:
         try:
+            if table is not None:
+                found = (
+                    restored(read_plainly(table, shape, lost), like)
+                    if own is None
+                    else read_table(table, own, lost)
+                )
+                return Decoded(found, lost)
             if not is_exact:
                 found = codec.plain_decoder(name).decode(data)
                 lost += rewritten(bytes(data), found) if facts is not None and has_post_init(shape) else []
@@ -195,7 +247,11 @@ def decode_attribute(attribute: Attribute, codec: StateCodec, name: str, like: o
         # Enums raise a ValueError for an unknown member, and structs a TypeError for a missing field.
         except (msgspec.MsgspecError, NoFormError, ValueError, TypeError) as error:
             why = str(error)
-    raise MisfitError(f"its value does not fit the type in this version ({why})", path=codec.path(name))
+    raise _misfit_error(why, codec.path(name))
+
+
+def _misfit_error(why: str, path: str) -> MisfitError:
+    return MisfitError(f"its value does not fit the type in this version ({why})", path=path)
 
 
 def summarize(
@@ -210,7 +266,13 @@ def summarize(
     for name, live in live_attributes(codec, machine).items():
         shape, source = codec.shape(name), unchanged.get(name)
         is_judged = codec.has_hooks or any(one.is_judged for one in shapes_in(shape))
-        if source is None or shape is UNKNOWN or is_judged or source.facts.type != describe(shape):
+        if (
+            source is None
+            or shape is UNKNOWN
+            or is_judged
+            or name in codec.tables
+            or source.facts.type != describe(shape)
+        ):
             found[name] = live.summary
         else:
             found[name] = source.facts
@@ -219,6 +281,8 @@ def summarize(
 
 def is_unfilled(found: object) -> bool:
     """Return whether a value is None or an empty container, so that it holds no message."""
+    if isinstance(found, BaseTable):
+        return not found._rows()
     return not found.stored if isinstance(found, ExpiringMap) else is_blank(found)
 
 

@@ -119,8 +119,8 @@ class Context(Moment, Protocol):
 class Reject(Exception):  # an outcome, not an error
     """Raised by a `validates` method to reject a message, so that no handler sees it.
 
-    The event becomes an output caused by the rejected message. An `answers` method may raise it too: then the event is
-    the answer.
+    The event becomes an output caused by the rejected message. In an atomic service, a handler may raise it too, which
+    undoes the message. If an `answers` method raises it, the event is the answer.
 
     Args:
         event: Message that reports the rejection.

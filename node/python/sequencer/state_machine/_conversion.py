@@ -15,7 +15,6 @@ Invariants: the source is only read. The result equals the state that a snapshot
 import typing
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
-from functools import cache
 from typing import Any, NamedTuple
 
 from sequencer.state_machine._attributes import (
@@ -26,7 +25,7 @@ from sequencer.state_machine._attributes import (
     decode_attribute,
     untyped_attribute,
 )
-from sequencer.state_machine._draft import Draft, assign
+from sequencer.state_machine._draft import Draft
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._guard import LeakError
 from sequencer.state_machine._instance_check import misfit
@@ -34,7 +33,8 @@ from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._outline import built_in_type, compare_versions, describe, message_versions
 from sequencer.state_machine._post_init import REWRITTEN
 from sequencer.state_machine._round_trip import ATOMS
-from sequencer.state_machine._state import StateCodec, declared_types, is_empty
+from sequencer.state_machine._state import StateCodec, declared_types, holder, is_empty
+from sequencer.state_machine._table_types import is_table
 
 
 class MachineState(NamedTuple):
@@ -92,19 +92,14 @@ def declares_shapes(machine: type[StateMachine]) -> bool:
     return all(_shape_in(getattr(machine, name)) for name in machine._spec.migrations.values())
 
 
-@cache
-def _holder(name: str) -> type[StateMachine]:
-    """Return a class without attributes or methods, for a `before` that is no state machine."""
-    return type(name, (StateMachine,), {})
-
-
 def _codec_for(shape: type | None, assumed: Mapping[str, Any]) -> StateCodec:
     """Return the codec for `before`, with assumed types for the attributes that its class does not declare."""
     if shape is not None and issubclass(shape, StateMachine):
-        codec = StateCodec(shape, assumed)
+        codec = StateCodec(shape, {name: it for name, it in assumed.items() if not is_table(it)})
     else:
-        declared = {} if shape is None else declared_types(shape)
-        codec = StateCodec(_holder("before" if shape is None else shape.__name__), {**assumed, **declared})
+        types = {**assumed, **({} if shape is None else declared_types(shape))}
+        tables = [(name, it) for name, it in types.items() if is_table(it)]
+        codec = StateCodec(holder("before" if shape is None else shape.__name__, *tables), types)
     codec.learn(codec.cls())
     return codec
 
@@ -204,10 +199,10 @@ def convert(state: MachineState, codec: StateCodec, migration: Migration | None)
     for name, attribute in sorted((unchanged | touched).items()):
         like = initial.get(name)
         if name in unchanged and isinstance(attribute, LiveAttribute) and attribute.moves_to(codec, like):
-            assign(codec, machine, name, attribute.found)
+            codec.assign(machine, name, attribute.found)
             continue
         if name in unchanged and (
-            why := compare_versions(attribute.facts.versions, message_versions(codec.shape(name)))
+            why := compare_versions(attribute.versions, message_versions(codec.shape(name)))
         ):
             raise MisfitError(why, path=codec.path(name))
         try:
@@ -218,7 +213,7 @@ def convert(state: MachineState, codec: StateCodec, migration: Migration | None)
                 raise
         else:
             fields.setdefault(name, lost)
-            assign(codec, machine, name, found)
+            codec.assign(machine, name, found)
     lost = [name for name in dropped - used if not state.attributes[name].facts.is_initial]
     lost += [name + field for name in fields.keys() - used for field in fields[name]]
     # The method may have taken a dropped field, but it cannot have known that a value was rewritten.
@@ -228,11 +223,14 @@ def convert(state: MachineState, codec: StateCodec, migration: Migration | None)
 
 
 def lower(
-    state: MachineState, codec: StateCodec, down: Migration | None, up: Migration | None
+    state: MachineState, codec: StateCodec, down: Migration | None, up: Migration | None, *, has_tables: bool
 ) -> tuple[MachineState, list[str]]:
     """Convert the state of this version for a lower one, as far as this version knows its attributes.
 
     The lower version gets every attribute that `down` leaves untouched, and decodes it or reports its loss.
+
+    Args:
+        has_tables: Whether the lower version is known to read tables.
 
     Returns:
         The state, and the attributes that it has lost by rule 4.
@@ -241,8 +239,17 @@ def lower(
         MisuseError: The state cannot be converted.
         Exception: The migration has failed.
     """
+
+    def passable(attributes: Mapping[str, Attribute]) -> dict[str, Attribute]:
+        return {
+            name: it.without_table()
+            if not has_tables and isinstance(it, LiveAttribute) and name in codec.tables
+            else it
+            for name, it in attributes.items()
+        }
+
     if (migration := down or up) is None:
-        return state, []
+        return state._replace(attributes=passable(state.attributes)), []
     old = _codec_for(migration.shape, {} if codec.has_hooks else codec.types)
     bare = _codec_for(migration.shape, {})
     before = Draft(old, _for_class(old, state.attributes), is_target=True)
@@ -250,7 +257,13 @@ def lower(
     if down is not None:
         _run(down, Draft(codec, state.attributes, is_target=False), before)
         for name, live in before.touched().items():
-            if name in before.assigned and name not in bare.types and type(live.found) not in ATOMS:
+            if name in old.tables:
+                replaced[name] = (
+                    SavedAttribute(live.facts, live.kept)
+                    if has_tables or name in bare.tables
+                    else live.without_table()
+                )
+            elif name in before.assigned and name not in bare.types and type(live.found) not in ATOMS:
                 replaced[name] = untyped_attribute(live.found, old.path(name))
             else:
                 typed = LiveAttribute(bare, name, live.found) if name in before.assigned else live
@@ -259,7 +272,7 @@ def lower(
                 replaced[name] = SavedAttribute(typed.facts, typed.kept)
             if name not in before.assigned and name in state.attributes:
                 # A class without `@message` in `before` says nothing about the version of the values that it has read.
-                replaced[name] = replaced[name].also_holding(state.attributes[name].facts.versions)
+                replaced[name] = replaced[name].also_holding(state.attributes[name].versions)
     attributes = {**state.attributes, **replaced}
     passed = {name: it for name, it in attributes.items() if name in replaced or bare.is_declared(name)}
     equal = _equal_after_return(state, Draft(codec, {}, is_target=True), passed, before, up, replaced.keys())
@@ -269,7 +282,7 @@ def lower(
         if not state.attributes[name].facts.is_initial
     ]
     lowered = state._replace(
-        attributes=attributes,
+        attributes=passable(attributes),
         deleted=set(state.deleted) - replaced.keys(),
         former_name=migration.former_name,
         derived=equal - passed.keys() - before.read,

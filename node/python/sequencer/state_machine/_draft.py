@@ -14,21 +14,14 @@ from sequencer.state_machine._attributes import (
     LiveAttribute,
     MisfitError,
     decode_attribute,
-    foreign_facts,
+    is_unfilled,
 )
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._outline import compare_versions, message_versions
+from sequencer.state_machine._round_trip import shapes_in
 from sequencer.state_machine._state import SAVED, StateCodec, is_empty
 from sequencer.state_machine.instances import instances_in
 from sequencer.state_machine.messages import is_message, schema_of
-
-
-def assign(codec: StateCodec, machine: Any, name: str, found: object) -> None:  # noqa: ANN401  # it may have `restore`
-    """Give a state machine the value of an attribute."""
-    if codec.has_hooks:
-        machine.restore(found)
-    else:
-        setattr(machine, name, found)
 
 
 class Draft:
@@ -59,6 +52,8 @@ class Draft:
         self._initial = dict(vars(self.machine))
         self._misfits: dict[str, tuple[MisfitError, bytes | None]] = {}
         """Error for each attribute that did not fit, and the encoded value that it has instead."""
+        self._counts: dict[str, int] = {}
+        """Number of rows of each table that did not fit."""
         self._is_exposed = False
         """Whether the method has had `vars` of the state machine, through which it can change anything unnoticed."""
         self._is_busy = False
@@ -95,14 +90,16 @@ class Draft:
         self._is_busy = True
         try:
             found, self.lost[name] = decode_attribute(attribute, self.codec, name, self._initial.get(name))
-            if (facts := foreign_facts(attribute, self.codec)) is not None:
-                self._note_misread(name, found, facts.versions)
-            assign(self.codec, self.machine, name, found)
+            if not (isinstance(attribute, LiveAttribute) and attribute.codec is self.codec):
+                self._note_misread(name, found, attribute.versions)
+            self.codec.assign(self.machine, name, found)
         except MisfitError as error:
             if not self.is_target:
                 raise
             if not is_empty(attribute.kept.data):
                 self._misfits[name] = (error, self._encoded(name))
+            if attribute.kept.table is not None and name in self.codec.tables:
+                self._counts[name] = len(attribute.kept.table.rows)
         finally:
             self._is_busy = False
         del self.pending[name]
@@ -116,6 +113,17 @@ class Draft:
         for name, (error, initial) in self._misfits.items():
             if name not in self.assigned and self._encoded(name) == initial:
                 raise error
+            count = self._counts.get(name, 0)
+            if (
+                count
+                and name not in self.assigned
+                and (found := len(vars(self.machine)[name]._rows())) < count
+            ):
+                why = str(error).removeprefix(f"{error.path}: ")
+                text = f"{why}, so the table began empty, and the migration wrote only {found:,} of {count:,} rows"
+                raise MisfitError(
+                    f"{text}; write all of them, or assign the table to drop some", path=error.path
+                )
 
     def check_messages(self, misread: Mapping[int, tuple[object, str]]) -> None:
         """Check that the method has kept no message that it has read as another version. Messages are immutable.
@@ -124,6 +132,13 @@ class Draft:
             MisfitError: An attribute contains one.
         """
         for name, live in self.touched().items() if misread else ():
+            # Rows are copies, so the table is only known to have room for such a message.
+            classes = {cls for shape in shapes_in(self.codec.shape(name)) for cls in shape.classes}
+            for one, why in (
+                misread.values() if name in self.codec.tables and not is_unfilled(live.found) else ()
+            ):
+                if type(one) in classes:
+                    raise MisfitError(f"{why}; declare the old class in `before`", path=self.codec.path(name))
             for one in instances_in(live.found):
                 if id(one) in misread:
                     text = f"{misread[id(one)][1]}, and the migration has kept such a message"
@@ -132,6 +147,8 @@ class Draft:
     def _note_misread(self, name: str, found: object, held: Mapping[int, int]) -> None:
         declared = message_versions(self.codec.shape(name))
         reasons = {schema: compare_versions({schema: version}, declared) for schema, version in held.items()}
+        if name in self.codec.tables and any(reasons.values()):
+            raise MisfitError(max(reasons.values()), path=self.codec.path(name))
         for one in instances_in(found) if any(reasons.values()) else ():
             if is_message(type(one)) and (why := reasons.get(schema_of(type(one), name)[0])):
                 self.misread[id(one)] = one, why

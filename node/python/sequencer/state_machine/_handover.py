@@ -40,6 +40,8 @@ def hand_over(before: RunningMachines, after: RunningMachines, *, old: int, new:
         source, source_codec, _ = sources[cls._spec.name]
         machines.append(_convert(source, source_codec, codec, old=old, new=new))
     after.install(machines, {name: random for name, (_, _, random) in sources.items()})
+    since = before.tables_since or old
+    after.tables_since = since if since < new and before.tables() and after.tables() else 0
     timers, next_timer = before.save_timers()
     names = [cls._spec.name for cls in before.classes]
     starting = {cls._spec.name for cls in after.classes if START in cls._spec.timers}

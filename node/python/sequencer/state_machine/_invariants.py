@@ -7,6 +7,7 @@ import inspect
 from contextlib import ExitStack
 from typing import Any, TypeVar
 
+from sequencer._native import forbid_writes
 from sequencer.state_machine import _guard
 from sequencer.state_machine._attributes import live_attributes
 from sequencer.state_machine._draft import Draft
@@ -32,7 +33,12 @@ class _Copies:
             raise MisuseError("this service does not run it", path=machine.__qualname__)
         if machine not in self.drafts:
             codec = self._running.codecs[self._running.classes.index(machine)]
-            draft = Draft(codec, live_attributes(codec, self._running.machine(machine)), is_target=False)
+            # `__init__` may fill tables.
+            was_forbidden = forbid_writes(False)
+            try:
+                draft = Draft(codec, live_attributes(codec, self._running.machine(machine)), is_target=False)
+            finally:
+                forbid_writes(was_forbidden)
             self._stack.enter_context(draft.watched())
             self.drafts[machine] = draft
         found: Any = self.drafts[machine].machine
@@ -45,6 +51,7 @@ def find_violations(
     """Return the violated invariants, each as `Machine.method: reason`."""
     found = []
     with ExitStack() as stack:
+        stack.callback(forbid_writes, forbid_writes(True))
         copies = _Copies(running, stack)
         moment = Look(copies, position, time_ns)
         for cls in running.classes:

@@ -4,7 +4,7 @@ The kernel is pure: it uses no clock, files, sockets or threads. `sequencer.serv
 outputs; `sequencer.testing` does the same in a test. `_apply` describes how the log is applied.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Self, TypeVar
 
@@ -16,9 +16,10 @@ from sequencer.state_machine._errors import HandoverError
 from sequencer.state_machine._invariants import find_violations
 from sequencer.state_machine._loading import check_loadable, load_state
 from sequencer.state_machine._machine import StateMachine
-from sequencer.state_machine._pieces import Pieces, joined
-from sequencer.state_machine._snapshot import ExactBody, unpack
+from sequencer.state_machine._pieces import Piece, joined, map_of
+from sequencer.state_machine._snapshot import ExactBody, pack, table_entries, unpack
 from sequencer.state_machine._switching import Switching
+from sequencer.state_machine._table_conversion import encoded_rows
 from sequencer.state_machine.inputs import (
     KINDS,
     BadInputPolicy,
@@ -199,9 +200,13 @@ class Kernel(Switching):
     def state_parts(self) -> dict[str, bytes]:
         """Return the encoded state machines, random numbers and timers, for `state_differences`."""
         timers = {one.number: msgspec.structs.asdict(one) for one in self._machines.save_timers()[0]}
-        parts = {}
+        parts, tables = {}, self._machines.tables()
         for saved in self._machines.save():
-            parts[saved.name] = bytes(joined(saved.state))
+            attributes = msgspec.msgpack.decode(joined(saved.state), type=dict[str, msgspec.Raw])
+            rows = {
+                name: encoded_rows(table) for (owner, name), table in tables.items() if owner == saved.name
+            }
+            parts[saved.name] = bytes(joined(map_of({**attributes, **rows})))
             parts[f"ctx.random of {saved.name}"] = msgspec.msgpack.encode(str(saved.random))
         return parts | {"timers": msgspec.msgpack.encode(timers)}
 
@@ -291,14 +296,13 @@ class Kernel(Switching):
         """
         return b"".join(self._snapshot_pieces())
 
-    def _snapshot_pieces(self) -> Pieces:
+    def _snapshot_pieces(self) -> Iterator[Piece]:
         if self.stopped is not None:
             raise self.stopped
         check_loadable(self._machines)
-        running = self._machines
-        return self._pack(
-            running.keep(), running.message_versions, running.routes.messages, is_continued=self.is_observer
-        )
+        running, kept = self._machines, self._machines.keep()
+        body = self._body(kept, running.message_versions, running.routes.messages)
+        return pack(body, table_entries(kept), is_continued=self.is_observer)
 
     def _drop_state(self) -> None:
         """Free the state now, whoever still refers to this kernel. Only its outputs and numbers remain."""
@@ -307,7 +311,7 @@ class Kernel(Switching):
     @classmethod
     def restore(
         cls,
-        snapshot: bytes,
+        snapshot: bytes | memoryview,
         machines: Sequence[type[StateMachine]],
         *,
         service: int,

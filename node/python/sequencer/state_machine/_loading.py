@@ -17,12 +17,12 @@ from sequencer.state_machine._attribute_names import is_own_attribute
 from sequencer.state_machine._changes import Change, CheckingForm, Kind, find_changes
 from sequencer.state_machine._errors import MisuseError, UnfitSnapshotError, UnkeptStateError
 from sequencer.state_machine._machine import StateMachine
-from sequencer.state_machine._pieces import Encoded
 from sequencer.state_machine._plain_form import encode_plain
 from sequencer.state_machine._round_trip import Fields, Items, shapes_in
 from sequencer.state_machine._running_machines import RunningMachines, timers_name
-from sequencer.state_machine._snapshot import ExactBody
-from sequencer.state_machine._state import Kept, StateCodec, is_same, split_attributes
+from sequencer.state_machine._snapshot import ExactBody, kept_machines, load_tables
+from sequencer.state_machine._state import Kept, KeptAttributes, StateCodec, is_same, split_attributes
+from sequencer.state_machine._table_conversion import table_changes
 from sequencer.state_machine.versions import LogVersion
 
 _DECLARE = "If the code still sets this attribute, declare it in the class."
@@ -69,15 +69,14 @@ def _load(running: RunningMachines, body: ExactBody) -> Iterator[Change]:
     """Load the state, and yield what has changed on the way. The state is loaded once all changes are taken."""
     own, names = [cls._spec.name for cls in running.classes], [one.name for one in body.machines]
     yield from (Change(name, Kind.LOST) for name in names if name not in own)
-    # Snapshots of release 0.1.0 have no exact form.
-    exacts = body.exact or [b""] * len(names)
-    forms = {one.name: (one.state, exact) for one, exact in zip(body.machines, exacts, strict=True)}
-    saved = {name: split_attributes(*form)[0] for name, form in forms.items()}
+    forms = {one.name: one.attributes for one in kept_machines(body, load_tables(body))}
+    saved = {name: split_attributes(form)[0] for name, form in forms.items()}
     machines = []
     for name, codec in zip(own, running.codecs, strict=True):
         yield from (Change(codec.path(one), Kind.LOST) for one in _foreign(codec, saved.get(name, ())))
-        machines.append(_decode(codec, *forms[name]) if name in forms else codec.cls())
+        machines.append(_decode(codec, forms[name]) if name in forms else codec.cls())
     running.install(machines, {one.name: one.random for one in body.machines})
+    running.tables_since = body.tables_since
     running.load_timers(names, body.timers, body.next_timer)
     running.check_versions(body.versions)
     for name, codec, machine in zip(own, running.codecs, machines, strict=True):
@@ -97,9 +96,11 @@ def _foreign(codec: StateCodec, names: Iterable[str]) -> list[str]:
     return [name for name in undeclared if not is_own_attribute(codec.cls, name, fields)]
 
 
-def _decode(codec: StateCodec, plain: Encoded, exact: Encoded) -> StateMachine:
+def _decode(codec: StateCodec, saved: KeptAttributes) -> StateMachine:
+    for name in sorted((codec.tables.keys() ^ saved.tables.keys()) & split_attributes(saved)[0].keys()):
+        raise MisuseError("it is a table only in this code or only in the snapshot", path=codec.path(name))
     try:
-        return codec.decode(plain, exact, is_whole=True)
+        return codec.decode(saved, is_whole=True)
     except (MisuseError, MemoryError):
         raise
     except Exception as error:  # constructors of fields and enums, or the class's own `restore`
@@ -109,13 +110,16 @@ def _decode(codec: StateCodec, plain: Encoded, exact: Encoded) -> StateMachine:
 
 def _machine_changes(codec: StateCodec, machine: StateMachine, saved: dict[str, Kept]) -> Iterator[Change]:
     values = codec.values(machine)
-    for name, (data, is_exact) in saved.items():
+    for name, (data, is_exact, table) in saved.items():
         path = codec.path(name)
         if name not in values:
             yield Change(path, Kind.LOST)
             continue
-        find = _exact_changes if is_exact else _plain_changes
-        yield from (Change(path + one.path, one.kind) for one in find(codec, name, values[name], data))
+        if table is None:
+            changes = (_exact_changes if is_exact else _plain_changes)(codec, name, values[name], data)
+        else:
+            changes = table_changes(table, codec.tables[name], values[name])
+        yield from (Change(path + one.path, one.kind) for one in changes)
     # Digests do not cover attributes in slots, and release 0.1.0 did not save them.
     covered = values.keys() if codec.has_hooks else vars(machine).keys()
     yield from (Change(codec.path(name), Kind.ADDED) for name in sorted(covered - saved.keys()))

@@ -7,7 +7,7 @@ Marks and class attributes are checked when the class is defined. Types that may
 from collections.abc import Callable
 from functools import cache
 from types import FunctionType
-from typing import Any, ClassVar, Literal, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Literal, NamedTuple, TypeVar
 
 import msgspec
 
@@ -21,6 +21,7 @@ from sequencer.state_machine._class_checks import (
 )
 from sequencer.state_machine._context import Context, Moment
 from sequencer.state_machine._errors import MisuseError
+from sequencer.state_machine._table_types import tables_of
 from sequencer.state_machine.messages import schema_of
 
 S = TypeVar("S", bound="StateMachine")
@@ -60,6 +61,9 @@ class MachineSpec(NamedTuple):
     invariants: list[str]
     noticed: set[type[msgspec.Struct]]
     """Messages whose handler wants a notice, and no halt, for an output that cannot be decoded."""
+    is_atomic: bool = False
+    refuses: bool = False
+    """Whether an error in a handler refuses a client's message, instead of halting the service."""
 
 
 class StateMachine:
@@ -72,16 +76,44 @@ class StateMachine:
 
     `__init__` takes no arguments. Snapshots identify a state machine by the name of its class, or by the name given in
     `class Book(StateMachine, name="matching")`. This name must stay the same when you rename the class.
+
+    With `class Ledger(StateMachine, atomic=True)`, a handler may raise `Reject`, which undoes all that the message has
+    done. Such a class has only tables and immutable attributes. With `on_error="refuse"` as well, any other exception
+    on a client's message is undone too, and the client gets an error. All classes of a service must agree on both, and
+    a subclass inherits them.
     """
 
     _spec: ClassVar[MachineSpec]
 
-    def __init_subclass__(cls, *, name: str = "", **rest: object) -> None:
+    if not TYPE_CHECKING:
+
+        def __new__(cls, *arguments, **keywords):  # noqa: ANN002, ANN003, ANN204  # hidden from type checkers
+            create = super().__new__
+            machine = create(cls) if create is object.__new__ else create(cls, *arguments, **keywords)
+            for name, declared in tables_of(cls).items():
+                vars(machine)[name] = declared.make()
+            return machine
+
+    def __init_subclass__(
+        cls,
+        *,
+        name: str = "",
+        atomic: bool | None = None,
+        on_error: Literal["halt", "refuse"] | None = None,
+        **rest: object,
+    ) -> None:
         super().__init_subclass__(**rest)
         path = cls.__qualname__
         check_no_shared_defaults(cls, StateMachine)
         check_snapshot_hooks(cls)
-        spec = MachineSpec(name or cls.__name__, {}, {}, {}, {}, {}, [], set())
+        base = getattr(cls, "_spec", None)
+        is_atomic = getattr(base, "is_atomic", False) if atomic is None else atomic
+        refuses = getattr(base, "refuses", False) if on_error is None else on_error == "refuse"
+        if on_error not in (None, "halt", "refuse"):
+            raise MisuseError(f'on_error must be "halt" or "refuse", not {on_error!r}', path=path)
+        if refuses and not is_atomic:
+            raise MisuseError('on_error="refuse" must undo the message, so it needs `atomic=True`', path=path)
+        spec = MachineSpec(name or cls.__name__, {}, {}, {}, {}, {}, [], set(), is_atomic, refuses)
         for attribute, mark in marks_of(cls, path):
             _note(spec, attribute, mark, f"{path}.{attribute}")
         for attribute in spec.invariants:

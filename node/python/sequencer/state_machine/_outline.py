@@ -29,11 +29,13 @@ from sequencer.state_machine._round_trip import (
     Leaf,
     Record,
     Shape,
+    Stored,
     Tuple,
     shapes_in,
 )
 from sequencer.state_machine.instances import field_defaults
 from sequencer.state_machine.messages import is_message, schema_of
+from sequencer.state_machine.tables import ExpiringTable, Table
 
 UNDECLARED = "undeclared"
 """Description of an attribute without a declared type."""
@@ -47,7 +49,7 @@ _BUILT_IN: dict[str, Any] = {
     cls.__name__: cls
     for classes in (
         (bool, int, float, str, bytes, bytearray, date, datetime, time, timedelta, Decimal, UUID),
-        (dict, list, tuple, set, frozenset, deque),
+        (dict, list, tuple, set, frozenset, deque, Table, ExpiringTable),
     )
     for cls in classes
 }
@@ -91,6 +93,8 @@ def describe(shape: Shape, within: tuple[Shape, ...] = ()) -> str:
             return " | ".join(map(_leaf_name, _classes_of(shape)))
         case Items():
             return f"{shape.cls.__name__}[{inner[0]}{', ...' if shape.cls is tuple else ''}]"
+        case Stored():
+            return f"{shape.name}[{', '.join(inner)}]"
         case Tuple() | Dict():
             return f"{'tuple' if isinstance(shape, Tuple) else 'dict'}[{', '.join(inner)}]"
         case Fields() | Record():

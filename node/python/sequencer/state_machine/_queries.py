@@ -14,6 +14,7 @@ from typing import Protocol, TypeVar
 import msgspec
 
 from sequencer._interruptions import is_interruption
+from sequencer._native import forbid_writes
 from sequencer.errors import RejectedError
 from sequencer.state_machine import _guard
 from sequencer.state_machine._context import Reject, Source
@@ -102,6 +103,7 @@ def answer_query(
     undoing = Undoing(machines.machines)
     if has_guard:
         _guard.watch(lambda: None)
+    was_forbidden = forbid_writes(True)
     try:
         try:
             found = method(message, Look(context, position, time_ns))  # type: ignore[arg-type]  # it only looks
@@ -121,6 +123,7 @@ def answer_query(
             f"{name} failed with {type(error).__name__}: {error}", kind="query_failed"
         ) from error
     finally:
+        forbid_writes(was_forbidden)
         _guard.unwatch()
         if is_undone:
             undoing.undo()

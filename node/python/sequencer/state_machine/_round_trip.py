@@ -25,6 +25,7 @@ import msgspec
 from sequencer._native import TypeWalk
 from sequencer.state_machine.expiring import ExpiringMap
 from sequencer.state_machine.messages import is_message, schema_of
+from sequencer.state_machine.tables import ExpiringTable, Table
 
 ATOMS: frozenset[type] = frozenset((type(None), bool, int, float, str, bytes))
 """Types whose values are restored unchanged even if no type is declared."""
@@ -204,6 +205,14 @@ class Dict(Shape):
         return self.key, self.value
 
 
+class Stored(Dict):
+    """`Table` or `ExpiringTable`; see `_table_types`."""
+
+    def __init__(self, cls: type, key: Shape, value: Shape) -> None:
+        super().__init__(key, value)
+        self.name = cls.__name__
+
+
 class Fields(Shape):
     """Struct, dataclass or the like. Fields are read on first use, because they may refer to the class itself."""
 
@@ -372,6 +381,8 @@ def _read(annotation: Any, known: dict[Any, Shape]) -> Shape:  # noqa: ANN401  #
         key, value = arguments
         fields = dict[key, tuple[int, value]], deque[key], deque[int]  # type: ignore[valid-type]  # known at run time
         return Fields(cls, lambda: dict(zip(ExpiringMap.__struct_fields__, read(*fields), strict=True)))
+    if cls in (Table, ExpiringTable):
+        return Stored(cls, *read(*arguments)) if arguments else UNKNOWN
     if cls is Counter:
         return Dict(*read(arguments[0] if arguments else Any, int))
     if issubclass(cls, typing.Mapping) and not typing.is_typeddict(cls):

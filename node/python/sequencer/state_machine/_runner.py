@@ -6,6 +6,7 @@ digests.
 """
 
 import logging
+from collections import Counter
 from collections.abc import Callable
 from typing import TypeAlias
 
@@ -13,16 +14,19 @@ import msgspec
 
 from sequencer._interruptions import is_interruption
 from sequencer.state_machine import _guard
+from sequencer.state_machine._atomic import HALTING
 from sequencer.state_machine._context import Reject
 from sequencer.state_machine._errors import HandlerTimeout, OutputRefused
 from sequencer.state_machine._pieces import Array, pieces_of
 from sequencer.state_machine._query_rollback import Undoing
+from sequencer.state_machine._random import Random
 from sequencer.state_machine._routes import Call, Decode, Method, Route
-from sequencer.state_machine._running_context import RunningContext
+from sequencer.state_machine._running_context import RunningContext, encode
 from sequencer.state_machine._running_machines import RunningMachines
-from sequencer.state_machine._snapshot import KeptMachines, hash_of, machines_array
+from sequencer.state_machine._snapshot import KeptMachine, hash_of, machines_array
 from sequencer.state_machine.inputs import Record
 from sequencer.state_machine.messages import schema_of
+from sequencer.state_machine.notices import FAILED, FailureNotice
 from sequencer.state_machine.query_failures import failure_record
 
 _FAILURES_LOGGED = 64
@@ -45,6 +49,7 @@ class Runner:
         looks_for_changes: Whether to compare the state before and after each sequenced query, which takes as long as
             encoding it twice.
         changing: Last method marked with `@answers` that changed the state.
+        failures: Number of messages that were refused because of an error, by method.
     """
 
     def __init__(self, machines: RunningMachines, *, has_guard: bool) -> None:
@@ -57,6 +62,7 @@ class Runner:
         """
         self.looks_for_changes = False
         self.changing: str = ""
+        self.failures = Counter[str]()
         self._logged: set[tuple[str, type]] = set()
 
     def routes(self) -> tuple[list[NativeRoute], list[NativeRoute], list[TimerRoute]]:
@@ -83,6 +89,28 @@ class Runner:
             if schema_of(struct, cls._spec.name).schema_id == schema_id
         ]
         return bool(wishes) and all(wishes)
+
+    def undoable(self) -> list[tuple[dict[str, object], Random]]:
+        """Return the attributes and the generator of each state machine, if the service is atomic."""
+        pairs = zip(self._machines.machines, self._machines.contexts, strict=True)
+        return [(vars(machine), context.random) for machine, context in pairs if machine._spec.is_atomic]
+
+    def refuse(
+        self, error: BaseException, method: Method | None, schema_id: int, version: int, at: int
+    ) -> bytes | None:
+        """Return the notice for a client's message that has failed and is undone; None if the service must halt.
+
+        Args:
+            method: The validator or handler that has failed; None for an upcaster.
+        """
+        if not (self._machines.classes[0]._spec.refuses and isinstance(error, Exception)) or isinstance(
+            error, HALTING
+        ):
+            return None
+        name = "an upcaster" if method is None else _name_of(method)
+        self.failures[name] += 1
+        self._log_failure("a message has failed, and is refused; the service continues", name, error, at)
+        return encode(FailureNotice(FAILED, schema_id, version, name, type(error).__qualname__))
 
     def watch(self) -> None:
         """Enable the guard on this thread, if the service has one."""
@@ -119,21 +147,22 @@ class Runner:
             if isinstance(error, MemoryError | HandlerTimeout | OutputRefused) or is_interruption(error):
                 raise
             self._note_doubtful(context)
-            self._log_failure(method, error, context.position)
+            self._log_failure(
+                "a query failed; the service continues", _name_of(method), error, context.position
+            )
             context._truncate(count)
             schema_id, version, _, payload = failure_record(_name_of(method), error, context.position)
             context._append(schema_id, version, payload)
             if not self.looks_for_changes:
                 undoing.undo()
 
-    def _log_failure(self, method: Method, error: BaseException, at: int) -> None:
-        """Log the first error of each class in each method, because clients may send many such queries."""
-        name = _name_of(method)
+    def _log_failure(self, text: str, name: str, error: BaseException, at: int) -> None:
+        """Log the first error of each class in each method, because clients may send many such inputs."""
         if (name, type(error)) in self._logged or len(self._logged) >= _FAILURES_LOGGED:
             return
         self._logged.add((name, type(error)))
         facts = {"method": name, "position": at}
-        _LOG.warning("a query failed; the service continues", exc_info=error, extra={"facts": facts})
+        _LOG.warning(text, exc_info=error, extra={"facts": facts})
 
     # Inputs at which earlier releases stopped.
 
@@ -157,7 +186,7 @@ class Runner:
 
     # State.
 
-    def keep(self) -> KeptMachines:
+    def keep(self) -> list[KeptMachine]:
         """Save the state before an input that the log skips if it fails.
 
         The guard applies its old rules to this input.
@@ -167,7 +196,7 @@ class Runner:
             _guard.watch(None)
         return kept
 
-    def put_back(self, kept: KeptMachines | None) -> None:
+    def put_back(self, kept: list[KeptMachine] | None) -> None:
         """Finish the attempt at such an input; restore the state if it has failed."""
         try:
             if kept is not None:
@@ -181,7 +210,10 @@ class Runner:
         """Compute the digest of state, timers, random numbers, the current epoch and pending outputs."""
         machines = self._machines
         timers, next_timer = machines.save_timers()
-        whole = Array((machines_array(machines.save()), timers, next_timer, epoch, last_output, waiting))
+        cursors = [table.rows.cursor for table in machines.tables().values()]
+        whole = Array(
+            (machines_array(machines.save()), timers, next_timer, epoch, last_output, waiting, *cursors)
+        )
         return int.from_bytes(hash_of(pieces_of(whole), 8), "little")
 
 

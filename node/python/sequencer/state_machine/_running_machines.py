@@ -10,6 +10,7 @@ from typing import TypeVar
 import msgspec
 
 from sequencer._native import ServiceClock
+from sequencer.state_machine._atomic import check_atomic, check_values
 from sequencer.state_machine._attributes import is_unfilled
 from sequencer.state_machine._errors import MisuseError, UnkeptStateError
 from sequencer.state_machine._field_types import find_in_type
@@ -19,10 +20,14 @@ from sequencer.state_machine._random import Random
 from sequencer.state_machine._round_trip import Shape, shape_of
 from sequencer.state_machine._routes import check_machines, make_routes
 from sequencer.state_machine._running_context import RunningContext, Shared
-from sequencer.state_machine._snapshot import KeptMachines, SavedMachine, SavedTimer
+from sequencer.state_machine._snapshot import KeptMachine, SavedMachine, SavedTimer
 from sequencer.state_machine._state import StateCodec
+from sequencer.state_machine._table_types import KeptTable
+from sequencer.state_machine.instances import is_smaller
 
 M = TypeVar("M", bound=StateMachine)
+_SMALL = 2000
+"""Number of values that are encoded within a few milliseconds."""
 _NAME_BITS = 16
 """Number of low bits in a timer's kind that encode its name; the other bits are the index of its state machine."""
 
@@ -45,11 +50,15 @@ class RunningMachines:
         self.payloads = check_machines(self.classes)
         """For each state machine, the payload types of its timers, by name."""
         self.codecs = [StateCodec(cls) for cls in self.classes]
+        check_atomic(self.codecs)
+        self.tables_since = 0
+        """Lowest earlier version that has had this state with tables; 0 for none. Lower ones may not read any."""
         self.shared = Shared()
         self.clock = ServiceClock()
         self.install([cls() for cls in self.classes], {})
         for machine, codec in zip(self.machines, self.codecs, strict=True):
             codec.learn(machine)
+            check_values(machine, codec)
         self.schedule_starts(started=())
         # Report state that cannot be saved at the start, not when the first snapshot is due.
         with suppress(UnkeptStateError):
@@ -109,7 +118,7 @@ class RunningMachines:
             for machine, codec, context in parts
         ]
 
-    def keep(self, *, is_checked: bool = True) -> KeptMachines:
+    def keep(self, *, is_checked: bool = True) -> list[KeptMachine]:
         """Encode the state of all state machines so that `restore` recovers it unchanged.
 
         Args:
@@ -119,12 +128,29 @@ class RunningMachines:
             MisuseError: A part of the state cannot be saved.
         """
         reached: dict[int, str] | None = {} if is_checked else None
-        kept = KeptMachines([], [])
-        for machine, codec, context in zip(self.machines, self.codecs, self.contexts, strict=True):
-            plain, exact = codec.keep(machine, reached)
-            kept.machines.append(SavedMachine(machine._spec.name, plain, context.random.state))
-            kept.exact.append(exact)
-        return kept
+        return [
+            KeptMachine(machine._spec.name, codec.keep(machine, reached), context.random.state)
+            for machine, codec, context in zip(self.machines, self.codecs, self.contexts, strict=True)
+        ]
+
+    def tables(self) -> dict[tuple[str, str], KeptTable]:
+        """Return clones of all tables, by the names of state machine and attribute."""
+        return {
+            (machine._spec.name, name): declared.keep(vars(machine)[name])
+            for machine, codec in zip(self.machines, self.codecs, strict=True)
+            for name, declared in sorted(codec.tables.items())
+        }
+
+    def is_mostly_tables(self) -> bool:
+        """Return whether there are tables, and the rest of the state is so small that it is encoded at once."""
+        if not any(codec.tables for codec in self.codecs) or any(codec.has_hooks for codec in self.codecs):
+            return False
+        values = (
+            it
+            for one, codec in zip(self.machines, self.codecs, strict=True)
+            for it in codec.values(one).values()
+        )
+        return is_smaller(values, _SMALL - self.clock.count_timers())
 
     def check(self) -> None:
         """Check that the current state can be saved, and that timers are the same on every replica.
@@ -133,6 +159,8 @@ class RunningMachines:
             MisuseError: One of the two is not the case.
         """
         self.keep()
+        for machine, codec in zip(self.machines, self.codecs, strict=True):
+            check_values(machine, codec)
         for cls, payloads in zip(self.classes, self.payloads, strict=True):
             for name, payload in payloads.items():
                 path = f"{cls.__qualname__}: timer {name!r}"
@@ -205,21 +233,18 @@ class RunningMachines:
         ]
         return saved, next_timer
 
-    def restore(self, kept: KeptMachines) -> None:
+    def restore(self, kept: Sequence[KeptMachine]) -> None:
         """Replace the running state machines by saved ones; those without saved state start from `__init__`.
 
         Raises:
             MisuseError: The saved state does not match the classes.
         """
-        saved = kept.machines
-        # Earlier releases had no exact form.
-        exact = kept.exact or [b""] * len(saved)
-        states = {one.name: (one.state, more) for one, more in zip(saved, exact, strict=True)}
+        states = {one.name: one.attributes for one in kept}
         machines = [
-            codec.decode(*states[cls._spec.name]) if cls._spec.name in states else cls()
+            codec.decode(states[cls._spec.name]) if cls._spec.name in states else cls()
             for cls, codec in zip(self.classes, self.codecs, strict=True)
         ]
-        self.install(machines, {machine.name: machine.random for machine in saved})
+        self.install(machines, {machine.name: machine.random for machine in kept})
 
     def load_timers(self, names: Sequence[str], timers: Sequence[SavedTimer], next_timer: int) -> None:
         """Replace all timers by saved ones.

@@ -3,12 +3,14 @@
 ```text
  0  8 bytes  "seqstate"
  8  u32      format: 2, or 3 if some state is in an exact form; format 1 holds no reports; 4 if the state is that of a
-             previous version, which the replica's own version continues later
+             previous version, which the replica's own version continues later; 5 and 6 are 3 and 4 with tables
 12  u64      bytes of the body
 20  32 bytes BLAKE2b of the body
 52           the body: `Body` in msgpack, in formats 3 and 4 with `exact` behind it; in any format with `exact` and
              `versions`, if the state or a timer may hold messages
+             in formats 5 and 6, the rows of each table in `tables`; see `_saved_tables`
 ```
+
 A release that only knows format 2 would misread state in the exact form, so it must reject such a snapshot. One that
 does not know format 4 would apply the rules of the new version too early. These releases ignore `versions`, the
 fields behind it, and the mark of a strict epoch; they must read such an export at a rollback. All other
@@ -17,7 +19,8 @@ snapshots are byte for byte as they write them.
 
 import hashlib
 import struct
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain
 from typing import NamedTuple
 
 import msgspec
@@ -26,6 +29,8 @@ from msgspec.msgpack import Decoder
 from sequencer.errors import UnsupportedError
 from sequencer.state_machine._errors import DamagedSnapshotError
 from sequencer.state_machine._pieces import Array, Encoded, Piece, Pieces, pieces_of
+from sequencer.state_machine._saved_tables import SavedTable, TableEntry, pieces_of_rows
+from sequencer.state_machine._state import KeptAttributes
 from sequencer.state_machine.inputs import Divergence, Record
 from sequencer.types import Position
 
@@ -34,7 +39,8 @@ _MAGIC = b"seqstate"
 _FORMAT = 2
 _FORMAT_EXACT = 3
 _FORMAT_CONTINUED = 4
-_FORMATS = frozenset((1, _FORMAT, _FORMAT_EXACT, _FORMAT_CONTINUED))
+_FORMAT_TABLES = 5
+_FORMAT_TABLES_CONTINUED = 6
 _DIGEST_BYTES = 32
 
 
@@ -46,11 +52,12 @@ class SavedMachine(msgspec.Struct, frozen=True, array_like=True):
     random: int
 
 
-class KeptMachines(NamedTuple):
-    """Saved state machines, and for each the part of its state that is in the exact form; empty if there is none."""
+class KeptMachine(NamedTuple):
+    """State machine as a snapshot contains it."""
 
-    machines: list[SavedMachine]
-    exact: list[Encoded]
+    name: str
+    attributes: KeptAttributes
+    random: int
 
 
 class SavedTimer(msgspec.Struct, frozen=True, array_like=True):
@@ -106,6 +113,9 @@ class ExactBody(Body, frozen=True, array_like=True):
     """Next id, if the timers at the last frames have taken more ids than their positions give; otherwise 0."""
     handled: list[int] = msgspec.field(default_factory=list)
     """Schemas of the messages that the code has handlers for; empty in exports, and before the first strict epoch."""
+    tables: list[SavedTable] = msgspec.field(default_factory=list)
+    tables_since: int = 0
+    """See `RunningMachines`."""
 
 
 _DECODER = Decoder(ExactBody)
@@ -116,21 +126,81 @@ def machines_array(machines: Sequence[SavedMachine]) -> Array:
     return Array(Array(msgspec.structs.astuple(one)) for one in machines)
 
 
-def pack(body: ExactBody, *, is_continued: bool = False) -> Pieces:
-    """Encode a snapshot.
+def table_entries(machines: Sequence[KeptMachine]) -> list[TableEntry]:
+    """Return the tables of state machines."""
+    return [
+        TableEntry(at, *table) for at, one in enumerate(machines) for table in one.attributes.tables.items()
+    ]
+
+
+def with_machines(body: ExactBody, machines: Sequence[KeptMachine]) -> ExactBody:
+    """Return a body with these state machines, except for their tables."""
+    saved = [SavedMachine(one.name, one.attributes.plain, one.random) for one in machines]
+    return msgspec.structs.replace(body, machines=saved, exact=[one.attributes.exact for one in machines])
+
+
+def pack(
+    body: ExactBody, tables: Sequence[TableEntry] = (), *, is_continued: bool = False
+) -> Iterator[Piece]:
+    """Encode a snapshot. Only the rows of tables are encoded on demand, which any thread may do.
 
     Args:
         is_continued: Whether the state is that of a previous version, which the replica's own version continues.
+
+    Raises:
+        StorageError: From the result, if the rows of a table do not match their digest.
     """
-    layout = _FORMAT_CONTINUED if is_continued else _FORMAT_EXACT if any(body.exact) else _FORMAT
+    if tables:
+        layout, omitted = _FORMAT_TABLES_CONTINUED if is_continued else _FORMAT_TABLES, 0
+    else:
+        layout = _FORMAT_CONTINUED if is_continued else _FORMAT_EXACT if any(body.exact) else _FORMAT
+        omitted = (
+            2 if body.handled else 3 if body.next_id else 4 if body.versions else 5 + (layout == _FORMAT)
+        )
     epochs = [one if one.is_strict else msgspec.structs.astuple(one)[:-1] for one in body.epochs]
     large = {"machines": machines_array(body.machines), "exact": Array(body.exact)}
-    parts = msgspec.structs.astuple(msgspec.structs.replace(body, epochs=epochs, **large))
-    omitted = (
-        0 if body.handled else 1 if body.next_id else 2 if body.versions else 4 if layout == _FORMAT else 3
-    )
+    saved = list(map(SavedTable.of, tables))
+    parts = msgspec.structs.astuple(msgspec.structs.replace(body, epochs=epochs, tables=saved, **large))
     data = Pieces(pieces_of(Array(parts[: len(parts) - omitted])))
-    return Pieces([_HEAD.pack(_MAGIC, layout, data.size, hash_of(data, _DIGEST_BYTES)), *data])
+    rows = [pieces_of_rows(f"{body.machines[one.machine].name}.{one.name}", one.table.rows) for one in tables]
+    return chain([_HEAD.pack(_MAGIC, layout, data.size, hash_of(data, _DIGEST_BYTES))], data, *rows)
+
+
+def load_tables(body: ExactBody) -> list[TableEntry]:
+    """Read the tables of an unpacked snapshot.
+
+    Raises:
+        DamagedSnapshotError: The rows of one are damaged.
+    """
+    tables = []
+    for one in body.tables:
+        try:
+            tables.append(one.load())
+        except ValueError as error:
+            raise _damaged(f"{body.machines[one.machine].name}.{one.name}: {error}") from error
+    return tables
+
+
+def kept_machines(body: ExactBody, tables: Sequence[TableEntry]) -> list[KeptMachine]:
+    """Return the state machines of an unpacked snapshot, with their tables.
+
+    Raises:
+        DamagedSnapshotError: It is a link of a chain.
+    """
+    if any(one.whole for one in tables):
+        raise _damaged("it has only the rows that have changed since another export")
+    # Snapshots of release 0.1.0 have no exact form.
+    exacts = body.exact or [b""] * len(body.machines)
+    machines = []
+    for at, (saved, exact) in enumerate(zip(body.machines, exacts, strict=True)):
+        own = {one.name: one.table for one in tables if one.machine == at and one.is_attribute}
+        machines.append(KeptMachine(saved.name, KeptAttributes(saved.state, exact, own), saved.random))
+    return machines
+
+
+def has_tables(start: bytes) -> bool:
+    """Return whether bytes are the beginning of a snapshot with tables."""
+    return start[:8] == _MAGIC and int.from_bytes(start[8:12], "little") >= _FORMAT_TABLES
 
 
 def unpack(snapshot: bytes | memoryview) -> tuple[ExactBody, bool]:
@@ -147,20 +217,28 @@ def unpack(snapshot: bytes | memoryview) -> tuple[ExactBody, bool]:
         raise _damaged("its header is missing")
     _, layout, length, digest = _HEAD.unpack_from(snapshot)
     data = memoryview(snapshot)[_HEAD.size :]
-    if layout > _FORMAT_CONTINUED:
+    data, rest = (data[:length], data[length:]) if layout >= _FORMAT_TABLES else (data, data[:0])
+    if layout > _FORMAT_TABLES_CONTINUED:
         raise UnsupportedError(
-            f"the snapshot has format {layout}, but this release supports formats up to {_FORMAT_CONTINUED}: upgrade, "
-            "or use an older snapshot",
+            f"the snapshot has format {layout}, but this release supports formats up to {_FORMAT_TABLES_CONTINUED}: "
+            "upgrade, or use an older snapshot",
             position=Position(0),
         )
     if len(data) != length:
         raise _damaged(f"it has {len(data)} bytes instead of {length}")
-    if layout not in _FORMATS or hash_of([data], _DIGEST_BYTES) != digest:
+    if layout == 0 or hash_of([data], _DIGEST_BYTES) != digest:
         raise _damaged("its checksum does not match")
     try:
-        return _DECODER.decode(data), layout == _FORMAT_CONTINUED
+        body = _DECODER.decode(data)
     except msgspec.MsgspecError as error:
         raise _damaged(str(error)) from error
+    if bool(body.tables) != (layout >= _FORMAT_TABLES):
+        raise _damaged("its format does not match its content")
+    if len(rest) != (size := sum(one.size for one in body.tables)):
+        raise _damaged(f"its tables have {len(rest)} bytes instead of {size}")
+    for index, one in enumerate(body.tables):
+        body.tables[index], rest = msgspec.structs.replace(one, rows=rest[: one.size]), rest[one.size :]
+    return body, layout in (_FORMAT_CONTINUED, _FORMAT_TABLES_CONTINUED)
 
 
 def _damaged(why: str) -> DamagedSnapshotError:

@@ -9,6 +9,8 @@ declared type; all others are plain values. Three rules keep this correct:
    the plain form of each attribute (see `_plain_form`), and the exact form of attributes without a plain one.
 3. State is restored unchanged, or the snapshot is refused. If the plain form would change an attribute, the snapshot
    contains the exact form instead; see `_exact_form`. `_loading` refuses a snapshot that changed code would alter.
+
+A table stands among the attributes as its summary, and its rows are kept beside them.
 """
 
 import typing
@@ -16,6 +18,7 @@ from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from functools import cache
+from types import MappingProxyType
 from typing import Any, ClassVar, NamedTuple, get_origin
 
 import msgspec
@@ -38,12 +41,16 @@ from sequencer.state_machine._round_trip import (
     Reached,
     Shape,
     SharedError,
+    Stored,
     shape_of,
     shapes_in,
 )
 from sequencer.state_machine._sharing import CONTAINERS, PLAIN, check_reached_once
+from sequencer.state_machine._table_conversion import read_plainly, read_table, table_from
+from sequencer.state_machine._table_types import KeptTable, TableType, is_table, tables_of
 from sequencer.state_machine._unions import blank_type, find_around_unions, is_blank, union_members
 from sequencer.state_machine.instances import NoFormError, field_names
+from sequencer.state_machine.tables import BaseTable
 
 _Reached = dict[int, str]
 _ADAPTED = {defaultdict, OrderedDict, Counter, deque}
@@ -55,6 +62,15 @@ class Kept(NamedTuple):
 
     data: bytes | msgspec.Raw
     is_exact: bool
+    table: KeptTable | None = None
+
+
+class KeptAttributes(NamedTuple):
+    """The attributes of one state machine: in the plain form, in the exact form if there are any, and the tables."""
+
+    plain: Encoded
+    exact: Encoded = b""
+    tables: Mapping[str, KeptTable] = MappingProxyType({})
 
 
 class StateCodec:
@@ -66,6 +82,7 @@ class StateCodec:
     Attributes:
         has_hooks: Whether the class defines `snapshot` and `restore`. Then its state is the single attribute `SAVED`.
         types: Types of the attributes, by name.
+        tables: Those of the tables among them.
 
     Raises:
         MisuseError: A declared type cannot be saved.
@@ -74,9 +91,12 @@ class StateCodec:
     def __init__(self, cls: type[StateMachine], assumed: Mapping[str, Any] | None = None) -> None:
         self.cls = cls
         self.has_hooks = hasattr(cls, "snapshot")
+        self.tables = tables_of(cls)
         inspected = _inspect_declared(typing.cast(type, cls))
         if assumed and not self.has_hooks:
-            inspected = {name: _inspect(it, self.path(name)) for name, it in assumed.items()} | inspected
+            inspected = {
+                name: _inspect(it, self.path(name)) for name, it in assumed.items() if name not in inspected
+            } | inspected
         self.types = {name: one.annotation for name, one in inspected.items()}
         types = {name: one.found for name, one in inspected.items()}
         self._with_sets = {name for name, found in types.items() if found.has_sets}
@@ -89,7 +109,7 @@ class StateCodec:
         }
         self._with_unions = {name for name, shape in self._shapes.items() if union_members(shape)}
         self._with_floats = {name for name, shape in self._shapes.items() if _has_floats(shape)}
-        self._slots = [] if self.has_hooks else _slots_of(cls)
+        self._slots = [] if self.has_hooks else slots_of(cls)
         self._known_names = attribute_names(cls)
         self._initial: dict[str, Any] = {}
 
@@ -114,16 +134,13 @@ class StateCodec:
 
     def keep(
         self, machine: StateMachine, reached: _Reached | None = None, *, omitted: Collection[str] = ()
-    ) -> tuple[Pieces, Pieces]:
+    ) -> KeptAttributes:
         """Encode the state for a snapshot.
 
         Args:
             reached: Mutable objects of the service's other state machines, to check rule 1; this call adds those of
                 this one. None disables the check.
             omitted: Attributes to leave out.
-
-        Returns:
-            Attributes in the plain form, and attributes in the exact form; the latter are empty if there are none.
 
         Raises:
             MisuseError: Two attributes share an object, or a type cannot be saved.
@@ -136,6 +153,9 @@ class StateCodec:
 
     def keep_one(self, name: str, found: object, reached: _Reached | None = None) -> Kept:
         """Encode one attribute for a snapshot; see `keep`."""
+        if name in self.tables:
+            table = self.tables[name].keep(typing.cast(BaseTable, found))
+            return Kept(table.summary, is_exact=False, table=table)
         if name not in self._slots:
             self._check_is_declared(name, found)
             data = self.plain(name, found) if self._comes_back(name, found, reached) else None
@@ -178,13 +198,12 @@ class StateCodec:
         """Return whether a snapshot restores an attribute of this name."""
         return self.is_declared(name) or (not self.has_hooks and name in self._known_names)
 
+    def twin(self, name: str) -> "StateCodec":
+        """Return the codec of a class that has a `dict` or an `ExpiringMap` in place of a table."""
+        return StateCodec(holder(self.cls.__qualname__), {name: self.tables[name].twin})
+
     def decode(
-        self,
-        plain: Encoded,
-        exact: Encoded = b"",
-        *,
-        unread: dict[str, str] | None = None,
-        is_whole: bool = False,
+        self, saved: KeptAttributes, *, unread: dict[str, str] | None = None, is_whole: bool = False
     ) -> StateMachine:
         """Create a state machine with this state; all other attributes are as `__init__` sets them.
 
@@ -198,22 +217,17 @@ class StateCodec:
         """
         machine = self.cls()
         initial = vars(machine)
-        kept, deleted = split_attributes(plain, exact)
+        kept, deleted = split_attributes(saved)
         for name in initial.keys() & deleted:
             delattr(machine, name)
-        for name, (data, is_exact) in kept.items():
+        for name, one in kept.items():
             if not (is_whole or name in self.types or name in initial or name in self._known_names):
                 continue
-            like = initial.get(name)
             try:
-                found = (
-                    self._read_exact(name, bytes(data), like)
-                    if is_exact
-                    else self._read_plain(name, data, like)
-                )
+                found = self._read(name, one, initial.get(name))
             except (msgspec.MsgspecError, NoFormError) as error:
                 if unread is not None:
-                    if not is_empty(data):
+                    if not is_empty(one.data):
                         unread[name] = str(error)
                     continue
                 raise MisuseError(
@@ -221,11 +235,17 @@ class StateCodec:
                     "`restore`",
                     path=self.path(name),
                 ) from error
-            if self.has_hooks:
-                typing.cast(Any, machine).restore(found)
-            else:
-                setattr(machine, name, found)
+            self.assign(machine, name, found)
         return machine
+
+    def assign(self, machine: Any, name: str, found: object) -> None:  # noqa: ANN401  # it may have `restore`
+        """Give a state machine the decoded value of an attribute."""
+        if self.has_hooks:
+            machine.restore(found)
+        elif name in self.tables:
+            object.__getattribute__(machine, "__dict__")[name]._load(typing.cast(BaseTable, found)._rows())
+        else:
+            setattr(machine, name, found)
 
     def convert(
         self,
@@ -245,7 +265,7 @@ class StateCodec:
         """
         moved = {name: found for name, found in vars(machine).items() if self._moves(name, found, source)}
         unread: dict[str, str] = {}
-        made = self.decode(*source.keep(machine, omitted=moved), unread=None if migrate is None else unread)
+        made = self.decode(source.keep(machine, omitted=moved), unread=None if migrate is None else unread)
         # A function may set an attribute of this name for the previous version. Without a type, this one lacks it.
         known = self.types.keys() | self._initial.keys()
         for name in () if self.has_hooks else vars(made).keys() - known:
@@ -262,7 +282,7 @@ class StateCodec:
         except UnkeptStateError:
             self._retype(made, (self.types.keys() & vars(made).keys()) - same.keys())
             kept = self.keep(made, omitted=same)
-        settled = self.decode(*kept)
+        settled = self.decode(kept)
         vars(settled).update(same)
         return settled
 
@@ -312,13 +332,24 @@ class StateCodec:
 
     def _moves(self, name: str, found: object, source: "StateCodec") -> bool:
         """Return whether an attribute of a previous version has the same form here, so that it need not be encoded."""
-        if self.has_hooks or source.has_hooks or self._slots or source._slots:
+        if self.has_hooks or source.has_hooks or self._slots or source._slots or name in source.tables:
             return False
         if {type(found), type(self._initial.get(name))} & _ADAPTED:
             return False
         if name in self.types or name in source.types:
             return self.types.get(name) == source.types.get(name)
         return type(found) in ATOMS and (name in self._initial or name in self._known_names)
+
+    def _read(self, name: str, kept: Kept, like: object) -> Any:  # noqa: ANN401  # any state
+        if name in self.tables and kept.table is not None:
+            return read_table(kept.table, self.tables[name])
+        if name in self.tables:
+            return table_from(self.twin(name)._read(name, kept, None), self.tables[name])
+        if kept.table is not None:
+            return restored(read_plainly(kept.table, self.shape(name)), like)
+        if kept.is_exact:
+            return self._forms.get(name, _UNDECLARED).read(bytes(kept.data), like)
+        return self._read_plain(name, kept.data, like)
 
     def _read_plain(self, name: str, data: bytes | msgspec.Raw, like: object) -> Any:  # noqa: ANN401  # any state
         if name not in self.types:
@@ -330,9 +361,6 @@ class StateCodec:
             found = with_whole_numbers(found, _ANYTHING.decode(data))
         return found if self.has_hooks else restored(found, like)
 
-    def _read_exact(self, name: str, data: bytes, like: object) -> Any:  # noqa: ANN401  # any state
-        return self._forms.get(name, _UNDECLARED).read(data, like)
-
     def path(self, name: str) -> str:
         """Return the name of an attribute for errors."""
         return f"{self.cls.__qualname__}.{name}"
@@ -341,7 +369,7 @@ class StateCodec:
         if name in self.types or isinstance(found, PLAIN):
             return
         cls = type(found)
-        if isinstance(found, CONTAINERS) or field_names(cls) is not None:
+        if isinstance(found, (*CONTAINERS, BaseTable)) or field_names(cls) is not None:
             more = "[...]" if isinstance(found, CONTAINERS) or hasattr(cls, "__class_getitem__") else ""
             raise MisuseError(
                 f"its type must be declared in the class, so that snapshots can save it, as in `{name}: "
@@ -356,6 +384,8 @@ class StateCodec:
 
     def plain(self, name: str, found: object) -> bytes | None:
         """Encode an attribute in the plain form; return None if it has none."""
+        if name in self.tables:
+            return self.tables[name].keep(typing.cast(BaseTable, found)).summary
         if name in self._exact_only or (name in self._with_unions and not is_blank(found)):
             return None
         try:
@@ -423,18 +453,20 @@ SAVED = "snapshot()"
 """Name under which the result of a state machine's own `snapshot` is saved."""
 
 
-def join_attributes(kept: Mapping[str, Kept], deleted: Collection[str]) -> tuple[Pieces, Pieces]:
-    """Encode the attributes in the plain form, and those in the exact form; the latter are empty if there are none."""
-    plain = {name: data for name, (data, is_exact) in kept.items() if not is_exact}
-    exact = {name: data for name, (data, is_exact) in kept.items() if is_exact}
+def join_attributes(kept: Mapping[str, Kept], deleted: Collection[str]) -> KeptAttributes:
+    """Put the attributes of a state machine together."""
+    plain = {name: one.data for name, one in kept.items() if not one.is_exact}
+    exact = {name: one.data for name, one in kept.items() if one.is_exact}
     exact |= dict.fromkeys(deleted, _GONE)
-    return map_of(plain), map_of(exact) if exact else Pieces()
+    tables = {name: one.table for name, one in kept.items() if one.table is not None}
+    return KeptAttributes(map_of(plain), map_of(exact) if exact else Pieces(), tables)
 
 
-def split_attributes(plain: Encoded, exact: Encoded) -> tuple[dict[str, Kept], list[str]]:
+def split_attributes(saved: KeptAttributes) -> tuple[dict[str, Kept], list[str]]:
     """Return the arguments of `join_attributes`, without copying the attributes."""
-    kept = {name: Kept(data, is_exact=False) for name, data in _FIELDS.decode(joined(plain)).items()}
-    others = _FIELDS.decode(joined(exact)) if exact else {}
+    plain = _FIELDS.decode(joined(saved.plain))
+    kept = {name: Kept(data, is_exact=False, table=saved.tables.get(name)) for name, data in plain.items()}
+    others = _FIELDS.decode(joined(saved.exact)) if saved.exact else {}
     kept |= {name: Kept(data, is_exact=True) for name, data in others.items() if data != _GONE}
     return kept, [name for name, data in others.items() if data == _GONE]
 
@@ -474,6 +506,12 @@ def declared_types(cls: type) -> dict[str, Any]:
     }
 
 
+@cache
+def holder(name: str, *tables: tuple[str, Any]) -> type[StateMachine]:
+    """Return a class without methods, whose only attributes are tables of these types."""
+    return type(name, (StateMachine,), {"__annotations__": dict(tables)})
+
+
 def _hook_type(cls: type[StateMachine]) -> dict[str, Any]:
     restore = typing.cast(Any, cls).restore
     hints = typing.get_type_hints(restore)
@@ -502,11 +540,25 @@ class _Inspected(NamedTuple):
 def _inspect_declared(cls: type[StateMachine]) -> dict[str, _Inspected]:
     """Inspect the attributes of a class once: each round of a canary, and each switch, starts its machines again."""
     types = _hook_type(cls) if hasattr(cls, "snapshot") else declared_types(cls)
-    return {name: _inspect(it, f"{cls.__qualname__}.{name}") for name, it in types.items()}
+    tables = tables_of(cls)
+    return {
+        name: _inspect_table(tables[name]) if name in tables else _inspect(it, f"{cls.__qualname__}.{name}")
+        for name, it in types.items()
+    }
+
+
+def _inspect_table(declared: TableType) -> _Inspected:
+    found = Found(has_sets=False, has_sets_in_classes=False, unreadable=())
+    return _Inspected(declared.annotation, found, declared.shape)
 
 
 def _inspect(annotation: object, path: str) -> _Inspected:
     """Inspect a declared type, and refuse it if its values cannot be restored."""
+    if _has_tables(annotation):
+        raise MisuseError(
+            "a table must be a direct attribute of a state machine; in place of several, use one with tuples as keys",
+            path=path,
+        )
     try:
         found = find_in_type(readable(annotation), path)
     except MisuseError as error:
@@ -522,6 +574,12 @@ def _inspect(annotation: object, path: str) -> _Inspected:
     return _Inspected(annotation, found, shape_of(annotation))
 
 
+def _has_tables(annotation: object) -> bool:
+    with suppress(NameError, TypeError):
+        return is_table(annotation) or any(isinstance(one, Stored) for one in shapes_in(shape_of(annotation)))
+    return False
+
+
 def _has_unions(annotation: object) -> bool:
     try:
         return bool(union_members(shape_of(annotation)))
@@ -529,7 +587,7 @@ def _has_unions(annotation: object) -> bool:
         return False
 
 
-def _slots_of(cls: type) -> list[str]:
+def slots_of(cls: type) -> list[str]:
     """Return the attributes in `__slots__`, outside of `__dict__`; digests of earlier releases do not cover them."""
     found: list[str] = []
     for base in cls.__mro__:

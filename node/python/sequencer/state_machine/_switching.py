@@ -1,6 +1,7 @@
 """The part of a kernel that passes its state to another version, or continues the state of one."""
 
 from collections.abc import Collection, Iterable, Sequence
+from types import MappingProxyType
 from typing import Any, Self
 
 import msgspec
@@ -8,9 +9,9 @@ import msgspec
 from sequencer.state_machine._apply import Applying
 from sequencer.state_machine._attributes import live_attributes
 from sequencer.state_machine._errors import HandoverError
+from sequencer.state_machine._links import ExportDraft, LoadedExport, Outlines, Tables, load_export
 from sequencer.state_machine._machine import StateMachine
-from sequencer.state_machine._pieces import Pieces, joined
-from sequencer.state_machine._snapshot import ExactBody, KeptMachines, SavedEpoch, pack, unpack
+from sequencer.state_machine._snapshot import ExactBody, KeptMachine, SavedEpoch, table_entries, with_machines
 from sequencer.state_machine._transfer import (
     continue_state,
     converted_digest,
@@ -20,6 +21,7 @@ from sequencer.state_machine._transfer import (
     exported_state,
     live_state,
     lower_state,
+    reads_tables,
     timer_facts,
 )
 from sequencer.state_machine.exports import (
@@ -29,7 +31,6 @@ from sequencer.state_machine.exports import (
     Query,
     read_export,
     sample_queries,
-    write_export,
 )
 from sequencer.state_machine.inputs import Divergence
 from sequencer.state_machine.versions import UNKNOWN_VERSION, LogVersion
@@ -38,6 +39,8 @@ from sequencer.types import Position
 
 class Switching(Applying):
     """Methods of `Kernel` for switches of versions."""
+
+    _outlines: Outlines = MappingProxyType({})
 
     @property
     def acting(self) -> LogVersion:
@@ -95,6 +98,30 @@ class Switching(Applying):
             MisuseError: A part of the state cannot be saved.
             PoisonError: The kernel has stopped; as for `apply`.
         """
+        return b"".join(self._draft_export(for_version, queries, former=former).pieces())
+
+    def _describe_export(self, for_version: int) -> Export:
+        """Return what `export` gives, without the state. It reads no table that was converted ahead."""
+        return self._draft_export(for_version).describe(self._outlines)
+
+    def _chained_tables(self, for_version: int) -> Tables:
+        """Return clones of the tables, if an export for a version has any, and the state is sound."""
+        running, version = self._machines, self.acting.version
+        has_tables = for_version >= version or reads_tables(running.tables_since, for_version)
+        return running.tables() if has_tables and self.stopped is None else {}
+
+    def _drafts_quickly(self, for_version: int) -> bool:
+        """Return whether `_draft_export` is over at once, and runs no migration."""
+        migrations = (version for cls in self._machines.classes for _, version in cls._spec.migrations)
+        is_migrated = for_version < self.acting.version and for_version in migrations
+        return (
+            bool(self._chained_tables(for_version)) and not is_migrated and self._machines.is_mostly_tables()
+        )
+
+    def _draft_export(
+        self, for_version: int, queries: Iterable[Query] = (), *, former: Sequence[type[StateMachine]] = ()
+    ) -> ExportDraft:
+        """Do all of `export` that needs the kernel."""
         if self.stopped is not None:
             raise self.stopped
         running, version = self._machines, self.acting.version
@@ -123,16 +150,15 @@ class Switching(Applying):
             },
             started=running.started,
             schemas={schema_id: route.version for schema_id, route in running.routes.messages.items()},
-            # Unlike a snapshot, an export does not depend on whether an observer has made it.
-            state=memoryview(joined(self._pack(kept, {}, running.routes.messages, is_continued=False))),
             queries=sample_queries(self.answer, queries),
         )
-        return write_export(export)
+        body = self._body(kept, {}, running.routes.messages)
+        return ExportDraft(export, body, table_entries(kept), running.tables())
 
     @classmethod
     def continue_from(
         cls,
-        export: Export | bytes,
+        export: Export | bytes | memoryview,
         machines: Sequence[type[StateMachine]],
         *,
         epoch: int | None,
@@ -160,8 +186,8 @@ class Switching(Applying):
         kernel = cls(machines, **options)
         version = kernel._run_code_of(kernel.version if number is None else number, export.position)
         export.check_target(service=kernel.service, version=version, language="Python")
-        body, _ = unpack(export.state)
-        state = exported_state(export, body)
+        loaded = export if isinstance(export, LoadedExport) else load_export(export, {})
+        body, state, kernel._outlines = loaded.body, exported_state(loaded), loaded.outlines
         with converting(export.version, version, export.position, has_guard=kernel._has_guard):
             converted, lost = continue_state(state, kernel._machines, version, former)
             digest = converted_digest(kernel._machines, converted)
@@ -245,15 +271,10 @@ class Switching(Applying):
         self._native.reload()
         self._start()
 
-    def _pack(
-        self,
-        kept: KeptMachines,
-        versions: dict[str, dict[int, int]],
-        handled: Collection[int],
-        *,
-        is_continued: bool,
-    ) -> Pieces:
-        """Encode a snapshot at `position` with these state machines; `ExactBody` describes the other arguments."""
+    def _body(
+        self, kept: Sequence[KeptMachine], versions: dict[str, dict[int, int]], handled: Collection[int]
+    ) -> ExactBody:
+        """Return a snapshot at `position` with these state machines; `ExactBody` describes the other arguments."""
         position, time_ns, mark, index, epochs, reported = self._native.place()
         timers, next_timer = self._machines.save_timers()
         saved_epochs = [SavedEpoch(*epoch) for epoch in epochs]
@@ -262,16 +283,16 @@ class Switching(Applying):
             version=self._acting,
             position=position,
             time_ns=time_ns,
-            machines=kept.machines,
+            machines=[],
             timers=timers,
             next_timer=next_timer,
             epochs=saved_epochs,
             epoch_index=index,
             mark=mark,
             reported=[Divergence(*report) for report in reported],
-            exact=kept.exact,
             versions=versions,
             next_id=self._native.next_id(),
             handled=sorted(handled) if any(one.is_strict for one in saved_epochs) else [],
+            tables_since=self._machines.tables_since,
         )
-        return pack(body, is_continued=is_continued)
+        return with_machines(body, kept)

@@ -26,15 +26,15 @@ from sequencer.state_machine._attributes import (
 from sequencer.state_machine._collector import collector_paused
 from sequencer.state_machine._conversion import Converted, MachineState, Migration, convert, lower
 from sequencer.state_machine._errors import HandoverError, MisuseError
+from sequencer.state_machine._links import LoadedExport
 from sequencer.state_machine._machine import START, StateMachine
 from sequencer.state_machine._outline import compare_versions, describe, message_versions
 from sequencer.state_machine._round_trip import shape_of
 from sequencer.state_machine._running_machines import RunningMachines, timers_name
-from sequencer.state_machine._snapshot import ExactBody, KeptMachines, SavedMachine, SavedTimer
+from sequencer.state_machine._snapshot import KeptMachine, SavedTimer, kept_machines
 from sequencer.state_machine._state import join_attributes, split_attributes
 from sequencer.state_machine.exports import (
     AttributeFacts,
-    Export,
     ExportedAttribute,
     short_hash,
     state_digest,
@@ -56,6 +56,8 @@ class ServiceState(NamedTuple):
     """State machines that have a method marked with `@on_start`."""
     timer_versions: Mapping[str, Mapping[int, int]]
     """Versions of the messages in the payloads of timers, by `timers_name`."""
+    tables_since: int
+    """Lowest version that has had this state with tables, which may be this one; 0 if it has none."""
     lost: Sequence[str] = ()
     """What the way down has lost so far."""
 
@@ -79,14 +81,17 @@ def live_state(running: RunningMachines, version: int, *, is_encoded: bool) -> S
             )
         deleted = codec.deleted(machine)
         machines.append(MachineState(machine._spec.name, attributes, deleted, context.random.state))
-    return ServiceState(version, machines, *running.save_timers(), running.started, running.message_versions)
+    since = (running.tables_since or version) if running.tables() else 0
+    return ServiceState(
+        version, machines, *running.save_timers(), running.started, running.message_versions, since
+    )
 
 
-def exported_state(export: Export, body: ExactBody) -> ServiceState:
-    """Return the state in an export, whose decoded `state` is `body`."""
-    machines = []
-    for saved, exact in zip(body.machines, body.exact or [b""] * len(body.machines), strict=True):
-        kept, deleted = split_attributes(saved.state, exact)
+def exported_state(export: LoadedExport) -> ServiceState:
+    """Return the state in an export."""
+    machines, body = [], export.body
+    for saved in kept_machines(body, export.tables):
+        kept, deleted = split_attributes(saved.attributes)
         attributes = {
             name: SavedAttribute(export.attributes[f"{saved.name}.{name}"], it) for name, it in kept.items()
         }
@@ -100,19 +105,19 @@ def exported_state(export: Export, body: ExactBody) -> ServiceState:
         body.next_timer,
         export.started,
         {name: it.versions for name, it in export.attributes.items()},
+        (body.tables_since or export.version) if body.tables else 0,
         export.dropped,
     )
 
 
-def encode_state(state: ServiceState) -> tuple[KeptMachines, dict[str, ExportedAttribute]]:
+def encode_state(state: ServiceState) -> tuple[list[KeptMachine], dict[str, ExportedAttribute]]:
     """Return the state machines as a snapshot contains them, and the descriptions of their attributes."""
-    kept, facts = KeptMachines([], []), {}
+    kept, facts = [], {}
     for machine in state.machines:
-        plain, exact = join_attributes(
+        attributes = join_attributes(
             {name: it.kept for name, it in machine.attributes.items()}, sorted(machine.deleted)
         )
-        kept.machines.append(SavedMachine(machine.name, plain, machine.random))
-        kept.exact.append(exact)
+        kept.append(KeptMachine(machine.name, attributes, machine.random))
         for name, it in machine.attributes.items():
             facts[f"{machine.name}.{name}"] = msgspec.structs.replace(
                 it.facts, is_derived=name in machine.derived
@@ -148,6 +153,11 @@ def digest_of(
     return state_digest(facts, (list(randoms.items()), timers, next_timer))
 
 
+def reads_tables(since: int, version: int) -> bool:
+    """Return whether a lower version is known to read tables; `since` is as in `ServiceState`."""
+    return 0 < since <= version
+
+
 def lower_state(
     state: ServiceState, running: RunningMachines, version: int, former: Sequence[type[StateMachine]]
 ) -> ServiceState:
@@ -156,14 +166,14 @@ def lower_state(
     Args:
         former: State machines of that version, if this process has them; see `_with_former`.
     """
-    machines, lost = [], []
+    machines, lost, has_tables = [], [], reads_tables(state.tables_since, version)
     for machine, codec in zip(state.machines, running.codecs, strict=True):
         down, up = (Migration.of(codec.cls, which, version) for which in ("to_version", "from_version"))
-        lowered, names = _with_former(
-            lambda shape: lower(machine, codec, _shaped(down, shape), _shaped(up, shape)),  # noqa: B023  # called at once
-            former if down or up else (),
-            machine.name,
-        )
+
+        def step(shape: type | None) -> tuple[MachineState, list[str]]:
+            return lower(machine, codec, _shaped(down, shape), _shaped(up, shape), has_tables=has_tables)  # noqa: B023  # called at once
+
+        lowered, names = _with_former(step, former if down or up else (), machine.name)
         machines.append(lowered)
         lost.extend(names)
     return state._replace(machines=machines, lost=sorted(lost))
@@ -204,6 +214,7 @@ def continue_state(
         [one.machine for one in converted],
         {successors[it.name]._spec.name: it.random for it in state.machines if it.name in successors},
     )
+    running.tables_since = state.tables_since if 0 < state.tables_since < version and running.tables() else 0
     lost.extend(_continue_timers(state, running, successors))
     # What the lower version did at its start is part of the state already.
     started = successors.keys() if version < state.version else successors.keys() & state.started

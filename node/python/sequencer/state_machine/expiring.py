@@ -38,8 +38,30 @@ class Timed(Protocol):
 
 
 def _may_reorder(ctx: Timed) -> bool:
-    is_strict = getattr(ctx, "_is_strict", None)
-    return is_strict is None or bool(is_strict())
+    return bool(getattr(ctx, "_is_strict", True))
+
+
+def end_at(until: datetime, path: str) -> int:
+    """Return the end of entries that expire at a time.
+
+    Raises:
+        MisuseError: The time has no zone.
+    """
+    if until.utcoffset() is None:
+        raise MisuseError(f"`until` needs a time zone, which {until} lacks", path=path)
+    return min(to_ns(until), _END_MAX_NS)
+
+
+def end_after(now_ns: int, keep: object, path: str) -> int:
+    """Return the end of an entry that is kept for a span.
+
+    Raises:
+        MisuseError: The span is not a positive `timedelta`.
+    """
+    if not isinstance(keep, timedelta) or keep < timedelta.resolution:
+        text = f"`keep` must be a positive timedelta, such as timedelta(days=1), not {keep!r}"
+        raise MisuseError(text, path=path)
+    return min(now_ns + duration_ns(keep), _END_MAX_NS)
 
 
 class ExpiringMap(msgspec.Struct, Generic[K, V]):
@@ -57,9 +79,7 @@ class ExpiringMap(msgspec.Struct, Generic[K, V]):
     @classmethod
     def of(cls, entries: Mapping[K, V], *, until: datetime) -> Self:
         """Create a map whose entries all expire at one time, for a method marked with `migrates`."""
-        if until.utcoffset() is None:
-            raise MisuseError(f"`until` needs a time zone, which {until} lacks", path="ExpiringMap.of")
-        end_ns = min(to_ns(until), _END_MAX_NS)
+        end_ns = end_at(until, "ExpiringMap.of")
         return cls(
             {key: (end_ns, value) for key, value in entries.items()},
             deque(entries),
@@ -87,12 +107,8 @@ class ExpiringMap(msgspec.Struct, Generic[K, V]):
         Raises:
             MisuseError: `keep` is not a positive `timedelta`.
         """
-        wished: object = keep
-        if not isinstance(wished, timedelta) or keep < timedelta.resolution:
-            text = f"`keep` must be a positive timedelta, such as timedelta(days=1), not {keep!r}"
-            raise MisuseError(text, path="ExpiringMap.put")
         now_ns, entries, ends_ns = ctx.time_ns, self._entries, self._ends_ns
-        end_ns = min(now_ns + duration_ns(keep), _END_MAX_NS)
+        end_ns = end_after(now_ns, keep, "ExpiringMap.put")
         for _ in range(min(_FREED_MAX, len(ends_ns))):
             if now_ns < ends_ns[0] and (ends_ns[0] <= end_ns or not _may_reorder(ctx)):
                 break

@@ -2,10 +2,10 @@
 
 ```text
  0  8 bytes  "seqexprt"
- 8  u32      format: 1
+ 8  u32      format: 1, or 2 for a link of a chain; see `_links`
 12  u32      bytes of the header
 16  16 bytes BLAKE2b of the header
-32           the header: `Export` in msgpack, without `state`
+32           the header: in format 2, the `Parent` as three u64; then `Export` in msgpack, without `state`
              the state, in the format of a snapshot and with its checksum
 ```
 The header describes the state, so that a caller can compare two states without decoding either. Readers ignore fields
@@ -33,6 +33,16 @@ Language: TypeAlias = Literal["Python", "Rust"]
 _HEAD: Final = struct.Struct("<8sII16s")
 _MAGIC: Final = b"seqexprt"
 _FORMAT: Final = 1
+_FORMAT_LINK: Final = 2
+_PARENT: Final = struct.Struct("<QQQ")
+
+
+class Parent(NamedTuple):
+    """The export that a link continues, by the fields of its `exported` record."""
+
+    request: int
+    hash: int
+    size: int
 
 
 class AttributeFacts(msgspec.Struct, frozen=True, kw_only=True):
@@ -216,13 +226,20 @@ def state_digest(attributes: Mapping[str, AttributeFacts], rest: object) -> int:
     return short_hash(msgspec.msgpack.encode((hashes, rest)))
 
 
-def write_export(export: Export) -> bytes:
+def write_export(export: Export, parent: Parent | None = None) -> bytes:
     """Encode an export."""
     header = msgspec.msgpack.encode(msgspec.structs.replace(export, state=memoryview(b"")))
-    return b"".join((_HEAD.pack(_MAGIC, _FORMAT, len(header), _checksum(header)), header, export.state))
+    layout, header = (_FORMAT, header) if parent is None else (_FORMAT_LINK, _PARENT.pack(*parent) + header)
+    return b"".join((_HEAD.pack(_MAGIC, layout, len(header), _checksum(header)), header, export.state))
 
 
-def read_export(data: bytes) -> Export:
+def parent_of(start: bytes | memoryview) -> Parent | None:
+    """Return the export that the one with this beginning continues; None if it is complete by itself."""
+    is_link = len(start) >= _HEAD.size + _PARENT.size and _HEAD.unpack_from(start)[1] == _FORMAT_LINK
+    return Parent(*_PARENT.unpack_from(start, _HEAD.size)) if is_link else None
+
+
+def read_export(data: bytes | memoryview) -> Export:
     """Decode the header of an export. The state is neither copied nor checked until a kernel continues from it.
 
     Raises:
@@ -232,23 +249,23 @@ def read_export(data: bytes) -> Export:
     if len(data) < _HEAD.size or data[:8] != _MAGIC:
         raise _damaged("its header is missing")
     _, layout, size, checksum = _HEAD.unpack_from(data)
-    if layout > _FORMAT:
+    if layout > _FORMAT_LINK:
         raise UnsupportedError(
-            f"the export has format {layout}, but this release supports formats up to {_FORMAT}: build this version "
-            "with the release of the version that it continues",
+            f"the export has format {layout}, but this release supports formats up to {_FORMAT_LINK}: build this "
+            "version with the release of the version that it continues",
             position=Position(0),
         )
     header = data[_HEAD.size : _HEAD.size + size]
-    if layout != _FORMAT or _checksum(header) != checksum:
+    if layout == 0 or _checksum(header) != checksum:
         raise _damaged("its checksum does not match")
     try:
-        export = msgspec.msgpack.decode(header, type=Export)
+        export = msgspec.msgpack.decode(bytes(header[_PARENT.size * (layout == _FORMAT_LINK) :]), type=Export)
     except msgspec.MsgspecError as error:
         raise _damaged(str(error)) from error
     return msgspec.structs.replace(export, state=memoryview(data)[_HEAD.size + size :])
 
 
-def _checksum(header: bytes) -> bytes:
+def _checksum(header: bytes | memoryview) -> bytes:
     return hashlib.blake2b(header, digest_size=16).digest()
 
 

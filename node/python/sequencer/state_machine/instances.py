@@ -51,6 +51,21 @@ def instances_in(value: object) -> Iterator[Any]:
         seen.add(id(one))
 
 
+def is_smaller(values: Iterable[object], limit: int) -> bool:
+    """Return whether some values have fewer parts than a limit, and look at no more. 100 bytes of text are one part."""
+    waiting = list(values)
+    while waiting and limit > 0:
+        if isinstance(one := waiting.pop(), str | bytes | bytearray):
+            limit -= len(one) // 100
+        elif isinstance(one, dict | list | tuple | set | frozenset | deque):
+            limit -= len(one)
+            waiting.extend(() if limit <= 0 else (*one, *one.values()) if isinstance(one, dict) else one)
+        elif (names := field_names(type(one))) is not None:
+            limit -= len(names)
+            waiting.extend(getattr(one, name, None) for name in names)
+    return limit > 0
+
+
 def field_defaults(cls: Any) -> dict[str, Any]:  # noqa: ANN401  # a type
     """Return the defaults of those fields of a class that have one; factories are called."""
     if issubclass(cls, msgspec.Struct):

@@ -1,8 +1,11 @@
 """Notices: the outputs without a schema by which a service says that it has not handled an input.
 
 The frame names the service as its source, and the input as its cause. The engine writes the payload
-(`sequencer-service/src/notice.rs`), so replicas in Python and in Rust write the same bytes.
+(`sequencer-service/src/notice.rs`), so replicas in Python and in Rust write the same bytes. Only services in Python
+have the reason `failed`.
 """
+
+from typing import Final
 
 import msgspec
 
@@ -11,6 +14,8 @@ from sequencer.errors import NotHandledError, RejectedError
 from sequencer.state_machine.query_failures import NO_SCHEMA
 from sequencer.types import Position
 
+FAILED: Final = "failed"
+"""Reason of a notice for a message that a service with `on_error="refuse"` has undone."""
 _REASONS = {
     "skipped": "an administrator has skipped it",
     "undecodable": "its payload does not match its class in the service",
@@ -27,7 +32,7 @@ class Notice(msgspec.Struct, frozen=True, tag="query_failed"):
     """
 
     reason: str
-    """`skipped`, `undecodable`, `too_new`, `no_upcaster` or `no_answer`."""
+    """`skipped`, `undecodable`, `too_new`, `no_upcaster`, `no_answer` or `failed`."""
     schema_id: int
     """Schema of the input."""
     schema_version: int
@@ -36,6 +41,19 @@ class Notice(msgspec.Struct, frozen=True, tag="query_failed"):
     def explanation(self) -> str:
         """The reason as a clause, in which "it" is the input."""
         return _REASONS.get(self.reason, self.reason)
+
+
+class FailureNotice(Notice, frozen=True, tag="query_failed"):
+    """Notice with the reason `failed`."""
+
+    method: str
+    error: str
+    """Class of the exception that the method has raised."""
+
+    @property
+    def explanation(self) -> str:
+        """See `Notice`."""
+        return f"{self.method} has raised {self.error}, so it is undone"
 
 
 class TimerNotice(msgspec.Struct, frozen=True, tag="timer_skipped"):
@@ -54,6 +72,8 @@ def read_notice(schema_id: int, version: int, payload: bytes) -> Notice | TimerN
         return None
     try:
         found: Notice | TimerNotice = _DECODER.decode(payload)
+        if isinstance(found, Notice) and found.reason == FAILED:
+            return msgspec.msgpack.decode(payload, type=FailureNotice)
     except msgspec.MsgspecError:
         return None
     return found
@@ -73,6 +93,10 @@ def not_handled(
         text += f" The chain of {what} at {position} has taken effect up to there."
     if notice.reason == "skipped":
         step = Step("To see the input and its effects", "trace", (str(cause), "--within", "86400"))
+    elif notice.reason == FAILED:
+        step = Step(
+            "The log of each replica has the first traceback. To see the input", "trace", (str(cause),)
+        )
     else:
         step = Step("To see the class that the service has", "schema show", (str(notice.schema_id),))
     # The kinds of queries are those that they have without a notice.

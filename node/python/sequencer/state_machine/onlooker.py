@@ -6,6 +6,7 @@ from typing import Final
 from sequencer.state_machine._kernel import Kernel
 from sequencer.state_machine.expiring import ExpiringMap
 from sequencer.state_machine.messages import schema_of
+from sequencer.state_machine.tables import BaseTable
 
 _COLLECTIONS: Final = (dict, list, set, deque, bytearray)
 
@@ -32,6 +33,11 @@ def handler_names(kernel: Kernel) -> dict[tuple[bool, int], str]:
     return {key: name if every.count(name) == 1 else f"{name}({inputs[key]})" for key, name in names.items()}
 
 
+def failed_messages(kernel: object) -> dict[str, int]:
+    """Return the number of messages that a kernel has undone and refused because of an exception, by method."""
+    return dict(kernel._runner.failures) if isinstance(kernel, Kernel) else {}
+
+
 def collection_sizes(kernel: Kernel) -> dict[str, int]:
     """Return the number of entries in each attribute that is a collection, as `Machine.attribute`."""
     sizes = {}
@@ -44,4 +50,6 @@ def collection_sizes(kernel: Kernel) -> dict[str, int]:
                 sizes[f"{type(machine).__name__}.{name}"] = base.__len__(value)
             elif type(value) is ExpiringMap:
                 sizes[f"{type(machine).__name__}.{name}"] = value.stored
+            elif isinstance(value, BaseTable) and value._type is not None:
+                sizes[f"{type(machine).__name__}.{name}"] = len(value._rows())
     return sizes

@@ -109,6 +109,10 @@ impl ServiceClock {
         (shown.collect(), next)
     }
 
+    fn count_timers(&self) -> usize {
+        self.with(|timers| timers.all().len())
+    }
+
     fn first_due_ns(&self, at_least_ns: u64) -> Option<u64> {
         self.with(|timers| timers.all().map(|timer| timer.due_ns).find(|due_ns| *due_ns >= at_least_ns))
     }
@@ -322,9 +326,8 @@ impl MachineContext {
     /// Cancel a timer of this state machine; return false if it has already run, or does not exist.
     fn cancel(&self, timer: u64) -> bool {
         self.clock.get().with(|timers| {
-            let is_own =
-                timers.all().any(|known| known.number == timer && known.kind >> NAME_BITS == self.index);
-            is_own && timers.cancel(timer)
+            timers.get(timer).is_some_and(|known| known.kind >> NAME_BITS == self.index)
+                && timers.cancel(timer)
         })
     }
 }

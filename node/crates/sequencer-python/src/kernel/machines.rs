@@ -7,9 +7,12 @@ use pyo3::exceptions::{PyException, PyRuntimeError, PyUnicodeDecodeError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyType};
 use sequencer_service::{BadInputReason, Epoch, Head, Ids, Outbox, Program, Schema, Timer, Timers, Trouble};
+use sequencer_wire::FrameKind;
 
+use super::atomic::{Before, Undoable};
 use super::nesting::{DEPTH_MAX, is_too_deep};
 use super::{MachineContext, ServiceClock, records};
+use crate::table::writes::{Journal, read_only};
 
 /// Method of a state machine, with its context.
 pub(super) struct Call {
@@ -30,6 +33,8 @@ pub(super) struct Routes {
     pub(super) messages: Vec<Route>,
     pub(super) queries: HashMap<u16, Route>,
     pub(super) timers: HashMap<u32, (Call, Py<PyAny>)>,
+    /// The state machines of an atomic service; empty for any other.
+    atomic: Vec<Undoable>,
 }
 
 type PyCall = (Py<MachineContext>, Py<PyAny>);
@@ -48,6 +53,7 @@ impl Routes {
         let (messages, queries, timers): (Vec<PyRoute>, Vec<PyRoute>, Vec<PyTimerRoute>) =
             runner.call_method0("routes")?.extract()?;
         Ok(Self {
+            atomic: runner.call_method0("undoable")?.extract()?,
             messages: messages.into_iter().map(route).collect(),
             queries: queries.into_iter().map(route).map(|route| (route.schema.id, route)).collect(),
             timers: timers.into_iter().map(|(kind, one, decode)| (kind, (call(one), decode))).collect(),
@@ -144,41 +150,98 @@ impl Machines {
         })
     }
 
-    /// Returns whether a validator rejects the message; the event in the exception becomes an output.
-    fn rejects(
+    /// Runs the validators and the handlers of a message. `running` is set to the method that runs.
+    #[inline]
+    fn run<'a>(
         &self,
         py: Python<'_>,
-        route: &Route,
-        message: &Bound<'_, PyAny>,
+        (head, route): (&Head<'_>, &'a Route),
+        outbox: &mut Outbox,
+        running: &mut Option<&'a Call>,
+    ) -> Result<(), Trouble<PyErr>> {
+        let message = self.decode(py, head, route, head.payload)?;
+        for validator in &route.validators {
+            *running = Some(validator);
+            if let Err(error) = read_only(|| call(py, validator, &message, head, outbox)) {
+                return self.emit_rejection(py, error, validator, head, outbox).map_err(Trouble::Failed);
+            }
+        }
+        for handler in &route.handlers {
+            *running = Some(handler);
+            call(py, handler, &message, head, outbox).map_err(Trouble::Failed)?;
+        }
+        Ok(())
+    }
+
+    /// Emits the event of a `Reject`, and returns any other error.
+    fn emit_rejection(
+        &self,
+        py: Python<'_>,
+        error: PyErr,
+        Call { context, .. }: &Call,
         head: &Head<'_>,
         outbox: &mut Outbox,
-    ) -> PyResult<bool> {
-        for validator in &route.validators {
-            let Err(error) = call(py, validator, message, head, outbox) else { continue };
-            if !error.is_instance(py, self.reject.bind(py)) {
-                return Err(error);
-            }
-            let context = validator.context.bind(py);
-            let emit = || context.call_method1("emit", (error.value(py).getattr("event")?,));
-            return within(context, head, outbox, emit).map(|_| true);
+    ) -> PyResult<()> {
+        if !error.is_instance(py, self.reject.bind(py)) {
+            return Err(error);
         }
-        Ok(false)
+        let context = context.bind(py);
+        let emit = || context.call_method1("emit", (error.value(py).getattr("event")?,));
+        within(context, head, outbox, emit).map(|_| ())
     }
 
     fn handle(&self, head: &Head<'_>, place: u16, outbox: &mut Outbox) -> Result<(), Trouble<PyErr>> {
         Python::attach(|py| {
             let route = &self.routes.messages[usize::from(place)];
-            let message = self.decode(py, head, route, head.payload)?;
-            if !route.validators.is_empty()
-                && self.rejects(py, route, &message, head, outbox).map_err(Trouble::Failed)?
-            {
-                return Ok(());
+            if self.routes.atomic.is_empty() {
+                self.run(py, (head, route), outbox, &mut None)
+            } else {
+                self.handle_atomically(py, head, route, outbox)
             }
-            for handler in &route.handlers {
-                call(py, handler, &message, head, outbox).map_err(Trouble::Failed)?;
-            }
-            Ok(())
         })
+    }
+
+    /// Handles a message in an atomic service: all of it takes effect, or nothing but the answer that says so.
+    fn handle_atomically(
+        &self,
+        py: Python<'_>,
+        head: &Head<'_>,
+        route: &Route,
+        outbox: &mut Outbox,
+    ) -> Result<(), Trouble<PyErr>> {
+        let (machines, clock, mut running) = (&self.routes.atomic, self.clock.get(), None);
+        let before = Before::take(py, machines, clock, outbox).map_err(Trouble::Failed)?;
+        let (outcome, writes) = Journal::record(|| self.run(py, (head, route), outbox, &mut running));
+        let Err(Trouble::Failed(error)) = outcome else {
+            clock.with(Timers::commit);
+            return outcome;
+        };
+        before.undo(writes, machines, clock, outbox).map_err(Trouble::Failed)?;
+        let error = match running {
+            Some(call) => self.emit_rejection(py, error, call, head, outbox),
+            None => Err(error),
+        };
+        error.or_else(|error| self.refuse(py, error, running, head, outbox)).map_err(Trouble::Failed)
+    }
+
+    /// Answers a client's message with a notice, if the service wants that for this error; otherwise returns the error.
+    fn refuse(
+        &self,
+        py: Python<'_>,
+        error: PyErr,
+        running: Option<&Call>,
+        head: &Head<'_>,
+        outbox: &mut Outbox,
+    ) -> PyResult<()> {
+        if head.kind != FrameKind::Message {
+            return Err(error);
+        }
+        let method = running.map(|call| &call.method);
+        let facts =
+            (error.clone_ref(py).into_value(py), method, head.schema.id, head.schema.version, head.at);
+        let notice: Option<Vec<u8>> = self.runner.bind(py).call_method1("refuse", facts)?.extract()?;
+        outbox.push(Schema { id: 0, version: 0 }, head.at, &notice.ok_or(error)?);
+        Ok(())
     }
 
     fn answer(
@@ -197,7 +260,7 @@ impl Machines {
             let Call { context, method } = &route.handlers[0];
             let context = context.bind(py);
             let answer = || self.runner.bind(py).call_method1("answer", (query, context, method, is_tried));
-            within(context, head, outbox, answer).map(|_| ()).map_err(Trouble::Failed)
+            read_only(|| within(context, head, outbox, answer)).map(|_| ()).map_err(Trouble::Failed)
         })
     }
 

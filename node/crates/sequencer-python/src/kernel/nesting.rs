@@ -20,28 +20,45 @@ fn scan(mut rest: &[u8]) -> Option<bool> {
             depth = depth.checked_sub(1)?;
         }
         missing[depth] -= 1;
-        let first = number(&mut rest, 1)?;
-        let (bytes, values) = match first {
-            0x80..=0x8f => (0, 2 * (first & 15)),
-            0x90..=0x9f => (0, first & 15),
-            0xa0..=0xbf => (first & 31, 0),
-            0xc4..=0xc6 => (number(&mut rest, 1 << (first - 0xc4))?, 0),
-            0xc7..=0xc9 => (number(&mut rest, 1 << (first - 0xc7))? + 1, 0),
-            0xca..=0xcb => (4 << (first - 0xca), 0),
-            0xcc..=0xd3 => (1 << (first & 3), 0),
-            0xd4..=0xd8 => ((1 << (first - 0xd4)) + 1, 0),
-            0xd9..=0xdb => (number(&mut rest, 1 << (first - 0xd9))?, 0),
-            0xdc..=0xdd => (0, number(&mut rest, 2 << (first - 0xdc))?),
-            0xde..=0xdf => (0, 2 * number(&mut rest, 2 << (first - 0xde))?),
-            _ => (0, 0),
-        };
-        rest = rest.get(usize::try_from(bytes).ok()?..)?;
+        let values = skip_head(&mut rest)?;
         if values > 0 {
             depth += 1;
             let Some(level) = missing.get_mut(depth) else { return Some(true) };
             *level = values;
         }
     }
+}
+
+/// Return the end of so many values of msgpack from an offset on; `None` if the data ends before.
+#[pyo3::pyfunction]
+pub(crate) fn msgpack_end(data: &[u8], start: usize, mut count: u64) -> Option<usize> {
+    let mut rest = data.get(start..)?;
+    while count > 0 {
+        count = count - 1 + skip_head(&mut rest)?;
+    }
+    Some(data.len() - rest.len())
+}
+
+/// Takes a value, or only the head of an array or a map. Returns the number of values that belong to that head.
+#[inline]
+fn skip_head(rest: &mut &[u8]) -> Option<u64> {
+    let first = number(rest, 1)?;
+    let (bytes, values) = match first {
+        0x80..=0x8f => (0, 2 * (first & 15)),
+        0x90..=0x9f => (0, first & 15),
+        0xa0..=0xbf => (first & 31, 0),
+        0xc4..=0xc6 => (number(rest, 1 << (first - 0xc4))?, 0),
+        0xc7..=0xc9 => (number(rest, 1 << (first - 0xc7))? + 1, 0),
+        0xca..=0xcb => (4 << (first - 0xca), 0),
+        0xcc..=0xd3 => (1 << (first & 3), 0),
+        0xd4..=0xd8 => ((1 << (first - 0xd4)) + 1, 0),
+        0xd9..=0xdb => (number(rest, 1 << (first - 0xd9))?, 0),
+        0xdc..=0xdd => (0, number(rest, 2 << (first - 0xdc))?),
+        0xde..=0xdf => (0, 2 * number(rest, 2 << (first - 0xde))?),
+        _ => (0, 0),
+    };
+    *rest = rest.get(usize::try_from(bytes).ok()?..)?;
+    Some(values)
 }
 
 /// Takes a big-endian number of this many bytes.

@@ -16,7 +16,16 @@ from messages import (
     Settled,
 )
 from msgspec import Struct
-from sequencer.state_machine import Context, ExpiringMap, Moment, StateMachine, answers, handles, invariant
+from sequencer.state_machine import (
+    Context,
+    ExpiringTable,
+    Moment,
+    StateMachine,
+    Table,
+    answers,
+    handles,
+    invariant,
+)
 
 FEES = "acct-0"
 OPENING_CENTS = {FEES: 0, "acct-1": 100_000, "acct-2": 0}
@@ -31,19 +40,16 @@ class Request(Struct, frozen=True):
     outcome: Outcome
 
 
-class Accounts(StateMachine, name="accounts"):
-    """Each cent is in a balance, or in a payment that is under way."""
+class Accounts(StateMachine, name="accounts", atomic=True, on_error="refuse"):
+    """Each cent is in a balance, or in a payment that is under way. A bug in `pay` costs only that request."""
 
-    balances: dict[str, int]
-    reserved: dict[str, Pay]
-    authorized: dict[str, Payment]
-    requests: ExpiringMap[str, Request]
+    balances: Table[str, int]
+    reserved: Table[str, Pay]
+    authorized: Table[str, Payment]
+    requests: ExpiringTable[str, Request]
 
     def __init__(self) -> None:
-        self.balances = dict(OPENING_CENTS)
-        self.reserved = {}
-        self.authorized = {}
-        self.requests = ExpiringMap()
+        self.balances = Table(OPENING_CENTS)
 
     @handles(Pay)
     def pay(self, pay: Pay, ctx: Context) -> None:

@@ -3,7 +3,7 @@
 from datetime import timedelta
 
 from messages import Assessed, Reserved
-from sequencer.state_machine import Context, ExpiringMap, StateMachine, handles
+from sequencer.state_machine import Context, ExpiringTable, StateMachine, handles
 
 DAILY_LIMIT_CENTS = 50_000
 
@@ -11,10 +11,7 @@ DAILY_LIMIT_CENTS = 50_000
 class Risk(StateMachine, name="risk"):
     """Limits what a payer spends on one day in UTC."""
 
-    spent: ExpiringMap[str, int]
-
-    def __init__(self) -> None:
-        self.spent = ExpiringMap()
+    spent: ExpiringTable[str, int]
 
     @handles(Reserved)
     def assess(self, reserved: Reserved, ctx: Context) -> None:

@@ -6,17 +6,17 @@ from zoneinfo import ZoneInfo
 from msgspec import Struct
 from sequencer.state_machine import (
     Context,
-    ExpiringMap,
+    ExpiringTable,
     Moment,
     Reject,
     StateMachine,
+    Table,
     answers,
     handles,
     invariant,
     message,
     on_start,
     on_timer,
-    validates,
 )
 
 CAPITAL = 10_000
@@ -74,35 +74,29 @@ class AlreadyBooked(Struct, frozen=True):
     balance_after: int
 
 
-class Ledger(StateMachine, name="ledger"):
+class Ledger(StateMachine, name="ledger", atomic=True):
     """The attributes are the state. Every replica computes the same one from the log."""
 
-    balances: dict[str, int]
-    spent_today: dict[str, int]
-    booked: ExpiringMap[str, AlreadyBooked]
+    balances: Table[str, int]
+    spent_today: Table[str, int]
+    booked: ExpiringTable[str, AlreadyBooked]
 
     def __init__(self) -> None:
-        self.balances = {"ann": CAPITAL, "bob": 0}
-        self.spent_today = {}
-        self.booked = ExpiringMap()
-
-    @validates(Transfer)
-    def check(self, transfer: Transfer, moment: Moment) -> None:
-        """Answer a repeated or invalid transfer before the handler runs."""
-        if first := self.booked.get(transfer.key, moment):
-            raise Reject(first if first.transfer == transfer else Refused(transfer.key, "key already used"))
-        if not 0 < transfer.cents <= self.balances.get(transfer.source, 0):
-            raise Reject(Refused(transfer.key, "invalid amount"))
-        if self.spent_today.get(transfer.source, 0) + transfer.cents > DAILY_LIMIT:
-            raise Reject(Refused(transfer.key, "daily limit"))
+        self.balances = Table({"ann": CAPITAL, "bob": 0})
 
     @handles(Transfer)
     def transfer(self, transfer: Transfer, ctx: Context) -> None:
-        """Move the money."""
+        """Move the money. `Reject` answers instead, and undoes all changes."""
         source, target, cents = transfer.source, transfer.target, transfer.cents
+        if first := self.booked.get(transfer.key, ctx):
+            raise Reject(first if first.transfer == transfer else Refused(transfer.key, "key already used"))
+        if not 0 < cents <= self.balances.get(source, 0):
+            raise Reject(Refused(transfer.key, "invalid amount"))
+        self.spent_today[source] = self.spent_today.get(source, 0) + cents
+        if self.spent_today[source] > DAILY_LIMIT:
+            raise Reject(Refused(transfer.key, "daily limit"))
         self.balances[source] -= cents
         self.balances[target] = self.balances.get(target, 0) + cents
-        self.spent_today[source] = self.spent_today.get(source, 0) + cents
         self.booked.put(transfer.key, AlreadyBooked(transfer, self.balances[source]), ctx, keep=KEEP_KEYS)
         ctx.emit(Booked(transfer.key, source, self.balances[source]))
 

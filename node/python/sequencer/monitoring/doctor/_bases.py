@@ -7,7 +7,6 @@ later snapshot, only the running replicas have the state.
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
-from sequencer._switch_records import ExportPlace
 from sequencer.admin import Admin, Connection
 from sequencer.environment import Environment
 from sequencer.errors import SequencerError
@@ -38,7 +37,7 @@ def probe_base(
         )
         if export is None:
             return BaseProbe(service=name, error="the log does not name its export")
-        if export.record.place is not ExportPlace.STORE:
+        if not export.needs_store:
             return BaseProbe(service=name)
         if not connection.stores:
             return BaseProbe(service=name, error="it is in a store, and none is named with --store")

@@ -1,0 +1,14 @@
+//! The rows of a state machine's table: an ordered map from bytes to bytes, whose clone costs nothing.
+//!
+//! Invariant: nothing that a caller can observe depends on where pages begin. Equal rows give equal digests and equal saved bytes, however they were
+//! written.
+
+mod changes;
+pub mod key;
+mod page;
+mod rows;
+mod saved;
+mod tree;
+
+pub use rows::{Digest, Rows, Scan};
+pub use saved::{Damage, Loader, Saver};

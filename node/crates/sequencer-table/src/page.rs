@@ -1,0 +1,145 @@
+//! Two kilobytes of sorted rows, in one allocation. A row is the length of its key in LEB128, the key, and the value.
+
+use std::ops::Range;
+
+/// A page with several rows is split when it has more bytes.
+pub(crate) const PAGE_BYTES: usize = 2048;
+
+/// Appends a number in LEB128.
+pub(crate) fn push_number(bytes: &mut Vec<u8>, mut number: usize) {
+    while number >= 0x80 {
+        bytes.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    bytes.push(number as u8);
+}
+
+/// Returns the number of bytes that `push_number` appends.
+pub(crate) fn number_bytes(number: usize) -> usize {
+    (number | 1).ilog2() as usize / 7 + 1
+}
+
+/// Splits bytes that begin with a length into so many bytes and the rest; `None` if they are too short.
+#[inline]
+pub(crate) fn split_counted(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let mut length = 0;
+    for (index, byte) in bytes.iter().take(5).enumerate() {
+        length |= usize::from(byte & 0x7f) << (7 * index);
+        if *byte < 0x80 {
+            return bytes[index + 1..].split_at_checked(length);
+        }
+    }
+    None
+}
+
+/// Encodes a row.
+pub(crate) fn row_of(key: &[u8], value: &[u8]) -> Vec<u8> {
+    let mut row = Vec::with_capacity(5 + key.len() + value.len());
+    push_number(&mut row, key.len());
+    row.extend_from_slice(key);
+    row.extend_from_slice(value);
+    row
+}
+
+/// Returns key and value of a row of a page.
+#[inline]
+pub(crate) fn split_row(row: &[u8]) -> (&[u8], &[u8]) {
+    split_counted(row).expect("a page has only whole rows")
+}
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Page {
+    bytes: Vec<u8>,
+    /// End of each row in `bytes`.
+    ends: Vec<u32>,
+}
+
+impl Page {
+    pub(crate) fn len(&self) -> usize {
+        self.ends.len()
+    }
+
+    pub(crate) fn size(&self) -> usize {
+        self.bytes.len()
+    }
+
+    #[inline]
+    fn start(&self, index: usize) -> usize {
+        index.checked_sub(1).map_or(0, |before| self.ends[before] as usize)
+    }
+
+    #[inline]
+    pub(crate) fn row(&self, index: usize) -> &[u8] {
+        &self.bytes[self.start(index)..self.ends[index] as usize]
+    }
+
+    #[inline]
+    pub(crate) fn key(&self, index: usize) -> &[u8] {
+        split_row(self.row(index)).0
+    }
+
+    pub(crate) fn rows(&self) -> impl Iterator<Item = &[u8]> {
+        (0..self.len()).map(|index| self.row(index))
+    }
+
+    /// Returns the index of a key, or the index at which it belongs.
+    pub(crate) fn find(&self, key: &[u8]) -> Result<usize, usize> {
+        let (mut low, mut high) = (0, self.len());
+        while low < high {
+            let middle = low.midpoint(high);
+            match self.key(middle).cmp(key) {
+                std::cmp::Ordering::Less => low = middle + 1,
+                std::cmp::Ordering::Equal => return Ok(middle),
+                std::cmp::Ordering::Greater => high = middle,
+            }
+        }
+        Err(low)
+    }
+
+    /// Replaces no row or one by another one or none.
+    pub(crate) fn splice(&mut self, rows: Range<usize>, row: Option<&[u8]>) {
+        let (start, end, new) = (self.start(rows.start), self.start(rows.end), row.unwrap_or_default());
+        let (before, after) = (self.size(), self.size() - (end - start) + new.len());
+        // Doubling would leave a third of the memory unused.
+        if after > self.bytes.capacity() {
+            self.bytes.reserve_exact(after.next_multiple_of(128) - before);
+        }
+        if after != before {
+            self.bytes.resize(after.max(before), 0);
+            self.bytes.copy_within(end..before, start + new.len());
+            self.bytes.truncate(after);
+            self.ends[rows.end..].iter_mut().for_each(|it| *it = (*it as usize + after - before) as u32);
+        }
+        self.bytes[start..start + new.len()].copy_from_slice(new);
+        self.ends.splice(rows, row.map(|_| (start + new.len()) as u32));
+        if after + 512 < self.bytes.capacity() {
+            self.bytes.shrink_to(after.next_multiple_of(128));
+        }
+    }
+
+    /// Appends a row whose key is greater than all others.
+    pub(crate) fn push(&mut self, row: &[u8]) {
+        self.bytes.extend_from_slice(row);
+        self.ends.push(self.size() as u32);
+    }
+
+    /// Returns a page with some of the rows, which has no spare room.
+    pub(crate) fn part(&self, rows: Range<usize>) -> Self {
+        let start = self.start(rows.start);
+        Self {
+            bytes: self.bytes[start..self.start(rows.end)].to_vec(),
+            ends: self.ends[rows].iter().map(|end| end - start as u32).collect(),
+        }
+    }
+
+    /// Appends the rows of a page whose keys are greater.
+    pub(crate) fn append(&mut self, other: &Self) {
+        self.bytes.reserve_exact(other.size());
+        other.rows().for_each(|row| self.push(row));
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.bytes.clear();
+        self.ends.clear();
+    }
+}

@@ -1,0 +1,124 @@
+"""Encodes one export, and writes it to a file. Any failure becomes the `problem` of its record."""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import Executor
+from itertools import chain
+from pathlib import Path
+from typing import TypeAlias
+
+from msgspec.structs import replace
+
+from sequencer._switch_records import Exported, ExportPlace
+from sequencer.backup import hash_of
+from sequencer.environment import Clock
+from sequencer.errors import FailedError, SequencerError
+from sequencer.hosting.exports import place_for
+from sequencer.service._export_delivery import failed
+from sequencer.service._native_kernel import NativeKernel
+from sequencer.service._process_figures import let_others_run
+from sequencer.state_machine import Kernel
+from sequencer.state_machine._pieces import Piece
+from sequencer.state_machine.exports import Query, read_export
+
+Amend: TypeAlias = Callable[[bytes], bytes]
+"""Completes the export of a state that was computed again after a divergence."""
+
+
+def complete_export(
+    kernel: Kernel | NativeKernel, version: int, queries: Sequence[Query], amend: Amend | None
+) -> Iterable[Piece]:
+    """Encode an export that is no link."""
+    if isinstance(kernel, Kernel) and amend is None:
+        return kernel._draft_export(version, queries).pieces()
+    return [(amend or bytes)(kernel.export(version, queries))]
+
+
+def checked(data: bytes, restore: Callable[[memoryview], Kernel | NativeKernel]) -> bytes:
+    """Return an export, if a replica gets the same state from it.
+
+    Raises:
+        FailedError: It does not.
+    """
+    export = read_export(data)
+    kernel, version = restore(export.state), export.for_version
+    again = (
+        kernel._draft_export(version).export
+        if isinstance(kernel, Kernel)
+        else read_export(kernel.export(version))
+    )
+    if again.digest != export.digest:
+        raise FailedError("the state that is restored from the export differs from the exported one")
+    return data
+
+
+def reason_of(error: Exception) -> str:
+    """Return an error as the problem of an export."""
+    return str(error) if isinstance(error, SequencerError) else f"{type(error).__name__}: {error}"
+
+
+class ExportWriter:
+    """Writes the exports of one replica. Any thread may use it."""
+
+    def __init__(self, clock: Clock, *, has_stores: bool) -> None:
+        self._clock, self._has_stores = clock, has_stores
+
+    def write(
+        self, place: Exported, path: Path, make: Callable[[], Iterable[Piece]], *, is_chained: bool = False
+    ) -> Exported:
+        """Make an export, write it to a file, and return its record. The first piece must have the header."""
+        began_s = self._clock.monotonic()
+        try:
+            pieces = iter(make())
+            export = read_export(first := next(pieces))
+            try:
+                with path.open("wb") as file:
+                    found = hash_of(one for one in chain([first], pieces) if file.write(one))
+                    size = file.tell()
+            except OSError as error:
+                return failed(
+                    place, f"{path} cannot be written: {error.strerror}. Make room there, and try again"
+                )
+            where = ExportPlace.STORE if is_chained else place_for(size, has_stores=self._has_stores)
+        except Exception as error:  # noqa: BLE001  # the code of a conversion must not end the active version
+            return failed(place, reason_of(error))
+        seconds_ns = round((self._clock.monotonic() - began_s) * 1e9)
+        return replace(
+            place, k=export.k, digest=export.digest, size=size, hash=found, place=where, seconds_ns=seconds_ns
+        )
+
+
+class ExportInThread:
+    """A part of a chain that an executor writes.
+
+    Args:
+        encode: Gets a function to call now and then.
+
+    Attributes:
+        future: Its record.
+    """
+
+    def __init__(
+        self,
+        writer: ExportWriter,
+        executor: Executor,
+        place: Exported,
+        path: Path,
+        encode: Callable[[Callable[[], None]], Iterable[Piece]],
+    ) -> None:
+        self.path, self._encode, self._is_cancelled = path, encode, False
+        self.future = executor.submit(writer.write, place, path, self._pieces, is_chained=True)
+
+    def cancel(self) -> None:
+        """End the work soon, and then delete the file."""
+        self._is_cancelled = True
+        self.future.add_done_callback(lambda _: self.path.unlink(missing_ok=True))
+
+    def _pieces(self) -> Iterator[Piece]:
+        for piece in self._encode(self._pause):
+            self._pause()
+            yield piece
+
+    def _pause(self) -> None:
+        let_others_run()
+        if self._is_cancelled:
+            raise FailedError("the export is not needed any more")

@@ -1,0 +1,105 @@
+"""The tables in a snapshot or an export: a description of each in the body, and the rows behind it.
+
+The description has the digest of the rows, which protects them. They are written and read piece by piece.
+"""
+
+import mmap
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import msgspec
+
+from sequencer._native import Rows
+from sequencer.errors import StorageError
+from sequencer.state_machine._outline import Place
+from sequencer.state_machine._table_types import KeptTable
+
+_PIECE_BYTES = 1 << 20
+
+
+class TableEntry(NamedTuple):
+    """One table of a snapshot or an export. Only those of a chain have other than the default values.
+
+    Attributes:
+        machine: Index of its state machine.
+        is_running: Whether the exporting version has it so, in which case the next link may refer to it.
+        is_attribute: Whether it belongs to the state. A conversion for a lower version may have replaced it.
+        whole: If the rows are only the changes since the link before, `KeptTable.summary` of all rows.
+    """
+
+    machine: int
+    name: str
+    table: KeptTable
+    is_running: bool = True
+    is_attribute: bool = True
+    whole: bytes = b""
+
+
+class SavedTable(msgspec.Struct, frozen=True, array_like=True):
+    """Encoded `TableEntry`, with the fields of its `KeptTable` and its `Rows`."""
+
+    machine: int
+    name: str
+    is_running: bool
+    is_attribute: bool
+    whole: bytes
+    description: str
+    signature: int
+    outline: tuple[Place, ...]
+    count: int
+    digest: bytes
+    size: int
+    cursor: bytes
+    rows: memoryview = memoryview(b"")
+    """Empty in the encoded body; `unpack` sets it to a part of the bytes behind that."""
+
+    @classmethod
+    def of(cls, entry: TableEntry) -> "SavedTable":
+        """Describe a table."""
+        table, rows = entry.table, entry.table.rows
+        return cls(
+            machine=entry.machine,
+            name=entry.name,
+            is_running=entry.is_running,
+            is_attribute=entry.is_attribute,
+            whole=entry.whole,
+            description=table.description,
+            signature=table.signature,
+            outline=table.outline,
+            count=len(rows),
+            digest=rows.digest,
+            size=rows.size,
+            cursor=rows.cursor,
+        )
+
+    def load(self) -> TableEntry:
+        """Read the rows.
+
+        Raises:
+            ValueError: They do not match their digest.
+        """
+        rows = Rows.load(_pieces_in(self.rows), self.count, self.digest, self.size, self.cursor)
+        table = KeptTable(rows, self.description, self.signature, outline=self.outline)
+        return TableEntry(self.machine, self.name, table, self.is_running, self.is_attribute, self.whole)
+
+
+def pieces_of_rows(path: str, rows: Rows) -> Iterator[bytes]:
+    """Encode rows.
+
+    Raises:
+        StorageError: They do not match their digest.
+    """
+    try:
+        yield from rows.pieces()
+    except ValueError as error:
+        raise StorageError(
+            f"{path} is not saved, because {error}. Check the memory of this host, and restart the replica."
+        ) from error
+
+
+def _pieces_in(data: memoryview) -> Iterator[bytes]:
+    for start in range(0, len(data), _PIECE_BYTES):
+        yield bytes(data[start : start + _PIECE_BYTES])
+        if isinstance(data.obj, mmap.mmap):
+            # The pages of a mapped file would count as memory of the process.
+            data.obj.madvise(mmap.MADV_DONTNEED)

@@ -1,0 +1,239 @@
+"""Atomic services: `Reject` in a handler, and `on_error="refuse"`."""
+
+import time
+from datetime import timedelta
+
+import msgspec
+import pytest
+from sequencer.errors import NotHandledError
+from sequencer.state_machine import (
+    DeterminismError,
+    ExpiringMap,
+    ExpiringTable,
+    Kernel,
+    MisuseError,
+    PoisonError,
+    Reject,
+    StateMachine,
+    Table,
+    handles,
+    message,
+    on_timer,
+    validates,
+)
+from sequencer.state_machine.onlooker import failed_messages
+from sequencer.testing import MemoryLog
+from support.machines.tables import Done, Refused, books
+
+
+@message(schema=921)
+class Work(msgspec.Struct, frozen=True):
+    key: str
+    end: str = ""
+
+
+@message(schema=922)
+class Relay(msgspec.Struct, frozen=True):
+    key: str
+    end: str = ""
+
+
+ENDS = {
+    "": lambda ctx: None,
+    "reject": lambda ctx: _raise(Reject(Refused("rejected"))),
+    "bug": lambda ctx: {}["a secret"],
+    "invalid output": lambda ctx: ctx.emit(Done(7)),
+    "invalid rejection": lambda ctx: _raise(Reject("no message")),
+    "clock": lambda ctx: time.time(),
+    **{
+        one.__name__: lambda ctx, one=one: _raise(one())
+        for one in (MemoryError, RecursionError, OSError, SystemError, ImportError)
+    },
+}
+
+
+def _raise(error):
+    raise error
+
+
+class First(StateMachine, atomic=True):
+    """Changes everything that a handler can change."""
+
+    rows: Table[str, int]
+    wiped: Table[str, int]
+    keys: ExpiringTable[str, int]
+    count: int = 0
+    timer: int = 0
+
+    @validates(Work)
+    def check(self, work: Work, moment):
+        if work.key == "invalid":
+            ENDS[work.end](moment)
+
+    @handles(Work)
+    def work(self, work: Work, ctx):
+        self.count += 1
+        self.rows[work.key] = self.rows["all"] = ctx.random.below(1000)
+        self.rows.pop("0", None)
+        self.wiped = Table({work.key: 1})
+        self.keys.put(work.key, self.count, ctx, keep=timedelta(seconds=5))
+        ctx.cancel(self.timer)
+        ctx.cancel(ctx.schedule("later", at=ctx.time_ns, payload=""))
+        self.timer = ctx.schedule(
+            "later", at=ctx.time + timedelta(hours=1), payload=work.end if work.key == "timer" else ""
+        )
+        ctx.new_id()
+        ctx.emit(Done(work.key))
+
+    @on_timer("later")
+    def later(self, end: str, ctx):
+        ENDS[end](ctx)
+
+
+class Second(StateMachine, atomic=True):
+    last: str = ""
+
+    @handles(Work)
+    @handles(Relay)
+    def end(self, work, ctx):
+        self.last = work.key
+        ENDS["" if work.key == "timer" else work.end](ctx)
+
+
+class FirstRefuses(First, name="First", on_error="refuse"):
+    pass
+
+
+class SecondRefuses(Second, name="Second", on_error="refuse"):
+    pass
+
+
+def started(*machines):
+    log = MemoryLog()
+    service = log.start(*machines)
+    for number in range(20):
+        log.publish(Work(f"{number + 1}"))
+    log.advance(10)
+    service.take()
+    return log, service
+
+
+def whole_state(service):
+    kernel = service._replicas.kernels[0]
+    cursors = [table.rows.cursor for table in kernel._machines.tables().values()]
+    return kernel.state_parts(), kernel.attributes(), kernel._machines.save_timers(), cursors
+
+
+def test_a_rejection_undoes_all_handlers_of_the_message():
+    log, service = started(First, Second)
+    before = whole_state(service)
+    log.publish(Work("new", "reject"))
+    assert (service.take(), whole_state(service)) == ([Refused("rejected")], before)
+    log.publish(Work("next"))
+    assert (service.take(), service.machine(First).count) == ([Done("next")], 21)
+    log.check()
+
+
+def test_a_rejected_message_gives_its_ids_back():
+    class Ids(StateMachine, atomic=True):
+        @handles(Work)
+        def take(self, work: Work, ctx):
+            ctx.new_id()
+            raise Reject(Refused(""))
+
+    log = MemoryLog()
+    kernel = log.start(Ids)._replicas.kernels[0]
+    at = log.publish(Work(""))
+    assert kernel._machines.contexts[0].new_id() == at << 10
+
+
+@pytest.mark.parametrize(
+    ("key", "end", "said"),
+    [
+        ("new", "bug", "Second.end has raised KeyError"),
+        ("new", "invalid output", "Second.end has raised MisuseError"),
+        ("new", "invalid rejection", "Second.end has raised MisuseError"),
+        ("invalid", "bug", "First.check has raised KeyError"),
+    ],
+)
+def test_a_bug_costs_one_request(key, end, said, caplog):
+    log, service = started(FirstRefuses, SecondRefuses)
+    before = whole_state(service)
+    with pytest.raises(NotHandledError, match=f"because {said}, so it is undone") as raised:
+        log.call(service, Work(key, end), Done)
+    assert (raised.value.reason, service.take(), whole_state(service)) == ("failed", [], before)
+    assert "a secret" not in str(raised.value)
+    assert failed_messages(service._replicas.kernels[0]) == {said.split()[0]: 1}
+    assert any(one.exc_info and "is refused" in one.message for one in caplog.records)
+    assert log.call(service, Work("next"), Done) == Done("next")
+    log.check()
+
+
+@pytest.mark.parametrize(
+    "end", ["clock", "MemoryError", "RecursionError", "OSError", "SystemError", "ImportError"]
+)
+def test_what_may_differ_between_replicas_still_halts(end):
+    log, _ = started(FirstRefuses, SecondRefuses)
+    with pytest.raises(DeterminismError if end == "clock" else PoisonError):
+        log.publish(Work("new", end))
+
+
+@pytest.mark.parametrize("end", ["bug", "reject"])
+def test_a_timer_still_halts(end):
+    log, _ = started(FirstRefuses, SecondRefuses)
+    log.publish(Work("timer", end))
+    with pytest.raises(PoisonError, match="a timer"):
+        log.advance(timedelta(hours=2))
+
+
+def test_an_output_of_another_service_is_never_dropped_for_a_bug():
+    class Sender(StateMachine):
+        @handles(Done)
+        def send(self, done: Done, ctx):
+            ctx.emit(Relay("new", done.key))
+
+    log = MemoryLog()
+    service = log.start(SecondRefuses)
+    log.start(Sender)
+    log.publish(Done("reject"))
+    assert service.take() == [Refused("rejected")]
+    with pytest.raises(PoisonError, match="KeyError"):
+        log.publish(Done("bug"))
+
+
+def test_by_default_a_bug_halts_and_only_an_atomic_handler_may_reject():
+    class Plain(Second, atomic=False):
+        pass
+
+    for machine, end, said in ((Second, "bug", "KeyError"), (Plain, "reject", "`atomic=True`")):
+        log = MemoryLog()
+        log.start(machine)
+        with pytest.raises(PoisonError, match=said):
+            log.publish(Work("new", end))
+
+
+@pytest.mark.parametrize(
+    ("members", "said"),
+    [
+        (books(dict[str, int]), "Books.x: .*a mapping; use a frozen struct, or a Table"),
+        (books(tuple[list[int], ...]), "a list; use a tuple"),
+        (books(ExpiringMap[str, int]), "use an ExpiringTable"),
+        (books(tuple[tuple[int, ...]], lambda: ([],)), "it holds a list"),
+        (books(int, __slots__=("y",)), "__slots__"),
+    ],
+)
+def test_state_that_cannot_be_undone_is_refused_at_the_start(members, said):
+    with pytest.raises(MisuseError, match=said):
+        Kernel([type("Books", (members,), {}, atomic=True)], service=1, version=1)
+
+
+def test_the_classes_of_a_service_must_agree():
+    for other in (books(int), SecondRefuses):
+        with pytest.raises(MisuseError, match="the same `atomic` and `on_error` as First"):
+            Kernel([First, other], service=1, version=1)
+    for options, said in (
+        ({"on_error": "refuse"}, "needs `atomic=True`"),
+        ({"on_error": "skip"}, "not 'skip'"),
+    ):
+        with pytest.raises(MisuseError, match=said):
+            type("Wrong", (StateMachine,), {}, **options)

@@ -1,0 +1,250 @@
+"""With tables and a store, a switch moves only the rows that have changed, and its state stays restorable.
+
+Each story runs the application of `life.application`, whose oracle checks afterwards that no row was ever wrong.
+"""
+
+import shutil
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from life import search
+from life.application.history import History
+from life.application.images import Image
+from life.application.oracle import SHOP
+from life.application.site import Site, module_of
+from life.application.steps import Setting, Step
+from sequencer._native import Rows
+from sequencer._switch_records import ExportPart, SwitchRecord, read_records
+from sequencer.backup._exports import BaseFinder, export_problem
+from sequencer.hosting.exports import ExportReader, ExportStores
+from sequencer.object_store import ObjectStore
+from sequencer.service import _export_chain
+from sequencer.state_machine import Kernel, _table_conversion
+from sequencer.state_machine._links import ExportDraft
+from sequencer.state_machine.exports import parent_of, read_export
+from sequencer.types import service_id
+
+FIRST = Image(has_tables=True)
+WIDER = replace(FIRST, renamed=(SHOP,)).continuing(SHOP, 1, FIRST)
+
+
+class Scene(History):
+    def trade(self, seconds=1.2):
+        for _ in range(int(seconds / 0.3)):
+            self.customer.pay("chain", 7)
+            self.ground.run(0.3)
+
+    def start_canary(self, image=WIDER, version=2):
+        self.site.deploy(SHOP, version, image)
+        self.trade(3)
+
+    def switch(self, verb):
+        result = self.site.run("service", "canary", verb, SHOP, *["--min-messages", 1] * (verb == "promote"))
+        assert result.code == 0, result.text
+        self.trade(0.6)
+
+    def records(self):
+        return [one for *_, one in read_records(self.ground.cluster.log.data, 0, service=service_id(SHOP))]
+
+    def last_switch_is_link(self):
+        records = self.records()
+        behind = records[max(at for at, one in enumerate(records) if isinstance(one, SwitchRecord)) :]
+        return parent_of([one for one in behind if isinstance(one, ExportPart)][-1].data) is not None
+
+    def links(self, epoch=1):
+        return sorted(Path(self.ground.store).glob(f"clusters/*/services/{service_id(SHOP)}/links/{epoch}/*"))
+
+    def base_problem(self, *, reads):
+        cluster = self.ground.cluster
+        base = BaseFinder(service_id(SHOP)).read(cluster.log.data, 0)[-1]
+        return export_problem([ObjectStore(self.ground.store)], cluster.connection.cluster, base, reads=reads)
+
+    def restart_from_nothing(self, version):
+        for folder in Path(self.ground.store).glob(f"clusters/*/services/{service_id(SHOP)}/*"):
+            if folder.name not in ("links", "exports"):
+                shutil.rmtree(folder)
+        for unit in self.site.of(SHOP, version):
+            unit.process.kill()
+            self.site.wipe(unit)
+        for unit in self.site.of(SHOP, version):
+            self.site.start(unit)
+        assert self.ground.run(5.0, lambda: all(one.process.is_ready for one in self.site.of(SHOP, version)))
+
+
+def play(story, seed=1):
+    def told(scene, *_):
+        scene.trade(3)
+        story(scene)
+
+    setting = Setting(seed, replicas=2, has_store=True, has_tables=True)
+    outcome = search.play_steps(
+        setting, [Step("told")], tells=True, make=type("Told", (Scene,), {"told": told})
+    )
+    assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
+
+
+def test_a_promotion_and_its_rollback_convert_only_the_rows_that_have_changed(monkeypatch):
+    read_table, converted = _table_conversion.read_table, []
+
+    def counting(kept, target, lost=None):
+        converted.append(0 if kept.reading else len(kept.rows))
+        return read_table(kept, target, lost)
+
+    def story(scene):
+        scene.start_canary()
+        monkeypatch.setattr(_table_conversion, "read_table", counting)
+        monkeypatch.setattr("sequencer.state_machine._attributes.read_table", counting)
+        scene.trade(0.3)
+        scene.ground.run(2)
+        converted.clear()
+        scene.switch("promote")
+        assert scene.last_switch_is_link()
+        # Only the trial of the way back, which has a migration, reads whole tables.
+        assert converted and sorted(converted)[len(converted) // 2] == 0
+        scene.switch("rollback")
+        assert scene.last_switch_is_link()
+        assert scene.links(2)
+
+    play(story)
+
+
+def test_a_standby_requests_the_changes_between_two_rounds():
+    def story(scene):
+        scene.start_canary()
+        scene.trade(12)
+        before = len(scene.links())
+        scene.trade(3)
+        assert len(scene.links()) >= before + 4
+        scene.ground.run(10)
+        before = len(scene.links())
+        scene.ground.run(1)
+        assert len(scene.links()) <= before + 1
+
+    play(story)
+
+
+def test_a_replica_without_any_state_continues_the_chain_in_the_store():
+    def story(scene):
+        scene.start_canary()
+        scene.switch("promote")
+        assert (scene.base_problem(reads=False), scene.base_problem(reads=True)) == ("", "")
+        scene.restart_from_nothing(2)
+
+    play(story)
+
+
+def test_a_link_in_the_log_is_loaded_as_a_complete_export():
+    def story(scene):
+        scene.start_canary()
+        scene.switch("promote")
+        cluster, service = scene.ground.cluster, service_id(SHOP)
+        stores = ExportStores(
+            [ObjectStore(scene.ground.store)], cluster=cluster.connection.cluster, service=service
+        )
+        exports = ExportReader(stores).read(read_records(cluster.log.data, 0, service=service))
+        (export,) = (one for one in exports if isinstance(one.request, SwitchRecord))
+        kernel = Kernel.restore(
+            read_export(export.load()).snapshot, [module_of(FIRST).Shop], service=service, version=1
+        )
+        assert read_export(kernel.export(1)).digest == export.record.digest
+
+    play(story)
+
+
+@pytest.mark.parametrize("place", [0, -1])
+def test_a_chain_is_restorable_only_with_every_link(place):
+    def story(scene):
+        scene.start_canary()
+        scene.switch("promote")
+        link = scene.links()[place]
+        data = link.read_bytes()
+        link.write_bytes(data[:-1] + bytes([data[-1] ^ 1]))
+        assert "is damaged in" in scene.base_problem(reads=True)
+        link.unlink()
+        assert "is missing in" in scene.base_problem(reads=False)
+        assert link.name in scene.base_problem(reads=True)
+        link.write_bytes(data)
+
+    play(story)
+
+
+def test_a_new_chain_replaces_those_that_no_switch_has_used():
+    def story(scene):
+        scene.start_canary()
+        first = scene.links()
+        scene.ground.jump(_export_chain.PERIOD_S)
+        scene.trade(6)
+        assert not set(first) & set(scene.links())
+        assert [parent_of(path.read_bytes()) is None for path in scene.links()[:2]] == [True, False]
+        scene.switch("promote")
+        used = scene.links()
+        scene.start_canary(replace(WIDER, build=3, migration=("", 0)), 3)
+        scene.ground.jump(_export_chain.PERIOD_S)
+        scene.trade(6)
+        assert (scene.links(), scene.base_problem(reads=True)) == (used, "")
+
+    play(story)
+
+
+def test_two_replicas_agree_on_a_switch_although_only_one_has_the_chain(monkeypatch):
+    start = Site.start
+
+    def agreeing(site, unit):
+        unit.words = [*unit.words, *["--agree", 2] * (unit.service == SHOP and "--agree" not in unit.words)]
+        start(site, unit)
+
+    def story(scene):
+        scene.start_canary()
+        scene.switch("promote")
+        assert scene.last_switch_is_link()
+        parent, is_asked = _export_chain.ExportChain.parent, iter([True])
+        # The first replica to export for the switch has just lost its clone.
+        monkeypatch.setattr(
+            _export_chain.ExportChain,
+            "parent",
+            lambda chain, epoch, time_ns=None: (
+                (None, {}) if time_ns is None and next(is_asked, False) else parent(chain, epoch, time_ns)
+            ),
+        )
+        scene.switch("rollback")
+        assert not scene.last_switch_is_link()
+
+    monkeypatch.setattr(Site, "start", agreeing)
+    play(story)
+
+
+def test_a_link_that_misses_a_removal_stops_the_switch(monkeypatch):
+    chained = ExportDraft.chained
+
+    def forgetful(draft, parent, before, pause):
+        # Compared with empty tables, each row is new, and none is removed.
+        return chained(
+            draft, parent, {name: one._replace(rows=Rows()) for name, one in before.items()}, pause
+        )
+
+    def story(scene):
+        monkeypatch.setattr(ExportDraft, "chained", forgetful)
+        scene.start_canary()
+        result = scene.site.run("service", "canary", "promote", SHOP, "--min-messages", 1)
+        assert result.code and "do not give the rows that Shop.rows had there" in " ".join(
+            result.text.split()
+        )
+
+    play(story)
+
+
+@pytest.mark.parametrize("version", [1, 2])
+@pytest.mark.parametrize("count", [1, 2])
+def test_replicas_of_either_version_may_restart_during_a_chain(version, count):
+    def story(scene):
+        scene.start_canary()
+        for unit in scene.site.of(SHOP, version)[:count]:
+            unit.process.kill()
+            scene.site.start(unit)
+        scene.trade(3)
+        scene.switch("promote")
+        assert scene.last_switch_is_link()
+        scene.restart_from_nothing(2)
+
+    play(story)
