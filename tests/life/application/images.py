@@ -49,6 +49,19 @@ class PaidV1(Struct, frozen=True):
 def paid_v1(old: PaidV1) -> Paid:
     return Paid(old.key, old.kind, old.memo, old.total, old.cents)
 """
+_TABLE = """
+    rows: Table[int, {row}]
+    tabled: int = 0
+
+    def drift(self, key, cents):
+        # Each booking writes a row, and folds an older one into the first. The result is 0 if no row was ever wrong.
+        self.tabled += cents
+        self.rows[key] = {row}(cents)
+        if len(self.rows) > 5:
+            folded = self.rows.pop(next(self.rows.range(1))[0]).cents
+            self.rows[0] = {row}(folded + self.rows.get(0, {row}(0)).cents)
+        return sum(row.cents for row in self.rows.values()) - self.tabled
+"""
 _MIGRATION = """
     @migrates(from_version={version})
     def up(self, before):
@@ -76,6 +89,7 @@ class Image:
         fee: Cents that wallets takes beyond each payment.
         is_lenient: Whether the shop wants a notice instead of a halt for an output that it cannot read.
         has_express: Whether `Paid` has a further kind, which clients do not know, and which wallets always sends.
+        has_tables: Whether each service also keeps its cents in a table. Its rows get a field with `renamed`.
         counts_closed: Whether audit also handles `Closed`, which changes only its state.
         migration: A service, and its version whose attribute has the other name.
     """
@@ -92,6 +106,7 @@ class Image:
     fee: int = 0
     is_lenient: bool = False
     has_express: bool = False
+    has_tables: bool = False
     counts_closed: bool = False
     migration: tuple = ("", 0)
 
@@ -123,7 +138,11 @@ class Image:
     def _state(self, service):
         new, old = self._total(service), self._total(service, is_other=True)
         migration = _MIGRATION.format(version=self.migration[1], new=new, old=old)
-        return f"{new}: int = 0" + migration * (self.migration[0] == service)
+        table = _TABLE.format(row="WideRow" if service in self.renamed else "Row")
+        return f"{new}: int = 0" + migration * (self.migration[0] == service) + table * self.has_tables
+
+    def _drift(self, key):
+        return f" + self.drift({key}, cents)" * self.has_tables
 
     def _branch(self, place):
         return f"if cents == {RARE}: raise KeyError(cents)" if self.fails_in == place else "pass"
@@ -142,7 +161,7 @@ from datetime import UTC, datetime
 from typing import Annotated
 from msgspec import Meta, Struct
 from sequencer import reader
-from sequencer.state_machine import StateMachine, handles, message, migrates, on_timer, upcast
+from sequencer.state_machine import StateMachine, Table, handles, message, migrates, on_timer, upcast
 
 class Kind(enum.Enum):
     {kinds}
@@ -177,6 +196,12 @@ class Noted(Struct, frozen=True):
 
 class Due(Struct, frozen=True):
     key: int; kind: int; memo: str; cents: int
+
+class Row(Struct, frozen=True):
+    cents: int
+
+class WideRow(Row, frozen=True):
+    spare: int = 0
 
 class Before:
     {self._total(self.migration[0], is_other=True)}: int
@@ -220,7 +245,7 @@ class Wallets(StateMachine):
         if cents == {RARE}: {spoil}
         cents += {self.fee}
         {wallets} += cents
-        ctx.emit(Paid(key, {sent_kind}, memo, {wallets}, {filled}))
+        ctx.emit(Paid(key, {sent_kind}, memo, {wallets}{self._drift("key")}, {filled}))
 
     @handles(Settled)
     def close(self, settled: Settled, ctx):
@@ -235,7 +260,7 @@ class Shop(StateMachine):
         cents = {read}
         {shop} += cents
         {self._branch(SHOP)}
-        ctx.emit(Settled(paid.key, cents, {shop}))
+        ctx.emit(Settled(paid.key, cents, {shop}{self._drift("paid.key")}))
 
 class Audit(StateMachine):
     closed: int = 0
@@ -246,7 +271,7 @@ class Audit(StateMachine):
         cents = pay.cents
         {audit} += cents
         {self._branch(AUDIT)}
-        ctx.emit(Noted(pay.key, cents, {audit}))
+        ctx.emit(Noted(pay.key, cents, {audit}{self._drift("pay.key")}))
 
     {"@handles(Closed)" * self.counts_closed}
     def count(self, closed: Closed, ctx):

@@ -66,6 +66,16 @@ MUTATIONS = {
             "MemoryError",
         ),
     ),
+    # Tables.
+    "conversion-ahead-misses-a-removal": _mutation(
+        20, "attribute", (f"{_MACHINE}._table_conversion:read_ahead", "known.rows.apply(changes)", "pass")
+    ),
+    "link-is-applied-to-the-wrong-tables": _mutation(
+        20,
+        "attribute",
+        ("sequencer.hosting.exports:LoggedExport.unpack", "tables = known[1]", "pass"),
+        (f"{_MACHINE}._links:load_export", "table.summary != one.whole", "False"),
+    ),
     # Ways out.
     "divergence-needs-the-whole-past": _mutation(
         233,
@@ -82,7 +92,7 @@ MUTATIONS = {
             "for one in [*self.calls.waiting][:-16]: self.calls.on_ended(one, None, 'position_unknown', None)",
         ),
     ),
-    "call-ignores-its-notice": _mutation(56, "skip|rare", (f"{_CALLS}:Route.read_notice", "", "return None")),
+    "call-ignores-its-notice": _mutation(57, "skip|rare", (f"{_CALLS}:Route.read_notice", "", "return None")),
 }
 
 planted = partial(mutations.planted, mutations=MUTATIONS)

@@ -14,7 +14,7 @@ class Setting(NamedTuple):
     Attributes:
         replicas: Of wallets and shop; audit has one.
         first_edit: An edit that the first image has already.
-        is_lenient: That of the images.
+        is_lenient, has_tables: Those of the images.
     """
 
     seed: int
@@ -26,6 +26,7 @@ class Setting(NamedTuple):
     frames_per_event: tuple = (None,)
     has_small_limits: bool = False
     cluster_version: int = CLUSTER_VERSION
+    has_tables: bool = False
 
 
 class Step(NamedTuple):
@@ -94,6 +95,7 @@ def plan(seed):
         is_lenient=dice.random() < 0.15,
         frames_per_event=dice.choice(((None,), (None, 1, 3))),
     )
+    setting = setting._replace(has_tables=seed % 2 == 0 if setting.has_store else seed % 20 == 0)
     episodes = [dice.choice(_EPISODES) for _ in range(dice.randint(1, 2))]
     for _ in range(dice.choice((0, 0, 1) if setting.first_edit else (1, 1, 1, 2))):
         name = dice.choice(HARMLESS if is_careful else (*HARMLESS, *HARMLESS[1:], *FAULTY))
@@ -115,6 +117,9 @@ def plan(seed):
         words.insert(dice.randint(1, len(words)), word)
     if is_careful and setting.checks_code and seed % 4 < 2:
         words += ["apply", "pay", "apply:revert", "pay", f"lose_disk:{SERVICES[seed // 4 % len(SERVICES)]}"]
+    if setting.has_tables:
+        service = SERVICES[seed // 2 % len(SERVICES)]
+        words += ["pay:burst", "release:attribute", "pay", "trim", f"lose_disk:{service}"]
     if seed % 5 == 0:
         words += _handler_episode(random.Random(f"handler {seed}"), is_careful)  # noqa: S311
     return setting, [step._replace(dice=dice.getrandbits(16)) for step in parse(", ".join(words))]
