@@ -9,7 +9,8 @@ import multiprocessing
 import time
 from array import array
 from bisect import bisect_left
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from multiprocessing.connection import Connection
 from typing import Final, NamedTuple
 
@@ -18,9 +19,10 @@ from sequencer import _native
 from sequencer.errors import WindowFullError
 from sequencer.local import LocalCluster
 from sequencer.service import service_id
+from sequencer.state_machine import schema_of
 from sequencer.types import FrameKind
 
-from bench.versions.bank import DEPOSIT, OPEN, Deposit, Open
+from bench.versions.bank import Deposit, Open
 
 NAME: Final = "bank"
 _OPENED_AT_ONCE: Final = 1000
@@ -61,8 +63,8 @@ class _Sender:
                     if frame.kind == FrameKind.OUTPUT and frame.source_id == self._service:
                         self.answered_s.append(now_s)
 
-    def send(self, request: Open | Deposit, due_s: float) -> None:
-        payload, schema = msgspec.msgpack.encode(request), OPEN if isinstance(request, Open) else DEPOSIT
+    def send(self, request: msgspec.Struct, due_s: float) -> None:
+        payload, schema = msgspec.msgpack.encode(request), schema_of(type(request), "request").schema_id
         self.due_s.append(due_s)
         while True:
             try:
@@ -94,19 +96,26 @@ def open_accounts(cluster: LocalCluster, accounts: int) -> None:
     sender.finish()
 
 
-def _serve(cluster: LocalCluster, accounts: int, rate: int, pipe: "Connection") -> None:
+def _deposit(accounts: int, number: int) -> Deposit:
+    return Deposit(number * _STRIDE % accounts, 100)
+
+
+def _serve(
+    cluster: LocalCluster, make: Callable[[int], msgspec.Struct], rate: int, pipe: "Connection"
+) -> None:
     sender, window = _Sender(cluster), None
     began_s = look_s = time.monotonic()
     pipe.send(None)
     while True:
         while (due_s := began_s + len(sender.due_s) / rate) <= (now_s := time.monotonic()):
-            sender.send(Deposit(len(sender.due_s) * _STRIDE % accounts, 100), due_s)
+            sender.send(make(len(sender.due_s)), due_s)
         sender.turn(due_s - now_s)
         if now_s < look_s:
             continue
         look_s = now_s + 0.05
         if window is None and pipe.poll() and (window := pipe.recv()) is None:
             sender.finish()
+            pipe.send(len(sender.due_s))
             return
         if window is not None and (found := sender.waits(*window)) is not None:
             pipe.send(found)
@@ -114,10 +123,14 @@ def _serve(cluster: LocalCluster, accounts: int, rate: int, pipe: "Connection") 
 
 
 class Client:
-    """The running client. Times are those of `time.monotonic`."""
+    """The running client. Times are those of `time.monotonic`.
+
+    Attributes:
+        sent: Number of its requests, once it has ended.
+    """
 
     def __init__(self, pipe: "Connection") -> None:
-        self._pipe = pipe
+        self._pipe, self.sent = pipe, 0
 
     def waits(self, first_s: float, last_s: float) -> Waits:
         """Wait until all requests of a window are answered, and return their waits."""
@@ -132,17 +145,22 @@ class Client:
 
 
 @contextlib.contextmanager
-def sending(cluster: LocalCluster, *, accounts: int, rate: int) -> Iterator[Client]:
-    """Send deposits during the block."""
+def sending(
+    cluster: LocalCluster, *, accounts: int, rate: int, make: Callable[[int], msgspec.Struct] | None = None
+) -> Iterator[Client]:
+    """Send deposits during the block, or the requests that a function makes of their numbers."""
     context = multiprocessing.get_context("spawn")
     pipe, other = context.Pipe()
-    process = context.Process(target=_serve, args=(cluster, accounts, rate, other), daemon=True)
+    process = context.Process(
+        target=_serve, args=(cluster, make or partial(_deposit, accounts), rate, other), daemon=True
+    )
     process.start()
     other.close()
     try:
         pipe.recv()
-        yield Client(pipe)
+        yield (client := Client(pipe))
         pipe.send(None)
+        client.sent = pipe.recv()
         process.join()
     finally:
         process.kill()

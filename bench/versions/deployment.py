@@ -8,7 +8,8 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -75,13 +76,15 @@ class Deployment:
         self.service = cluster.admin.service(NAME)
         self.store = (cluster.directory / "store").absolute().as_uri()
         self.running: dict[int, list[Process]] = {}
+        self._first: dict[int, Callable[[], Process]] = {}
+        """Starts the first replica of each version."""
         self._replicas = replicas
         self._way = way
         self._is_probed = is_probed
 
     def start(self, version: int, *, is_raised: bool = True) -> None:
         """Start the replicas of a version, or its code as a new build of version 1, and wait until they are ready."""
-        folder = self._write(version)
+        folder = self.write(version)
         options = [
             f"--version={version if is_raised else 1}",
             f"--replicas={self._replicas}",
@@ -91,18 +94,44 @@ class Deployment:
         if version > 1 and is_raised:
             options.append("--standby")
         if version > 1 and is_raised and self._way.method == "in_process":
-            options.append(f"--previous={version - 1}={self._write(version - 1)}")
+            options.append(f"--previous={version - 1}={self.write(version - 1)}")
         paths = os.pathsep.join(map(str, (folder, folder / "site-packages")))
         numbers = range(version * self._replicas, (version + 1) * self._replicas)
         for number in numbers:
             (self.cluster.directory / f"{NAME}-{number}.log").unlink(missing_ok=True)
-        started = self.running[version] = [
-            self.cluster.start_replica(
-                ["bank:Bank"], service=NAME, replica=number, options=options, variables={"PYTHONPATH": paths}
-            )
-            for number in numbers
-        ]
+        start = partial(
+            self.cluster.start_replica,
+            ["bank:Bank"],
+            service=NAME,
+            options=options,
+            variables={"PYTHONPATH": paths},
+        )
+        started = self.running[version] = [start(replica=number) for number in numbers]
+        self._first[version] = partial(start, replica=numbers[0])
         until(f"version {version} is ready", lambda: all(map(_is_ready, started)), every_s=0.005)
+
+    def restart(self, version: int, on_ready: Callable[[float], object]) -> None:
+        """Stop the first replica of a version, and start it again. `on_ready` gets the duration of the start."""
+        running = self.running[version]
+        stop_all(running[:1])
+        running[0].log.unlink()
+        began_s, running[0] = time.monotonic(), self._first[version]()
+        until(f"version {version} is ready", lambda: _is_ready(running[0]), every_s=0.005)
+        on_ready(time.monotonic() - began_s)
+
+    def try_version(self, version: int) -> None:
+        """Start a version, and wait until it may be promoted. A client must be sending."""
+        self.start(version)
+
+        def is_ready() -> bool:
+            with contextlib.suppress(FailedError):
+                verdict = self.service.canary(version).status().verdict
+                if verdict is not None and verdict.is_blocked:
+                    raise SystemExit(f"version {version} cannot be promoted: {verdict.unmet}")
+                return verdict is not None and verdict.is_ready
+            return False
+
+        until(f"version {version} may be promoted", is_ready, every_s=0.25)
 
     def stop(self, version: int) -> None:
         """Stop the replicas of a version."""
@@ -152,7 +181,8 @@ class Deployment:
 
         until(f"version {version} has saved its state", is_done)
 
-    def _write(self, version: int) -> Path:
+    def write(self, version: int) -> Path:
+        """Write the code of a version, and return its directory."""
         folder = self.cluster.directory / f"version-{version}"
         if not folder.exists():
             release = version if self._way is Way.DEPENDENCY else 1
