@@ -23,7 +23,7 @@ from sequencer.state_machine import (
 )
 from sequencer.state_machine.onlooker import failed_messages
 from sequencer.testing import MemoryLog
-from support.machines.tables import Done, Refused, books
+from support.machines.tables import Account, Done, Refused, books
 
 
 @message(schema=921)
@@ -219,6 +219,8 @@ def test_by_default_a_bug_halts_and_only_an_atomic_handler_may_reject():
         (books(tuple[list[int], ...]), "a list; use a tuple"),
         (books(ExpiringMap[str, int]), "use an ExpiringTable"),
         (books(tuple[tuple[int, ...]], lambda: ([],)), "it holds a list"),
+        (books(tuple[tuple[int, ...]], x=([],)), "it holds a list"),
+        (books(Account, lambda: msgspec.defstruct("Thawed", ["cents"])(1)), "it holds a Thawed"),
         (books(int, __slots__=("y",)), "__slots__"),
     ],
 )

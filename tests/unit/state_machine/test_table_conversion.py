@@ -216,6 +216,28 @@ def test_a_migration_that_repairs_only_the_rows_that_do_not_fit_is_refused():
         by_export(books(Table[str, int | None]), {"a": 1, "b": None}, books(Table[str, int], up=up))
 
 
+@pytest.mark.parametrize("kind", [Table, dict])
+def test_a_migration_that_converts_the_empty_stand_in_is_refused(kind):
+    @migrates(from_version=1)
+    def up(self, before):
+        self.x = kind({key: Account(cents) for key, cents in self.x.items()})
+
+    with pytest.raises(HandoverError, match="began empty, and the migration has read it"):
+        by_export(books(kind[str, int]), {"a": 1}, books(kind[str, Account], kind, up=up))
+
+
+def test_a_migration_may_add_to_the_empty_stand_in_by_an_assignment():
+    class Before:
+        x: dict[str, int]
+
+    @migrates(from_version=1)
+    def up(self, before: Before):
+        self.x |= {key: Account(cents) for key, cents in before.x.items()}
+
+    kernel, lost = by_export(books(dict[str, int]), {"a": 1}, books(dict[str, Account], dict, up=up))
+    assert (kernel.machines[0].x, lost) == ({"a": Account(1)}, [])
+
+
 def test_converted_rows_keep_their_ends():
     @migrates(from_version=1)
     def up(self, before):

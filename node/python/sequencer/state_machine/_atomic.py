@@ -9,7 +9,7 @@ from typing import Final
 
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._machine import StateMachine
-from sequencer.state_machine._row_codec import mutable_part
+from sequencer.state_machine._row_codec import is_frozen, mutable_part
 from sequencer.state_machine._state import StateCodec, slots_of
 from sequencer.state_machine.instances import field_names
 
@@ -49,12 +49,13 @@ def check_values(machine: StateMachine, codec: StateCodec) -> None:
     Raises:
         MisuseError: One is not.
     """
-    for name, found in vars(machine).items() if machine._spec.is_atomic else ():
-        waiting = [found]
+    for name in sorted(codec.types.keys() | vars(machine).keys()) if machine._spec.is_atomic else ():
+        waiting = [getattr(machine, name, None)]
         while waiting:
-            if isinstance(one := waiting.pop(), list | dict | set | bytearray | deque):
+            fields = field_names(type(one := waiting.pop()))
+            if isinstance(one, list | dict | set | bytearray | deque) or (
+                fields and not is_frozen(type(one))
+            ):
                 text = f"it holds a {type(one).__name__}, whose changes cannot be undone"
                 raise MisuseError(f"{text}; assign a value of the declared type", path=codec.path(name))
-            waiting.extend(
-                one if isinstance(one, tuple) else (getattr(one, it) for it in field_names(type(one)) or ())
-            )
+            waiting.extend(one if isinstance(one, tuple) else (getattr(one, it) for it in fields or ()))

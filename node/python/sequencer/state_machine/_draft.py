@@ -108,22 +108,23 @@ class Draft:
         """Check that no attribute has the value from `__init__` in place of one that did not fit.
 
         Raises:
-            MisfitError: The method has neither assigned such an attribute nor changed it in place.
+            MisfitError: The method has neither assigned such an attribute nor changed it in place; or it has taken the
+                empty stand-in for the old content.
         """
         for name, (error, initial) in self._misfits.items():
+            count, first = self._counts.get(name, 0), self._initial.get(name)
             if name not in self.assigned and self._encoded(name) == initial:
                 raise error
-            count = self._counts.get(name, 0)
-            if (
-                count
-                and name not in self.assigned
-                and (found := len(vars(self.machine)[name]._rows())) < count
-            ):
-                why = str(error).removeprefix(f"{error.path}: ")
-                text = f"{why}, so the table began empty, and the migration wrote only {found:,} of {count:,} rows"
-                raise MisfitError(
-                    f"{text}; write all of them, or assign the table to drop some", path=error.path
-                )
+            if count and vars(self.machine)[name] is first:
+                if (written := len(self._initial[name]._rows())) >= count:
+                    continue
+                text = f"wrote only {written:,} of {count:,} rows; write all of them, or assign the table to drop some"
+            elif count or (name != SAVED and is_empty(initial or b"") and self._encoded(name) == initial):
+                text = "has read it; read `before` in a method with `from_version`, and `self` in one with `to_version`"
+            else:
+                continue
+            why = str(error).removeprefix(f"{error.path}: ")
+            raise MisfitError(f"{why}, so it began empty, and the migration {text}", path=error.path)
 
     def check_messages(self, misread: Mapping[int, tuple[object, str]]) -> None:
         """Check that the method has kept no message that it has read as another version. Messages are immutable.

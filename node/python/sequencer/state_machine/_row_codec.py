@@ -88,6 +88,12 @@ def _rules(part: object, within: list[object]) -> object:
     return type(part).__name__, [_rules(one, [*within, part]) for one in values.values()]
 
 
+def is_frozen(cls: type) -> bool:
+    """Return whether the fields of a class cannot be assigned."""
+    config = getattr(cls, "__struct_config__", getattr(cls, "__dataclass_params__", None))
+    return issubclass(cls, tuple) or getattr(config, "frozen", False)
+
+
 def mutable_part(shape: Shape) -> str:
     """Name a part of a type whose values can change in place, with the remedy; empty if there is none."""
     for one in shapes_in(shape):
@@ -96,10 +102,8 @@ def mutable_part(shape: Shape) -> str:
         if isinstance(one, Fields) and one.cls is ExpiringMap:
             return "an ExpiringMap; use an ExpiringTable as an attribute of its own"
         if isinstance(one, Fields):
-            cls = one.cls
-            config = getattr(cls, "__struct_config__", getattr(cls, "__dataclass_params__", None))
-            if not (issubclass(cls, tuple) or getattr(config, "frozen", False)):
-                return f"{cls.__qualname__}, which can change in place; declare it with `frozen=True`"
+            if not is_frozen(one.cls):
+                return f"{one.cls.__qualname__}, which can change in place; declare it with `frozen=True`"
         elif isinstance(one, Items) and one.cls not in (tuple, frozenset):
             return f"a {one.cls.__name__}; use a tuple"
         elif isinstance(one, Leaf) and bytearray in one.accepted:
