@@ -109,6 +109,9 @@ class Running:
     async def becomes(self, state):
         return await self.until(lambda host: host.state is state and host.member.session[0])
 
+    async def is_compared(self):
+        return await self.until(lambda host: host.state is GatewayState.CANARY)
+
     async def fails(self, kind=ChangedStateError):
         with pytest.raises(kind) as raised:
             await asyncio.wait_for(self.task, WAIT_S)
@@ -288,7 +291,7 @@ def test_by_default_a_holder_that_is_gone_for_a_moment_admits_nobody(group, clus
         async with group() as start:
             active = await start(Counts, check_code=None).becomes(GatewayState.ACTIVE)
             active.host._canary._rest_until_s = float("inf")
-            canary = await start(Miscounts, check_code=None).becomes(GatewayState.CANARY)
+            canary = await start(Miscounts, check_code=None).is_compared()
             await active.stop()
             start(Counts, check_code=None)
             assert "another state" in await canary.fails()
@@ -303,7 +306,7 @@ def test_by_default_a_canary_that_is_stopped_leaves_no_snapshot(group, cluster, 
         async with group() as start:
             active = await start(Counts, check_code=None).becomes(GatewayState.ACTIVE)
             active.host._canary._rest_until_s = float("inf")
-            await (await start(Miscounts, check_code=None).becomes(GatewayState.CANARY)).stop()
+            await (await start(Miscounts, check_code=None).is_compared()).stop()
 
     asyncio.run(story())
     assert not list((tmp_path / "1").glob("snapshot-*"))

@@ -85,7 +85,10 @@ def check_commands(dev):
     ]
     (quiet,) = [one for one in top["services"] if one["name"] == "auditor"]
     assert (quiet["state"], quiet["lag_s"], quiet["lag_bytes"]) == ("ok", 0, 0)
-    doctor = json.loads(dev.run("doctor", "--check", "services", "-o", "json").stdout)
+    done = dev.run("doctor", "--check", "services", "-o", "json")
+    if not done.stdout:
+        raise RuntimeError(f"doctor has ended with {done.returncode}, and without findings: {done.stderr}")
+    doctor = json.loads(done.stdout)
     assert [one["code"] for one in doctor["findings"] if one["verdict"] != "ok"] == ["slowing_handler"]
 
 
