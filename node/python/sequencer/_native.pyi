@@ -1586,7 +1586,8 @@ class TableCore:
 class TableMapping(TableCore):
     """Base class of `Table`, which declares the types of its methods."""
 
-    def get(self, key: Any, default: Any = None) -> Any: ...  # noqa: ANN401  # any row
+    def get(self, key: Any, default: Any = None) -> Any:  # noqa: ANN401  # any row
+        """Return the value of a key, or `default` if the table lacks it."""
 
 def forbid_writes(is_forbidden: bool) -> bool:
     """Say whether writes to tables fail on this thread; return the setting before."""
