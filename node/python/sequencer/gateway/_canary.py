@@ -291,10 +291,8 @@ class Canary:
         if state is not None:
             evidence = msgspec.structs.replace(evidence, state=await self._digests(state))
         now_s = self._clock()
-        self._is_busy, self._rest_until_s = (
-            False,
-            2 * now_s - encoded_s + _REST_FACTOR * (encoded_s - began_s),
-        )
+        encoding_s, digesting_s = encoded_s - began_s, now_s - encoded_s
+        self._is_busy, self._rest_until_s = False, now_s + digesting_s + _REST_FACTOR * encoding_s
         if self._member.state is GatewayState.CANARY:
             _keep(self._own, evidence.position, (evidence, messages))
         else:

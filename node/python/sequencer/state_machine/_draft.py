@@ -112,11 +112,11 @@ class Draft:
                 empty stand-in for the old content.
         """
         for name, (error, initial) in self._misfits.items():
-            count, first = self._counts.get(name, 0), self._initial.get(name)
+            count = self._counts.get(name, 0)
             if name not in self.assigned and self._encoded(name) == initial:
                 raise error
-            if count and vars(self.machine)[name] is first:
-                if (written := len(self._initial[name]._rows())) >= count:
+            if count and (table := vars(self.machine)[name]) is self._initial[name]:
+                if (written := len(table._rows())) >= count:
                     continue
                 text = f"wrote only {written:,} of {count:,} rows; write all of them, or assign the table to drop some"
             elif count or (name != SAVED and is_empty(initial or b"") and self._encoded(name) == initial):
@@ -133,13 +133,13 @@ class Draft:
             MisfitError: An attribute contains one.
         """
         for name, live in self.touched().items() if misread else ():
-            # Rows are copies, so the table is only known to have room for such a message.
-            classes = {cls for shape in shapes_in(self.codec.shape(name)) for cls in shape.classes}
-            for one, why in (
-                misread.values() if name in self.codec.tables and not is_unfilled(live.found) else ()
-            ):
-                if type(one) in classes:
-                    raise MisfitError(f"{why}; declare the old class in `before`", path=self.codec.path(name))
+            if name in self.codec.tables and not is_unfilled(live.found):
+                # Rows are copies, so the table is only known to have room for such a message.
+                classes = {cls for shape in shapes_in(self.codec.shape(name)) for cls in shape.classes}
+                for one, why in misread.values():
+                    if type(one) in classes:
+                        text = f"{why}; declare the old class in `before`"
+                        raise MisfitError(text, path=self.codec.path(name))
             for one in instances_in(live.found):
                 if id(one) in misread:
                     text = f"{misread[id(one)][1]}, and the migration has kept such a message"
