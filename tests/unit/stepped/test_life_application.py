@@ -50,6 +50,18 @@ def test_the_status_advises_the_consent_if_the_only_agreeing_replica_has_stopped
     assert "canary promote shop --version 2 --may-lose" in outcome.story
 
 
+def test_a_replica_that_halts_at_its_start_leaves_the_unanswered_inputs_to_the_next_version():
+    steps = parse(
+        "pay:long#12290, restart:shop#55827, lose_disk:shop#3892, pay:default#18248, outage#55618, "
+        "release:default+forgotten#36966, pay:default#65079, release:handler+forgotten#31138, "
+        "release:handler+forgotten#404, pay#5026, snapshot:audit#26910"
+    )
+    setting = Setting(96000585, first_edit="narrower output", frames_per_event=(None, 1, 3))
+    outcome = search.play_steps(setting, steps, tells=True)
+    assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
+    assert "canary promote audit --version 2 --may-lose" in outcome.story
+
+
 def books_after(*outputs, excuse="", sent=(("cents", 100),)):
     books = Books()
     books.payments[1], books.excuses, books.is_faulty = Payment(1, 100), {excuse}, True

@@ -200,7 +200,9 @@ class Host(ReplicaView):
         )
         self.bad_inputs = BadInputLog(keeper.directory.path, keeper.failures, environment.clock)
         self._readiness = Readiness(self._clock())
-        self._reports = StatusReports(native, settings, self.requests, self._clock(), keeper.previous)
+        self._reports = StatusReports(
+            native, settings, self.requests, self._clock(), keeper.previous, self.snapshots.unreported.append
+        )
         self._replica_reports = ReplicaReports(native, self, recomputes=recomputes)
         self.outputs = 0
         self.term = Term(0)
@@ -360,7 +362,7 @@ class Host(ReplicaView):
             self.queries.turn(now_s, mode)
         self.snapshots.turn(reported_at=self.requests.reported_at, is_ready=self._reports.ready_epoch > 0)
         if self.snapshots.unreported:
-            self._report_markers()
+            self._report_progress()
         if (
             is_current
             and mode is Mode.RUNNING
@@ -556,7 +558,7 @@ class Host(ReplicaView):
         if has_inputs:
             self._reports.on_input(self._clock())
         if self.snapshots.unreported:
-            self._report_markers()
+            self._report_progress()
         if self.canary is not None and (self._canary_reads_always or not self.kernel.is_in_charge):
             self.canary.read(frames, at)
 
@@ -611,10 +613,17 @@ class Host(ReplicaView):
             return False
         return self.contract.permits(active)
 
-    def _report_markers(self) -> None:
-        """Report the digests at markers as soon as the mode allows it; uploads and canaries wait for them."""
-        unreported = self.snapshots.unreported
+    def _report_progress(self) -> None:
+        """Report progress as soon as the mode allows it; uploads and canaries wait for the digests at markers.
+
+        Invariant: progress enters the log behind the outputs that it counts. No later version answers the inputs in
+        front of it, so they would stay without an answer if this replica halted before it had sent those outputs.
+        """
+        unreported, kernel, ahead = self.snapshots.unreported, self.kernel, self._follower.ahead
+        is_all_logged = kernel.outbox_len == 0 or (ahead is not None and ahead.is_complete)
         while unreported and self.mode.reports_progress and self.reader.is_confirmed:
+            if not is_all_logged and kernel.admitted < (unreported[0].epoch, unreported[0].k):
+                break
             self.requests.tell_progress(unreported.popleft())
 
     def _report(self, mode: Mode, now_s: float) -> None:

@@ -76,7 +76,7 @@ class ReplicaSnapshots:
         inherited: Position up to which another version has computed the state; 0 if there is none.
         applying: The last frames that the kernel was given, and their position.
         marked: Progress of this replica at the last marker; None if it has passed none since the kernel's start.
-        unreported: Progress at the last markers that this replica has yet to report, oldest first; the host takes it.
+        unreported: Progress that this replica has yet to report, oldest first; the host takes it.
         is_paused: Whether no snapshot is taken, because the code changes within the current epoch.
         is_recounting: Whether no snapshot is taken, because a restart must compare the whole log again.
 

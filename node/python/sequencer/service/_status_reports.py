@@ -4,6 +4,7 @@
 """
 
 import logging
+from collections.abc import Callable
 from typing import Final
 
 from sequencer import _native
@@ -13,7 +14,7 @@ from sequencer.service._mode import DIFFERING, Mode, Stage
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
 from sequencer.service.machine_loader import Previous, handled_schemas
-from sequencer.state_machine import Kernel
+from sequencer.state_machine import Kernel, Progress
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import Position
 
@@ -26,6 +27,7 @@ class StatusReports:
     """Reports of one replica. Times are in seconds of a monotonic clock.
 
     Args:
+        on_progress: Takes the progress that is worth a frame.
         previous: State machines of previous versions. After a return to one of them, its schemas count.
 
     Attributes:
@@ -41,12 +43,14 @@ class StatusReports:
         requests: LeaderRequests,
         now_s: float,
         previous: Previous,
+        on_progress: Callable[[Progress], None],
     ) -> None:
         self._handled = {version: handled_schemas(machines) for version, machines in previous.items()}
         self._handled[settings.version] = dict(requests.handled)
         self._native = native
         self._settings = settings
         self._requests = requests
+        self._on_progress = on_progress
         self._idle_since_s: float | None = now_s
         """None once the progress after the last input has been reported."""
         self._diverged_s: float | None = None
@@ -127,7 +131,7 @@ class StatusReports:
         ):
             progress, self._idle_since_s = kernel.progress(now=True), None
         if progress is not None and mode.reports_progress:
-            self._requests.tell_progress(progress)
+            self._on_progress(progress)
 
     def _register(
         self, kernel: Kernel | NativeKernel, stage: Stage, now_s: float, *, is_checking: bool
