@@ -30,7 +30,6 @@ __all__ = [
     "NativeEcho",
     "Node",
     "Rows",
-    "RowsToFree",
     "Run",
     "ServiceClock",
     "SteppedNode",
@@ -1272,6 +1271,8 @@ class Client:
 
     def fileno(self) -> int:
         """Return a file descriptor that is readable when `poll` has data to receive. Use it only to wait."""
+    def flush(self) -> None:
+        """Send what the next poll would send. That poll reports any failure."""
     def due_s(self) -> float | None:
         """Return the seconds until `poll` must be called even if the descriptor is not readable; None for never."""
     @property
@@ -1538,12 +1539,22 @@ class Rows:
     @property
     def cursor(self) -> bytes:
         """Encoded key from which the next `put` looks for expired rows."""
-    def with_cursor(self, cursor: bytes) -> Rows: ...
     def changes_since(self, before: Rows) -> Rows:
         """Return the rows that were written since an earlier state, and a mark for each one that was removed."""
     def apply(self, changes: Rows) -> None:
         """Make such changes, and take their cursor. No other thread may use this object meanwhile."""
     def copy(self) -> Rows: ...
+    def with_values(self, values: Iterable[bytes], *, is_expiring: bool) -> Rows:
+        """Return these keys with other values, in the order of `scan`. Ends and marks of removed rows stay."""
+    def samples(
+        self, start: bytes, count: int, ignored: Sequence[bytes], *, is_expiring: bool, is_tagged: bool
+    ) -> tuple[Rows, bytes | None]:
+        """Return one row of up to `count` kinds among some rows from an encoded key on, and the next key.
+
+        Args:
+            ignored: Names of fields, in msgpack. Values that differ only in these are of one kind.
+            is_tagged: Whether each value is a pair of a schema id and the value proper.
+        """
     def pieces(self) -> Iterator[bytes]:
         """Yield the saved form; ValueError at the end if the rows do not match their digest."""
     def scan(
@@ -1555,13 +1566,6 @@ class Rows:
         is_expiring: bool = False,
     ) -> Iterator[tuple[Any, bytes, int]]:
         """Yield key, encoded value and end of the rows between two encoded keys."""
-
-@final
-class RowsToFree:
-    """Keeps rows alive until a thread has time to free them."""
-
-    def __new__(cls, rows: Sequence[Rows]) -> Self: ...
-    def free(self) -> None: ...
 
 def msgpack_end(data: bytes, start: int, count: int) -> int | None:
     """Return the end of so many values of msgpack from an offset on; None if the data ends before."""

@@ -430,6 +430,11 @@ impl<S: System> Client<S> {
         Ok(())
     }
 
+    /// Sends as [`Client::poll`] does, and receives nothing. Only failures of connections are reported.
+    pub fn flush(&mut self, on_event: &mut dyn FnMut(Event<'_>)) {
+        self.say_all(self.now_ns(), on_event);
+    }
+
     fn now_ns(&self) -> u64 {
         self.system.now_ns()
     }

@@ -413,6 +413,13 @@ impl Client {
         self.poll_for(py, timeout_s.map(seconds).transpose()?, idle)
     }
 
+    /// Send what the next poll would send. That poll reports any failure.
+    fn flush(&self) -> Result<(), Error> {
+        let State { client, heard, .. } = &mut *self.state()?;
+        client.flush(&mut |event| heard.note(&event));
+        Ok(())
+    }
+
     #[pyo3(signature = (engine, *, run, events, limit_s, bytes_max, idle = "wait"))]
     fn follow<'py>(
         &self,

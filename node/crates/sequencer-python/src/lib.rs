@@ -67,7 +67,7 @@ mod _native {
     use super::type_walk::TypeWalk;
 
     #[pymodule_export]
-    use super::table::{Rows, RowsToFree, TableCore, TableMapping, forbid_writes};
+    use super::table::{Rows, TableCore, TableMapping, forbid_writes};
 
     #[pymodule_export]
     use super::client::{Client, certified_name};

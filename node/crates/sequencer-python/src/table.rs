@@ -2,8 +2,10 @@
 //!
 //! Invariant: no Python code runs while the rows are locked, and a write that fails changes nothing.
 
+mod freeing;
 mod keys;
 mod rows;
+mod samples;
 pub(crate) mod writes;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,7 +17,7 @@ use pyo3::types::{PyBytes, PyDict, PyTuple};
 
 use crate::kernel::locked;
 use keys::KeyType;
-pub(crate) use rows::{Rows, RowsToFree};
+pub(crate) use rows::Rows;
 pub(crate) use writes::forbid_writes;
 use writes::{Undo, may_write, note};
 

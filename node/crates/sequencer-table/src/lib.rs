@@ -3,6 +3,7 @@
 //! Invariant: nothing that a caller can observe depends on where pages begin. Equal rows give equal digests and equal saved bytes, however they were
 //! written.
 
+mod builder;
 mod changes;
 pub mod key;
 mod page;
@@ -10,5 +11,6 @@ mod rows;
 mod saved;
 mod tree;
 
+pub use builder::Builder;
 pub use rows::{Digest, Rows, Scan};
 pub use saved::{Damage, Loader, Saver};

@@ -46,6 +46,22 @@ impl Rows {
         self.digest
     }
 
+    /// Returns whether a clone has all pages of these rows, so that dropping them frees nothing.
+    #[must_use]
+    pub fn has_clone(&self) -> bool {
+        Arc::strong_count(&self.root) > 1
+    }
+
+    /// Drops the rows, and returns the bytes of the pages that no clone had.
+    #[must_use]
+    pub fn free(self) -> u64 {
+        fn free(node: Arc<Node>) -> u64 {
+            Arc::into_inner(node)
+                .map_or(0, |it| it.page.size() as u64 + it.children.into_iter().map(free).sum::<u64>())
+        }
+        free(self.root)
+    }
+
     /// Returns the value of a key.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<&[u8]> {

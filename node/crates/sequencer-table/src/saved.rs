@@ -2,11 +2,9 @@
 //!
 //! Invariant: both compute the digest again. Rows that memory or a disk has changed are neither saved nor loaded without an error.
 
-use std::sync::Arc;
-
-use crate::page::{PAGE_BYTES, Page, push_number, split_counted};
+use crate::builder::Builder;
+use crate::page::{PAGE_BYTES, push_number, split_counted};
 use crate::rows::{Digest, Rows, Scan};
-use crate::tree::{CHILDREN_MAX, Node};
 
 /// The rows are not those that their digest describes.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -28,13 +26,18 @@ impl Saver {
         Self { scan: rows.scan(&[], None, false), expected: rows.digest, found: Digest::default() }
     }
 
+    /// Returns the bytes of the pieces that have not been made.
+    #[must_use]
+    pub fn left(&self) -> u64 {
+        self.expected.bytes.saturating_sub(self.found.bytes)
+    }
+
     /// Returns the next piece, of about this size; it is empty at the end.
     ///
     /// # Errors
     /// [`Damage`], at the end.
     pub fn piece(&mut self, bytes: usize) -> Result<Vec<u8>, Damage> {
-        let left = self.expected.bytes.saturating_sub(self.found.bytes);
-        let mut piece = Vec::with_capacity(left.min((bytes + PAGE_BYTES) as u64) as usize);
+        let mut piece = Vec::with_capacity(self.left().min((bytes + PAGE_BYTES) as u64) as usize);
         while piece.len() < bytes {
             let Some(row) = self.scan.next_whole() else {
                 return if self.found == self.expected { Ok(piece) } else { Err(Damage) };
@@ -50,10 +53,7 @@ impl Saver {
 /// Decodes saved rows, which may be cut anywhere.
 #[derive(Debug, Default)]
 pub struct Loader {
-    leaves: Vec<Arc<Node>>,
-    /// The last page, which is not in `leaves` yet.
-    page: Page,
-    digest: Digest,
+    built: Builder,
     /// The beginning of a row.
     rest: Vec<u8>,
 }
@@ -69,17 +69,11 @@ impl Loader {
         let mut left = &bytes[..];
         while let Some((row, rest)) = split_counted(left) {
             let (key, _) = split_counted(row).ok_or(Damage)?;
-            if let Some(last) = self.page.len().checked_sub(1) {
-                // The digest ignores the order.
-                if self.page.key(last) >= key {
-                    return Err(Damage);
-                }
-                if self.page.size() + row.len() > PAGE_BYTES {
-                    self.close_page();
-                }
+            // The digest ignores the order.
+            if self.built.last_key().is_some_and(|last| last >= key) {
+                return Err(Damage);
             }
-            self.page.push(row);
-            self.digest.add(row);
+            self.built.push_row(row);
             left = rest;
         }
         bytes.drain(..bytes.len() - left.len());
@@ -91,30 +85,16 @@ impl Loader {
     ///
     /// # Errors
     /// [`Damage`]: they have another digest.
-    pub fn finish(mut self, expected: Digest) -> Result<Rows, Damage> {
-        self.close_page();
-        if !self.rest.is_empty() || self.digest != expected {
-            return Err(Damage);
-        }
-        let mut level = self.leaves;
-        while level.len() > 1 {
-            level = level
-                .chunks(CHILDREN_MAX)
-                .enumerate()
-                .map(|(at, some)| Arc::new(Node::above(some, at == 0)))
-                .collect();
-        }
-        Ok(Rows { root: level.pop().unwrap_or_default(), digest: expected })
-    }
-
-    fn close_page(&mut self) {
-        self.leaves.push(Arc::new(Node { page: self.page.part(0..self.page.len()), children: Vec::new() }));
-        self.page.clear();
+    pub fn finish(self, expected: Digest) -> Result<Rows, Damage> {
+        let rows = self.built.finish();
+        if self.rest.is_empty() && rows.digest == expected { Ok(rows) } else { Err(Damage) }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
 
     #[test]

@@ -19,8 +19,6 @@ Invariants:
 import contextlib
 import logging
 import mmap
-import shutil
-import tempfile
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import Executor, Future
 from dataclasses import dataclass
@@ -177,14 +175,14 @@ class ExportStores:
         for store in self._stores:
             self._environment.executor("exports", 1).submit(_thin, store, folder, first.request)
 
-    def load(
-        self, exported: Exported, *, is_chained: bool = False, scratch: Path | None = None
-    ) -> bytes | memoryview:
+    def load(self, exported: Exported, *, is_chained: bool = False) -> bytes | memoryview:
         """Fetch one export from the first store that returns it intact. This blocks; any thread may call it.
 
         Args:
             is_chained: Whether it is probably a part of a chain.
-            scratch: Folder for the file of a large export with tables. The result is then a view of that mapped file.
+
+        Returns:
+            Its bytes. The tables in a large one can be loaded only once.
 
         Raises:
             SequencerError: No store returns it. If one of them could not be read, this is its error.
@@ -193,7 +191,7 @@ class ExportStores:
         def fetch(store: ObjectStore) -> tuple[ObjectStore, bytes | memoryview] | None:
             links = links_of(exported.epoch)
             folders = (links, _LASTING, _REHEARSALS) if is_chained else (_LASTING, _REHEARSALS, links)
-            data = self._load_from(store, exported, folders, scratch)
+            data = self._load_from(store, exported, folders)
             return None if data is None else (store, data)
 
         stores = sorted(self._stores, key=lambda one: one is not self._fastest)
@@ -208,15 +206,13 @@ class ExportStores:
         return data
 
     def _load_from(
-        self, store: ObjectStore, exported: Exported, folders: Sequence[str], scratch: Path | None
+        self, store: ObjectStore, exported: Exported, folders: Sequence[str]
     ) -> bytes | memoryview | None:
         for cluster, _ in line_of(store, self._cluster):
             for folder in folders:
                 name = export_name(cluster, self._service, exported, folder)
                 with contextlib.suppress(StorageError):
-                    return _gather(
-                        _download(store, name, exported.size), exported, scratch, str(store.location)
-                    )
+                    return _gather(_download(store, name, exported.size), exported, str(store.location))
         return None
 
 
@@ -259,24 +255,22 @@ def _thin(store: ObjectStore, folder: str, first: int | None = None) -> None:
         _LOG.info("old exports stay in a store", extra={"facts": {"why": str(error)}})
 
 
-def _gather(
-    parts: Iterable[bytes], exported: Exported, scratch: Path | None, where: str
-) -> bytes | memoryview:
-    """Return a verified export. Its rows go into tables, so a mapped file saves the memory for a second copy."""
-    parts = iter(parts)
+def _gather(parts: Iterable[bytes], exported: Exported, where: str) -> bytes | memoryview:
+    """Return a verified export. A large one with tables lies in a map, which shrinks while they are loaded."""
+    parts, is_mapped = iter(parts), False
     first = next(parts, b"")
     with contextlib.suppress(CorruptionError):
-        if exported.size <= _WHOLE_BYTES_MAX or not is_with_tables(first):
-            scratch = None
-    if scratch is None or shutil.disk_usage(scratch).free < 2 * exported.size:
+        is_mapped = exported.size > _WHOLE_BYTES_MAX and is_with_tables(first)
+    if not is_mapped:
         data = b"".join(chain([first], parts))
         _verify(len(data), hash_of([data]), exported, where)
         return data
-    with tempfile.TemporaryFile(dir=scratch) as file:
-        found = hash_of(part for part in chain([first], parts) if file.write(part))
-        file.flush()
-        _verify(file.tell(), found, exported, where)
-        return memoryview(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ))
+    mapped = mmap.mmap(-1, exported.size, flags=mmap.MAP_PRIVATE)
+    found = hash_of(
+        part for part in chain([first], parts) if mapped.write(part[: exported.size - mapped.tell()])
+    )
+    _verify(mapped.tell(), found, exported, where)
+    return memoryview(mapped)
 
 
 def _verify(size: int, found: int, exported: Exported, where: str) -> None:
@@ -318,20 +312,19 @@ class LoggedExport:
         data = self.fetch()
         return bytes(data) if parent_of(data) is None else self.unpack(data).complete()
 
-    def fetch(self, *, is_chained: bool = False, scratch: Path | None = None) -> bytes | memoryview:
+    def fetch(self, *, is_chained: bool = False) -> bytes | memoryview:
         """Return the bytes of this export alone; see `load` and `ExportStores.load`."""
         record = self.record
         if record.place is ExportPlace.LOG:
-            return _gather(self.parts, record, None, "the log")
+            return _gather(self.parts, record, "the log")
         if record.place is ExportPlace.STORE:
-            return self._stores.load(record, is_chained=is_chained, scratch=scratch)
+            return self._stores.load(record, is_chained=is_chained)
         raise StorageError(record.problem or f"The state at {record.position} has not left its process.")
 
     def unpack(
         self,
         data: bytes | memoryview,
         known: tuple[Exported, Tables] | None = None,
-        scratch: Path | None = None,
     ) -> LoadedExport:
         """Unpack the result of `fetch`. For a link, fetch the exports before it; the errors are those of `load`.
 
@@ -344,9 +337,7 @@ class LoggedExport:
             if known is not None and (known[0].request, known[0].hash) == parent[:2]:
                 tables = known[1]
                 break
-            links.append(
-                self._stores.load(parent_record(self.record, parent), is_chained=True, scratch=scratch)
-            )
+            links.append(self._stores.load(parent_record(self.record, parent), is_chained=True))
         while True:
             loaded = load_export(read_export(links.pop()), tables)
             if not links:

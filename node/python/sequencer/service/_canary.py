@@ -18,7 +18,14 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from sequencer._switch_records import ExportPurpose, ExportWanted, Objection, Record, read_records
+from sequencer._switch_records import (
+    ExportPurpose,
+    ExportWanted,
+    Objection,
+    Record,
+    SwitchRecord,
+    read_records,
+)
 from sequencer.canary import CanaryReport, CanaryState, Expectation, OutsideGate, Recount, Trial, WayBack
 from sequencer.canary._report import NO_ROUND
 from sequencer.canary._workers import LocalWorker
@@ -196,6 +203,8 @@ class Canary:
         for *_, record in records:
             if isinstance(record, Objection):
                 self._objections.read(record)
+            elif isinstance(record, SwitchRecord) and self._host.switches.is_pending:
+                self._workers.hold(self.clock.monotonic())
         if self._recount is not None and isinstance(kernel, Kernel):
             if kernel.is_in_charge:
                 self._has_answered, self._host.snapshots.is_recounting = True, False
@@ -234,7 +243,7 @@ class Canary:
         """Continue the checks, and make a report if it is due."""
         host, kernel = self._host, self._host.kernel
         self._has_caught_up |= host.reader.has_read_all and host.epoch > 0
-        self._workers.turn()
+        self._workers.turn(now_s)
         if self._outputs is not None:
             self._outputs.turn(now_s)
         if self._follow():

@@ -7,7 +7,8 @@
 | snapshot marker | all observers | their own copy, with the last queries |
 
 Between two rounds, a standby keeps large tables current: it requests exports for the active version itself, at which
-nobody begins a round. So the export of a switch has only the rows of the last moments.
+nobody begins a round. So the export of a switch has only the rows of the last moments. An export may be
+stale once it is loaded; the standby then catches up, and requests its round again.
 
 Observers request snapshot markers only if the cluster or the active version does not know the records.
 
@@ -54,6 +55,8 @@ _CATCH_UP_BYTES: Final = 64 << 10
 _CATCH_UP_S_MIN: Final = 0.25
 _CATCH_UP_SHARE: Final = 3
 """Such requests lie apart by that time, or by this multiple of the last export's duration; by a second at most."""
+_CATCH_UP_TURN_S: Final = 0.1
+"""Each further standby waits so much longer, because one request serves all."""
 _CURRENT_BYTES: Final = 3 * _CATCH_UP_BYTES
 _CATCH_UP_S_MAX: Final = 8.0
 """A round waits until the tables are so close to the end of the log, or for this time."""
@@ -95,7 +98,8 @@ class RoundDriver:
         """Time until which each round waits for its queries."""
         self._marker_s, self._samples_s = math.inf, _SAMPLES_S
         self._catching_up: Future[object] | None = None
-        self._round_s = self._catch_up_s = -math.inf
+        self._is_round_owed = False
+        self._round_s = self._requested_s = self._catch_up_s = -math.inf
         self._loaded_s = math.inf
         self._host.tables.clear()
         self._answered()
@@ -126,9 +130,12 @@ class RoundDriver:
         for start, end, request in records:
             if isinstance(request, ExportPart) and request.offset == 0:
                 self._first_parts = dict([*self._first_parts.items(), (request.request, self._clock())][-8:])
+            if isinstance(request, ExportWanted) and request.purpose is ExportPurpose.REHEARSAL:
+                self._requested_s, self._catch_up_s = self._clock(), self._clock() + _AGAIN_S_MIN
             if not isinstance(request, ExportWanted) or request.version != self._version:
                 continue
             if request.purpose is ExportPurpose.REHEARSAL and self._trial.expect(start):
+                self._is_round_owed = False
                 self._marker_s, self._ask_s = math.inf, self._clock() + self._again_s
             elif request.purpose is ExportPurpose.SAMPLES:
                 markers.append((start, end, True))
@@ -150,9 +157,9 @@ class RoundDriver:
         """Begin to load an export, if it is meant for this replica."""
         request, record = export.request, export.record
         if isinstance(request, ExportWanted) and request.purpose is ExportPurpose.REHEARSAL:
-            self._catch_up_s = self._clock() + max(
-                _CATCH_UP_S_MIN, _CATCH_UP_SHARE * min(record.seconds_ns / 1e9, 0.3)
-            )
+            settings, busy_s = self._host.settings, _CATCH_UP_SHARE * min(record.seconds_ns / 1e9, 0.3)
+            turn_s = settings.replica % max(settings.replicas, 1) * _CATCH_UP_TURN_S
+            self._catch_up_s = self._requested_s + max(_CATCH_UP_S_MIN, busy_s) + turn_s
             if (
                 request.version == self._active
                 and self._host.tables.position is not None
@@ -185,13 +192,17 @@ class RoundDriver:
 
     def turn(self, now_s: float, *, is_observer: bool, is_candidate: bool) -> None:
         """Begin the rounds whose exports have arrived, let the workers go on, and request what is missing."""
-        trial = self._trial
+        trial, held = self._trial, self._host.tables.position
         for purpose, loading in list(self._loading.items()):
             if not loading.future.done() or purpose not in self._loading:
                 continue
             if purpose is ExportPurpose.SAMPLES:
                 self._take_samples(self._loading.pop(purpose))
-            elif trial.has_room and self._has_caught_up(now_s):
+            elif held is not None and self._is_behind(loading.export.record.position, now_s):
+                # If this state were kept, each further link would copy pages of it.
+                del self._loading[purpose]
+                self._is_round_owed = True
+            elif trial.has_room:
                 self._begin(self._loading.pop(purpose))
         # An observer that has stopped gets no samples any more.
         for request in [one for one, due_s in self._unsampled.items() if now_s >= due_s or not is_observer]:
@@ -203,18 +214,21 @@ class RoundDriver:
                 self.restart()
             else:
                 self._host.read_again(missing)
-        if is_candidate and not self._loading:
+        if self._is_round_owed:
+            if not self._loading and not self._is_behind(held, now_s):
+                self._is_round_owed = False
+                self._host.records.send(ExportWanted(purpose=ExportPurpose.REHEARSAL, version=self._version))
+        elif is_candidate and not self._loading:
             self._request(now_s, is_observer=is_observer)
         is_loading = not all(one.future.done() for one in self._loading.values())
         if (position := self._host.tables.position) is not None and not is_loading:
             self._keep_current(now_s, position, is_candidate=is_candidate)
 
-    def _has_caught_up(self, now_s: float) -> bool:
-        """Return whether a loaded round may begin. A switch may follow it at once, and would wait for stale tables."""
-        position = self._host.tables.position
+    def _is_behind(self, position: int | None, now_s: float) -> bool:
+        """Return whether held tables of this position are too old for a round, which a switch may follow at once."""
         self._round_s, self._loaded_s = now_s, min(self._loaded_s, now_s)
-        is_current = position is None or self._host.reader.commit - position <= _CURRENT_BYTES
-        return is_current or now_s - self._loaded_s >= _CATCH_UP_S_MAX
+        is_old = position is not None and self._host.reader.commit - position > _CURRENT_BYTES
+        return is_old and now_s - self._loaded_s < _CATCH_UP_S_MAX
 
     def _keep_current(self, now_s: float, position: int, *, is_candidate: bool) -> None:
         is_due = now_s >= self._catch_up_s and self._host.reader.commit - position >= _CATCH_UP_BYTES
@@ -229,7 +243,7 @@ class RoundDriver:
         export_s = record.seconds_ns / 1e9
         begun = Round(request=record.request, epoch=record.epoch, position=record.position, export_s=export_s)
         self._answered()
-        self._loaded_s = math.inf
+        self._round_s, self._loaded_s = self._clock(), math.inf
         try:
             data, load_s = loading.future.result()
         except Exception as error:  # noqa: BLE001  # no rehearsal may end the replica

@@ -9,6 +9,7 @@ This module uses the operating system directly. It is not reached in an environm
 
 import contextlib
 import gc
+import math
 import os
 import signal
 import socket
@@ -26,20 +27,37 @@ _SIZE: Final = struct.Struct("<Q")
 _READ_BYTES: Final = 1 << 16
 _KILLING: Final = (signal.SIGKILL, signal.SIGTERM)
 """Signals that come from outside, for example when memory is short."""
+_HOLD_S: Final = 1.0
 
 
 class WorkerProcesses:
-    """Starts the workers of a replica, and collects those that have ended."""
+    """Starts the workers of a replica, and collects those that have ended. Times are those of a monotonic clock."""
 
     def __init__(self) -> None:
         self._ending: set[int] = set()
+        self._started: list[ProcessWorker] = []
+        self._held_until_s = math.inf
 
     def start(self, make: Callable[[bool], RoundRunner]) -> "ProcessWorker":
         """Copy the process, and call `make` in the copy."""
-        return ProcessWorker(make, self._ending.add)
+        self._started = [
+            *(one for one in self._started if one.is_alive),
+            ProcessWorker(make, self._ending.add),
+        ]
+        return self._started[-1]
 
-    def turn(self) -> None:
-        """Collect the workers that have ended. One with much memory takes a while for that."""
+    def hold(self, now_s: float) -> None:
+        """Stop the workers for a moment. Despite their low priority, each may take a core that a switch needs."""
+        self._held_until_s = now_s + _HOLD_S
+        for one in self._started:
+            one.signal(signal.SIGSTOP)
+
+    def turn(self, now_s: float) -> None:
+        """End a hold, and collect the workers that have ended. One with much memory takes a while for that."""
+        if now_s >= self._held_until_s:
+            self._held_until_s = math.inf
+            for one in self._started:
+                one.signal(signal.SIGCONT)
         if self._ending:
             self._ending -= {one for one in self._ending if os.waitpid(one, os.WNOHANG)[0]}
 
@@ -76,6 +94,16 @@ class ProcessWorker:
         other.close()
         self._socket.setblocking(False)
         self._process = process
+
+    @property
+    def is_alive(self) -> bool:
+        """Whether the copy has neither been closed nor found to have ended."""
+        return self._process is not None
+
+    def signal(self, number: int) -> None:
+        """Send a signal to the copy, if it is alive."""
+        if self._process is not None:
+            os.kill(self._process, number)
 
     def send(self, command: Command) -> None:
         """Queue a command."""

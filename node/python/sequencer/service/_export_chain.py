@@ -38,6 +38,8 @@ class ExportChain:
         self._head: _Head | None = None
         self._head_at = 0
         """Position of the record of the newest export in the stores."""
+        self._missed: Exported | None = None
+        """That record, if this replica's tables at its position are unknown."""
         self._open: dict[int, tuple[int, Tables, int]] = {}
         """Position, tables and period of the own exports that the log has not answered, by request."""
 
@@ -56,6 +58,10 @@ class ExportChain:
             return None, {}
         return Parent(head.record.request, head.record.hash, head.record.size), head.tables
 
+    def is_missed(self, epoch: int) -> bool:
+        """Return whether the newest export in the stores is of this epoch, and has not become the head."""
+        return self._missed is not None and self._missed.epoch == epoch
+
     def begin(self, request: int, position: int, time_ns: int, tables: Tables) -> None:
         """Note the tables of an export for a rehearsal."""
         self._open = dict(
@@ -69,6 +75,7 @@ class ExportChain:
             return False
         is_next, self._head_at = self._head_at < position == logged.position, at
         self._head = _Head(logged, tables, period, now_s) if is_next else None
+        self._missed = None if is_next else logged
         return is_next
 
     def turn(self, now_s: float) -> None:

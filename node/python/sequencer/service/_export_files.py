@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Executor
 from itertools import chain
 from pathlib import Path
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
@@ -22,6 +22,7 @@ from sequencer.state_machine.exports import Query, read_export
 
 Amend: TypeAlias = Callable[[bytes], bytes]
 """Completes the export of a state that was computed again after a divergence."""
+_PIECE_BYTES_MIN: Final = 512 << 10
 
 
 def complete_export(
@@ -114,9 +115,15 @@ class ExportInThread:
         self.future.add_done_callback(lambda _: self.path.unlink(missing_ok=True))
 
     def _pieces(self) -> Iterator[Piece]:
+        # Each write gives the interpreter away, and getting it back takes longer than the work for a small piece.
+        small = bytearray()
         for piece in self._encode(self._pause):
-            self._pause()
-            yield piece
+            small += piece
+            if len(small) >= _PIECE_BYTES_MIN:
+                self._pause()
+                yield bytes(small)
+                small.clear()
+        yield bytes(small)
 
     def _pause(self) -> None:
         let_others_run()

@@ -202,6 +202,10 @@ class Exporter:
         self._deliver(exported, path, is_lasting=True)
         self._of_switch = self._deliveries[at]
 
+    def lacks_head(self, epoch: int) -> bool:
+        """Return whether another replica has probably the head of a chain, which this one lacks."""
+        return self._settings.replicas > 1 and self._chain.is_missed(epoch)
+
     def gives_up_link(self) -> bool:
         """Return True once if the link for a switch gets too few votes: the other replicas may lack its parent."""
         delivery = self._deliveries.get(self._switch or -1)

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Final, NamedTuple, TypeAlias
 
 from sequencer import _native
-from sequencer._anchors import OTHER_HISTORY
+from sequencer._anchors import OTHER_HISTORY, frame_size
 from sequencer._bodies import NO_SERVICE, OwnerKind, SchemaOwner
 from sequencer._starts import ServiceStart
 from sequencer._switch_records import Base, Whereabouts
@@ -46,6 +46,7 @@ _ASK_AGAIN_S: Final = 0.5
 """Time between two questions of a replica that waits for a base, or for the registration of its service."""
 _MISSING_LOG_S: Final = 5.0
 """Pause of a standby whose rehearsal lacks log. Each attempt makes the active replicas export their state."""
+_FIRST_BYTES: Final = 2048
 _FRAME_SWITCHES: Final = (FrameKind.PROMOTE, FrameKind.ROLLBACK, FrameKind.CANCEL)
 _KERNEL_RUNS: Final = (Stage.APPLYING, Stage.RETRACING)
 _Apply: TypeAlias = Callable[[Kernel | NativeKernel, bytes, Position], list[bytes]]
@@ -60,6 +61,8 @@ class Listener(NamedTuple):
     """The kernel has applied frames; the flag says whether they have inputs besides ticks and progress."""
     on_passed: Callable[[bytes, Position], None]
     """A standby has read frames, or they lie behind a stop."""
+    on_awaited: Callable[[], None]
+    """The kernel may have outputs for which clients have waited long."""
 
 
 class Front(NamedTuple):
@@ -426,8 +429,15 @@ class Follower:
         self._use(kernel, Stage.APPLYING)
         if frames is None:
             self._reader.subscribe(kernel.position)
-        else:
-            self.read(frames, kernel.position)
+            return
+        # The oldest messages are answered before the others are applied.
+        at, subscription, start, end = kernel.position, self._reader.subscriptions, 0, 0
+        while end < len(frames) and self._reader.subscriptions == subscription:
+            while end < min(len(frames), 2 * start + _FIRST_BYTES):
+                end += frame_size(frames, end)
+            self.read(frames[start:end], Position(at + start))
+            self._listener.on_awaited()
+            start = end
 
     @property
     def skips(self) -> frozenset[int]:

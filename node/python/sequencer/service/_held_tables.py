@@ -6,26 +6,29 @@ Invariant: only the thread of `executor` touches the tables, because links chang
 from collections.abc import Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass
-from pathlib import Path
+from typing import Final
 
-from sequencer._native import RowsToFree
+from sequencer._native import Rows
 from sequencer._switch_records import Exported, ExportPlace, ExportWanted
 from sequencer.environment import Environment
-from sequencer.errors import StorageError
 from sequencer.hosting.exports import LoggedExport
 from sequencer.state_machine import StateMachine
-from sequencer.state_machine._links import LoadedExport, Tables, is_with_tables, rows_in
+from sequencer.state_machine._links import LoadedExport, Tables, is_with_tables
+
+FREE_AFTER_S: Final = 1.0
+"""Freeing a state takes a core for a moment, which the first answers behind a switch need."""
 
 
 @dataclass
 class _Held:
     newest: tuple[Exported, Tables] | None = None
-    """None during a load, and after one that has failed."""
+    """None during a load, after one that has failed, and after that of a switch."""
     position: int | None = None
+    spent: Sequence[Rows] = ()
+    """Rows that a switch has converted."""
 
     def free(self) -> None:
-        garbage, self.newest = RowsToFree(rows_in(self.newest[1]) if self.newest else []), None
-        garbage.free()
+        self.newest, self.spent = None, ()
 
 
 def _copies(tables: Tables) -> Tables:
@@ -37,15 +40,13 @@ class HeldTables:
 
     Args:
         classes: State machines of that version; none if they are in Rust.
-        scratch: Folder for large downloads.
     """
 
-    def __init__(
-        self, classes: Sequence[type[StateMachine]], scratch: Path, environment: Environment
-    ) -> None:
-        self._classes, self._scratch, self._environment = classes, scratch, environment
+    def __init__(self, classes: Sequence[type[StateMachine]], environment: Environment) -> None:
+        self._classes, self._environment = classes, environment
         self.executor = environment.executor("rehearsals", 1)
         self._held = _Held()
+        self._dropped: list[tuple[float, _Held]] = []
 
     @property
     def position(self) -> int | None:
@@ -70,25 +71,30 @@ class HeldTables:
         """Drop the tables, without waiting for a load or for their memory."""
         held, self._held = self._held, _Held()
         if held.position is not None:
-            self.executor.submit(held.free)
+            self._dropped.append((self._environment.clock.monotonic() + FREE_AFTER_S, held))
+
+    def turn(self, now_s: float) -> None:
+        """Have the memory of dropped tables freed."""
+        while self._dropped and now_s >= self._dropped[0][0]:
+            self.executor.submit(self._dropped.pop(0)[1].free)
 
     def _load(self, export: LoggedExport, held: _Held) -> bytes | LoadedExport:
         is_round = isinstance(export.request, ExportWanted)
-        try:
-            data = export.fetch(is_chained=is_round and held.position is not None, scratch=self._scratch)
-            if not is_with_tables(data):
-                return bytes(data)
-            known, held.newest = held.newest, None
-            # No link continues a rehearsal in the log.
-            is_head = export.record.place is ExportPlace.STORE or (not is_round and known is not None)
-            if known is not None and not is_head:
-                held.newest, known = known, (known[0], _copies(known[1]))
-            loaded = export.unpack(data, known, self._scratch)
-            loaded = loaded.read_ahead(self._classes, {} if known is None else known[1])
-        except OSError as error:
-            raise StorageError(
-                f"An export cannot be fetched into {self._scratch}: {error.strerror}."
-            ) from error
+        data = export.fetch(is_chained=is_round and held.position is not None)
+        if not is_with_tables(data):
+            return bytes(data)
+        known, held.newest = held.newest, None
+        # No link continues a rehearsal in the log.
+        is_head = is_round and export.record.place is ExportPlace.STORE
+        if known is not None and is_round and not is_head:
+            held.newest, known = known, (known[0], _copies(known[1]))
+        loaded = export.unpack(data, known)
+        loaded = loaded.read_ahead(self._classes, {} if known is None else known[1])
         if is_head:
             held.newest, held.position = (export.record, _copies(loaded.running)), loaded.position
+        elif not is_round:
+            # A clone of the other tables would make the first writes of the new version copy their pages.
+            held.spent = [
+                one.rows for one in loaded.running.values() if one.reading and one.reading.rows is not None
+            ]
         return loaded

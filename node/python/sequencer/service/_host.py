@@ -74,6 +74,8 @@ WAIT_S_MAX = 0.1
 """Maximum wait in one turn; a signal may be noticed this late."""
 _CANARY_WAIT_S = 0.01
 """Maximum wait while a worker of the canary is about to answer."""
+_STANDBY_REST_S = 0.008
+"""Rest of a standby between two turns. Waking for each commit would cost it and its workers as much as the work."""
 _DUTIES_EVERY_S = 0.01
 """Time after a look at the duties in which turns with ordinary frames omit it. It costs more than such a turn."""
 
@@ -161,7 +163,7 @@ class Host(ReplicaView):
             reader=self.reader,
             requests=self.requests,
             timing=self.timing,
-            listener=Listener(self._on_kernel, self._on_applied, self._on_passed),
+            listener=Listener(self._on_kernel, self._on_applied, self._on_passed, self._on_awaited),
         )
         self._recovery = Recovery(
             native, settings, self._follower, snapshots=keeper, reader=self.reader, requests=self.requests
@@ -184,7 +186,7 @@ class Host(ReplicaView):
         self.queries = QueryQueue(native, self.kernel, clock=environment.clock.monotonic)
         self.watch = HandlerWatch(self, self._follower, self.queries, environment)
         self._exporter = Exporter(native, settings, keeper, environment)
-        self.tables = HeldTables(python_machines(machines), keeper.directory.path, environment)
+        self.tables = HeldTables(python_machines(machines), environment)
         self.switches = Switches(
             settings,
             self._follower,
@@ -263,6 +265,8 @@ class Host(ReplicaView):
         reader, kernel, outputs = self.reader, self.kernel, self.outputs
         is_ahead, sent = self.runs.is_ahead, None
         wait_s, may_run = (WAIT_S_MAX, True) if is_ahead else (self._wait_s(), self._may_run_natively)
+        if wait_s > _STANDBY_REST_S and self._may_rest:
+            self.environment.clock.sleep(_STANDBY_REST_S)
         events = self._native.poll(wait_s, idle=self.settings.idle)
         if is_ahead or (events and may_run):
             events, sent = self.runs.run(events, wait_s)
@@ -292,6 +296,16 @@ class Host(ReplicaView):
         else:
             self._duties_due_s = now_s + _DUTIES_EVERY_S
             self._do_duties(now_s)
+
+    @property
+    def _may_rest(self) -> bool:
+        """Whether no client waits for this replica. Only a real host has a CPU time that belongs to its clock."""
+        is_standing_by = self._follower.stage is Stage.STANDING_BY and not self.switches.is_pending
+        return (
+            (is_standing_by or self.switches.has_handed_over)
+            and self.reader.has_read_all
+            and self.environment.forks
+        )
 
     @property
     def _is_steady(self) -> bool:
@@ -565,6 +579,10 @@ class Host(ReplicaView):
     def _on_passed(self, frames: bytes, at: Position) -> None:
         if self.canary is not None:
             self.canary.read(frames, at)
+
+    def _on_awaited(self) -> None:
+        self._send_outputs()
+        self._native.flush()
 
     def _on_export(self, export: LoggedExport) -> None:
         if self.canary is not None:

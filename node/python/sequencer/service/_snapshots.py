@@ -36,6 +36,7 @@ from sequencer.hosting.snapshots import (
 from sequencer.hosting.uploads import Uploads
 from sequencer.service._file_chores import FileChores
 from sequencer.service._identity import build_of
+from sequencer.service._held_tables import FREE_AFTER_S
 from sequencer.service._marker_age import MarkerAge
 from sequencer.service._marker_schedule import MarkerSchedule
 from sequencer.service._marker_uploads import MarkerUploads
@@ -114,6 +115,9 @@ class ReplicaSnapshots:
         self._marker_age = MarkerAge(directory, self.chores)
         self._storing: MarkerUploads | None = None
         self._has_begun = False
+        self._clock = environment.clock.monotonic
+        self._released: deque[tuple[float, Kernel]] = deque()
+        """Kernels that `release` has replaced, each with the time at which its state is freed."""
         self._began_at = Position(0)
         self._marked_epoch, self._secured_epoch = 0, directory.secured_epoch()
         """Newest epochs with a marker that this kernel has passed, and with a snapshot there that is safe."""
@@ -232,6 +236,8 @@ class ReplicaSnapshots:
             # Otherwise the replica needs the memory of two states. If the load fails, nothing is left to save.
             self.is_paused = True
             self._kernel._drop_state()
+        while self._released:
+            self._released.popleft()[1]._drop_state()
         loaded = self._loader.load(skips, upto=upto, is_doubtful=is_doubtful, base=base, is_agreed=is_agreed)
         # The leader, or the log before a restart, may have named the schemas of a later position.
         self.schemas.update(loaded.schemas | self.schemas)
@@ -280,6 +286,9 @@ class ReplicaSnapshots:
     def release(self) -> Kernel | NativeKernel:
         """Continue without a state, and return a blank kernel."""
         self.failures.clear(SNAPSHOT)
+        if self._has_begun and isinstance(self._kernel, Kernel):
+            # The collector may never look at a kernel that was there at the start.
+            self._released.append((self._clock() + FREE_AFTER_S, self._kernel))
         self._use(
             self._loader.kernel(None, frozenset()), Position(0), newest=self.position, size=self.size_bytes
         )
@@ -408,6 +417,8 @@ class ReplicaSnapshots:
             is_ready: Whether the replica has caught up once. From then on, its work has a budget.
         """
         self._budget.is_routine = is_ready and not self.code.is_new
+        while self._released and self._clock() >= self._released[0][0]:
+            self._released.popleft()[1]._drop_state()
         kernel, writer = self._kernel, self._writer
         for found in writer.turn(kernel):
             self._on_marked(found)

@@ -61,8 +61,10 @@ from sequencer.types import Position
 _LOG = logging.getLogger(__name__)
 _FETCH_WAIT_S: Final = 0.02
 """Time between two looks at the log while an export is fetched. The end of the download ends the wait."""
+_LINK_WAIT_S: Final = 0.5
+"""Time that a replica which would export all rows leaves to another one, which may need only a link."""
 _KEPT_BYTES_MAX: Final = 256 << 10
-"""Frames behind a switch that a replica keeps for its next kernel. The first answers wait until all are applied."""
+"""Frames behind a switch that a replica keeps for its next kernel."""
 
 
 @dataclass
@@ -71,6 +73,7 @@ class _Pending:
 
     at: Position
     record: SwitchRecord
+    began_s: float
     export: LoggedExport | None = None
     fetch: Future[bytes | LoadedExport] | None = None
     continued: Continued[Kernel] | Continued[NativeKernel] | None = None
@@ -138,6 +141,16 @@ class Switches:
     def is_pending(self) -> bool:
         """Whether the replica has read a switch, and not yet its decision."""
         return self._pending is not None
+
+    @property
+    def has_handed_over(self) -> bool:
+        """Whether the log has the state for a pending switch, which other replicas are converting."""
+        pending = self._pending
+        return (
+            pending is not None
+            and pending.export is not None
+            and not self._start.is_own(pending.record.version)
+        )
 
     @property
     def cluster_version(self) -> int:
@@ -214,7 +227,7 @@ class Switches:
         if follower.stage is Stage.RESTORING and origin is not None and at != origin.request:
             return
         _LOG.info("a switch to %s begins", LogVersion.read(record.version), extra={"facts": {"position": at}})
-        self._pending = _Pending(at, record)
+        self._pending = _Pending(at, record, self._environment.clock.monotonic())
         self._exporter.clear()
         follower.hold()
         if follower.stage is Stage.STANDING_BY and self._start.is_own(record.version):
@@ -384,6 +397,7 @@ class Switches:
             exporter.turn(now_s)
         else:
             exporter.rest(now_s)
+        self._tables.turn(now_s)
 
     def _rehearse(self, mode: Mode, now_s: float) -> None:
         follower = self._follower
@@ -412,6 +426,8 @@ class Switches:
         if pending.exported == place or not self._may_export(mode, now_s):
             return
         if ahead is None or not (ahead.is_complete or mode is Mode.CONTRADICTING):
+            return
+        if now_s < pending.began_s + _LINK_WAIT_S and self._exporter.lacks_head(kernel.epoch):
             return
         problem = ahead.unreadable(pending.record.schemas, before=pending.at)
         if (kernel.stopped is not None or follower.dispute is not None) and not pending.is_transfer:

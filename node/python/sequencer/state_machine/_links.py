@@ -190,12 +190,3 @@ def load_export(export: Export, before: Tables) -> LoadedExport:
             tables[index] = one._replace(table=table, whole=b"")
     header = replace(_with_outlines(export, body, tables), state=memoryview(b""))
     return LoadedExport(**asdict(header), body=body, tables=tables)
-
-
-def rows_in(tables: Tables) -> list[Rows]:
-    """Return all rows that some tables keep alive."""
-    readings = (one.reading for one in tables.values())
-    return [
-        *(one.rows for one in tables.values()),
-        *(one.rows for one in readings if one is not None and one.rows is not None),
-    ]

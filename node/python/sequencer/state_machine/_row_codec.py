@@ -36,6 +36,7 @@ class RowCodec:
     """Encodes and decodes values of one type.
 
     Attributes:
+        is_tagged: Whether each value has a schema id.
         members: The types that `msgspec` decodes, by schema id; only 0 unless the type is a union of messages.
 
     Raises:
@@ -44,6 +45,7 @@ class RowCodec:
 
     def __init__(self, annotation: Any, shape: Shape) -> None:  # noqa: ANN401  # a type
         self._schemas = shape.schemas if isinstance(shape, Either) else {}
+        self.is_tagged = bool(self._schemas)
         self.members: dict[int, Any] = {schema_id: cls for cls, schema_id in self._schemas.items()}
         others = [one.annotation for one in shape.inner() if not self._schemas.keys() & set(one.classes)]
         if others or not self._schemas:

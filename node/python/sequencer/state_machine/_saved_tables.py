@@ -72,13 +72,16 @@ class SavedTable(msgspec.Struct, frozen=True, array_like=True):
             cursor=rows.cursor,
         )
 
-    def load(self) -> TableEntry:
-        """Read the rows.
+    def load(self, behind: int) -> TableEntry:
+        """Read the rows. If they lie in mapped memory, this releases it, so an anonymous map can be read only once.
+
+        Args:
+            behind: Bytes of the tables that follow.
 
         Raises:
             ValueError: They do not match their digest.
         """
-        rows = Rows.load(_pieces_in(self.rows), self.count, self.digest, self.size, self.cursor)
+        rows = Rows.load(_pieces_in(self.rows, behind), self.count, self.digest, self.size, self.cursor)
         table = KeptTable(rows, self.description, self.signature, outline=self.outline)
         return TableEntry(self.machine, self.name, table, self.is_running, self.is_attribute, self.whole)
 
@@ -97,9 +100,11 @@ def pieces_of_rows(path: str, rows: Rows) -> Iterator[bytes]:
         ) from error
 
 
-def _pieces_in(data: memoryview) -> Iterator[bytes]:
+def _pieces_in(data: memoryview, behind: int) -> Iterator[bytes]:
     for start in range(0, len(data), _PIECE_BYTES):
         yield bytes(data[start : start + _PIECE_BYTES])
         if isinstance(data.obj, mmap.mmap):
-            # The pages of a mapped file would count as memory of the process.
-            data.obj.madvise(mmap.MADV_DONTNEED)
+            offset, read = len(data.obj) - behind - len(data), min(start + _PIECE_BYTES, len(data))
+            first, end = -(-offset // mmap.PAGESIZE), (offset + read) // mmap.PAGESIZE
+            if first < end:
+                data.obj.madvise(mmap.MADV_DONTNEED, first * mmap.PAGESIZE, (end - first) * mmap.PAGESIZE)

@@ -172,10 +172,11 @@ def load_tables(body: ExactBody) -> list[TableEntry]:
     Raises:
         DamagedSnapshotError: The rows of one are damaged.
     """
-    tables = []
+    tables, behind = [], sum(one.size for one in body.tables)
     for one in body.tables:
+        behind -= one.size
         try:
-            tables.append(one.load())
+            tables.append(one.load(behind))
         except ValueError as error:
             raise _damaged(f"{body.machines[one.machine].name}.{one.name}: {error}") from error
     return tables

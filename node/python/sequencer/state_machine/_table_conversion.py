@@ -7,7 +7,7 @@ Invariants:
 
 from collections import deque
 from collections.abc import Callable, Iterator
-from itertools import islice
+from itertools import takewhile
 from typing import Any, Final
 
 from msgspec import Raw
@@ -24,8 +24,10 @@ from sequencer.state_machine.expiring import ExpiringMap
 from sequencer.state_machine.instances import NoFormError
 from sequencer.state_machine.tables import BaseTable
 
-_BATCH: Final = 400
-"""Rows that `table_outline` reads between two pauses; about a millisecond of work."""
+_SAMPLES_MAX: Final = 400
+"""Rows that `table_outline` decodes between two pauses; about a millisecond of work. The first few mostly suffice."""
+_VALUE: Final = {False: ("[value]",), True: ("._entries", "[value]", "[item]")}
+"""Path of the values in the twin of a table, by whether they expire."""
 _Entry = tuple[Any, Any, int]
 
 
@@ -55,7 +57,7 @@ def read_table(kept: KeptTable, target: TableType, lost: list[str] | None = None
             lost += kept.reading.lost
     elif kept.description != target.description:
         try:
-            rows = target.fill(_entries(kept, target.rows, target.shape, lost)).with_cursor(rows.cursor)
+            rows = target.refill(rows, _entries(kept, target.rows, target.shape, lost))
         except MisuseError as error:
             raise NoFormError(str(error).removeprefix(f"{error.path}: ")) from error
     elif not target.reads(kept):
@@ -87,8 +89,6 @@ def read_ahead(kept: KeptTable, target: TableType, before: KeptTable | None) -> 
         part = target.keep(read_table(kept._replace(rows=changes), target, lost))
         found = table_outline(target, part, known=found)
         if known.rows is not None:
-            # The changes remove rows, and their converted part then replaces the others.
-            known.rows.apply(changes)
             known.rows.apply(part.rows)
     return Reading(target, known.rows, lost, found)
 
@@ -157,11 +157,31 @@ def table_outline(
     """
     shape = shape_of(own.twin)
     found = known or outline(shape)
-    entries = iter(()) if kept is None else _entries(kept, own.rows, own.shape, None)
-    while not all(place.is_filled for place in found) and (batch := list(islice(entries, _BATCH))):
-        found = merged_outline(found, outline(shape, [_twin(iter(batch), own.is_expiring)]))
-        pause()
+    start: bytes | None = b""
+    count = 1
+    while kept is not None and start is not None and not all(place.is_filled for place in found):
+        ignored = _settled_fields(found, _VALUE[own.is_expiring])
+        rows, end = kept.rows.samples(
+            start, count, ignored, is_expiring=own.is_expiring, is_tagged=own.rows.is_tagged
+        )
+        twin = twin_of(kept._replace(rows=rows), own)
+        before, found = found, merged_outline(found, outline(shape, [twin]))
+        # The first row of another class makes its fields count, so the rows that were passed over are read again.
+        start, count = end if found == before else start, min(4 * count, _SAMPLES_MAX)
+        if count == _SAMPLES_MAX:
+            pause()
     return found
+
+
+def _settled_fields(found: tuple[Place, ...], value: tuple[str, ...]) -> list[bytes]:
+    """Return the encoded names of the fields in which no further row of a known class can fill a place."""
+    filled, is_settled = {place.path for place in found if place.is_filled}, dict[str, bool]()
+    for place in found:
+        steps = place.path[len(value) :] if place.path[: len(value)] == value else ()
+        tags = len(list(takewhile(lambda step: step[0] == "<", steps)))
+        if steps[tags:] and steps[tags][0] == "." and place.path[: len(value) + tags] in filled:
+            is_settled[steps[tags][1:]] = is_settled.get(steps[tags][1:], True) and place.is_filled
+    return [encode(name) for name, is_so in is_settled.items() if is_so]
 
 
 def merged_outline(one: tuple[Place, ...], other: tuple[Place, ...]) -> tuple[Place, ...]:

@@ -6,8 +6,10 @@ place. So no table can be shared, deleted, or missing from a digest.
 
 import hashlib
 import typing
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from functools import cached_property
+from itertools import chain, islice
 from typing import Annotated, Any, Final, NamedTuple, get_args, get_origin
 from uuid import UUID
 from weakref import WeakKeyDictionary
@@ -23,6 +25,7 @@ from sequencer.state_machine._row_codec import RowCodec, mutable_part
 from sequencer.state_machine.expiring import ExpiringMap
 from sequencer.state_machine.tables import BaseTable, ExpiringTable, Table
 
+_BATCH: Final = 400
 _KEY_KINDS: Final = {int: b"i", str: b"s", bytes: b"b", UUID: b"u"}
 
 
@@ -141,6 +144,21 @@ class TableType:
         rows: Rows = table._rows()
         return rows
 
+    def refill(self, rows: Rows, entries: Iterable[tuple[Any, Any, int]]) -> Rows:
+        """Do what `fill` does, but faster, given rows with the same keys and ends. Marks of removed rows stay."""
+
+        def batches(left: Iterator[tuple[Any, Any, int]]) -> Iterator[list[bytes]]:
+            while batch := list(islice(left, _BATCH)):
+                values, encoded = [value for _, value, _ in batch], list[bytes]()
+                # All keys are of one type. A value that may not fit gets the checks and errors of a write.
+                self.fill(batch[:1])
+                with suppress(Exception):
+                    found = list(map(self.rows.encode, values))
+                    encoded = found if list(map(self.rows.decode, found)) == values else []
+                yield encoded or [data for _, data, _ in self.fill(batch).scan(is_expiring=self.is_expiring)]
+
+        return rows.with_values(chain.from_iterable(batches(iter(entries))), is_expiring=self.is_expiring)
+
     def rows_of(self, found: object) -> Rows:
         """Encode the content of a table, or of its twin, by this type.
 
@@ -150,8 +168,8 @@ class TableType:
         if isinstance(found, self.cls) and (other := found._type) is not None:
             if other is self or self.reads(other.keep(found)):
                 return found._rows()
-            rows = self.fill((key, other.rows.decode(data), end_ns) for key, data, end_ns in found._scan())
-            return rows.with_cursor(found._rows().cursor)
+            entries = ((key, other.rows.decode(data), end_ns) for key, data, end_ns in found._scan())
+            return self.refill(found._rows(), entries)
         if isinstance(found, self.cls) and found._carried is not None:
             carried, found._carried = found._carried, None
             return self.fill(carried)

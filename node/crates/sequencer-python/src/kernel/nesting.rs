@@ -20,7 +20,7 @@ fn scan(mut rest: &[u8]) -> Option<bool> {
             depth = depth.checked_sub(1)?;
         }
         missing[depth] -= 1;
-        let values = skip_head(&mut rest)?;
+        let values = msgpack_head(&mut rest)?;
         if values > 0 {
             depth += 1;
             let Some(level) = missing.get_mut(depth) else { return Some(true) };
@@ -34,14 +34,14 @@ fn scan(mut rest: &[u8]) -> Option<bool> {
 pub(crate) fn msgpack_end(data: &[u8], start: usize, mut count: u64) -> Option<usize> {
     let mut rest = data.get(start..)?;
     while count > 0 {
-        count = count - 1 + skip_head(&mut rest)?;
+        count = count - 1 + msgpack_head(&mut rest)?;
     }
     Some(data.len() - rest.len())
 }
 
 /// Takes a value, or only the head of an array or a map. Returns the number of values that belong to that head.
 #[inline]
-fn skip_head(rest: &mut &[u8]) -> Option<u64> {
+pub(crate) fn msgpack_head(rest: &mut &[u8]) -> Option<u64> {
     let first = number(rest, 1)?;
     let (bytes, values) = match first {
         0x80..=0x8f => (0, 2 * (first & 15)),

@@ -3,8 +3,9 @@
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyTuple};
-use sequencer_table::{Damage, Digest, Loader, Saver, Scan};
+use sequencer_table::{Builder, Damage, Digest, Loader, Saver, Scan};
 
+use super::samples::{Form, READ_MAX};
 use super::{Content, keys, split_expiring};
 
 const PIECE_BYTES: usize = 1 << 20;
@@ -62,10 +63,6 @@ impl Rows {
         &self.0.cursor
     }
 
-    fn with_cursor(&self, cursor: Vec<u8>) -> Self {
-        Self(Content { rows: self.0.rows.clone(), cursor })
-    }
-
     /// Return the rows that were written since an earlier state, and a mark for each one that was removed.
     fn changes_since(&self, py: Python<'_>, before: &Self) -> Self {
         let rows = py.detach(|| self.0.rows.changes_since(&before.0.rows));
@@ -82,6 +79,39 @@ impl Rows {
         Self(self.0.clone())
     }
 
+    /// Return these keys with other values, which come in the order of `scan`. Ends and marks of removed rows stay.
+    #[pyo3(signature = (values, *, is_expiring))]
+    fn with_values(&self, values: &Bound<'_, PyAny>, is_expiring: bool) -> PyResult<Self> {
+        let (mut values, mut built) = (values.try_iter()?, Builder::default());
+        for (key, row) in self.0.rows.iter_from(&[]) {
+            if row.is_empty() {
+                built.push(key, row);
+                continue;
+            }
+            let value = values.next().ok_or_else(|| PyValueError::new_err("a value is missing"))??;
+            let end = if is_expiring { &row[..row.len() - split_expiring(row).1.len()] } else { &[] };
+            built.push(key, &[end, value.cast::<PyBytes>()?.as_bytes()].concat());
+        }
+        Ok(Self(Content { rows: built.finish(), cursor: self.0.cursor.clone() }))
+    }
+
+    /// Return one row of up to `count` kinds among some rows from an encoded key on, and the key of the next row.
+    #[pyo3(signature = (start, count, ignored, *, is_expiring, is_tagged))]
+    fn samples(
+        &self,
+        py: Python<'_>,
+        start: &[u8],
+        count: usize,
+        ignored: Vec<Vec<u8>>,
+        is_expiring: bool,
+        is_tagged: bool,
+    ) -> (Self, Option<Vec<u8>>) {
+        let pick = || Form { is_expiring, is_tagged, ignored }.pick(&self.0.rows, start, count);
+        // Getting the interpreter back may take longer than reading a few rows.
+        let (rows, next) = if self.__len__() > READ_MAX { py.detach(pick) } else { pick() };
+        (Self(Content { rows, cursor: Vec::new() }), next)
+    }
+
     /// Return an iterator over the saved form.
     fn pieces(&self) -> Pieces {
         Pieces(Saver::new(&self.0.rows))
@@ -94,24 +124,7 @@ impl Rows {
     }
 }
 
-/// Keeps rows alive until a thread has time to free them.
-#[pyclass]
-pub(crate) struct RowsToFree(Vec<Content>);
-
-#[pymethods]
-impl RowsToFree {
-    #[new]
-    fn new(rows: Vec<PyRef<'_, Rows>>) -> Self {
-        Self(rows.iter().map(|it| it.0.clone()).collect())
-    }
-
-    /// Free the rows that nobody else has. Other threads run meanwhile.
-    fn free(&mut self, py: Python<'_>) {
-        py.detach(|| self.0.clear());
-    }
-}
-
-/// Iterator over the saved form of rows. Other threads run while it makes a piece.
+/// Iterator over the saved form of rows. Other threads run while it makes a large piece.
 #[pyclass]
 struct Pieces(Saver);
 
@@ -122,7 +135,8 @@ impl Pieces {
     }
 
     fn __next__<'py>(&mut self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyBytes>>> {
-        let piece = py.detach(|| self.0.piece(PIECE_BYTES)).map_err(damaged)?;
+        let (is_large, mut make) = (self.0.left() > PIECE_BYTES as u64 / 2, || self.0.piece(PIECE_BYTES));
+        let piece = if is_large { py.detach(make) } else { make() }.map_err(damaged)?;
         Ok((!piece.is_empty()).then(|| PyBytes::new(py, &piece)))
     }
 }
