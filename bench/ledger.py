@@ -3,6 +3,7 @@
 Three synced nodes, two replicas and a client run on this host, with a directory in memory as the object store. The
 ledger is filled, and takes as many calls as it can. Then, at a fixed rate, it goes through a calm window, a snapshot,
 the restart of a replica, a canary that changes a rule and adds a field to each account, its promotion, and a rollback.
+The side `functions` is that with tables, but converts the accounts with `@migrates(table=...)`.
 At the end, its books must have each transfer once.
 
 The output is one line of JSON for each side and round; a wait lasts from the time at which a transfer is due.
@@ -18,7 +19,7 @@ from typing import Final
 
 from bench.ledgers import phases, postgres
 
-SIDES: Final = ("tables", "dicts", "postgres")
+SIDES: Final = ("tables", "functions", "dicts", "postgres")
 
 
 def main() -> None:
@@ -39,7 +40,7 @@ def main() -> None:
             figures = postgres.measure(**load)
         else:
             home = wishes.keep and wishes.keep / f"{side}-{time.time_ns()}"
-            figures = phases.measure(side.title(), home, callers=wishes.callers, **load)
+            figures = phases.measure(side, home, callers=wishes.callers, **load)
         print(json.dumps({"side": side, "accounts": wishes.accounts} | figures), flush=True)
 
 

@@ -22,21 +22,43 @@ from bench.versions.deployment import Deployment, Way
 
 _LIMIT_S: Final = 900.0
 _MARGIN_S: Final = 0.25
+_FUNCTIONS: Final = """
+from sequencer.state_machine import migrates
+
+class Before(Struct, frozen=True):
+    owner: str
+    cents: int
+    held: int = 0
+    bookings: int = 0
+
+class Tables(Tables, name="bank"):
+    @staticmethod
+    @migrates(from_version=1, table="accounts")
+    def with_limit(name: str, account: Before) -> Account:
+        return Account(account.owner, account.cents, account.held, account.bookings, len(name))
+
+    @staticmethod
+    @migrates(to_version=1, table="accounts")
+    def without_limit(name: str, account: Account) -> Before:
+        return Before(account.owner, account.cents, account.held, account.bookings)
+"""
 _Figures = dict[str, float]
 
 
 class Ledger(Deployment):
     """Versions of the ledger. The second one has another limit, and another field in each account."""
 
-    def __init__(self, cluster: RunningCluster, machine: str, store: str) -> None:
+    def __init__(self, cluster: RunningCluster, machine: str, store: str, *, has_functions: bool) -> None:
         super().__init__(cluster, 2, Way.TRANSFER, is_probed=False)
-        self._machine, self.store = machine, Path(store).as_uri()
+        self._machine, self.store, self._has_functions = machine, Path(store).as_uri(), has_functions
 
     def write(self, version: int) -> Path:
         """See `Deployment.write`."""
         source, last = Path(service.__file__).read_text(encoding="utf-8"), "    bookings: int = 0\n"
         if version > 1:
             source = source.replace(last, last + "    limit: int = 0\n").replace("= 10**8", "= 10**7")
+        if version > 1 and self._has_functions:
+            source += _FUNCTIONS
         (folder := self.cluster.directory / f"version-{version}").mkdir(exist_ok=True)
         (folder / "bank.py").write_text(f"{source}\n\nBank = {self._machine}\n", encoding="utf-8")
         return folder
@@ -49,7 +71,7 @@ def random_transfer(accounts: int, _number: int = 0) -> Transfer:
 
 
 def measure(
-    machine: str, home: Path | None, *, accounts: int, rate: int, callers: int, seconds: float
+    side: str, home: Path | None, *, accounts: int, rate: int, callers: int, seconds: float
 ) -> _Figures:
     """Run all phases on a new cluster with default settings, and return their figures."""
     # A real store is another host, whose writes do not stall the disk of the log.
@@ -58,7 +80,9 @@ def measure(
         run_cluster(home, ClusterSettings()) as cluster,
     ):
         cluster.wait_for_leader()
-        ledger = Ledger(cluster, machine, store)
+        ledger = Ledger(
+            cluster, "Dicts" if side == "dicts" else "Tables", store, has_functions=side == "functions"
+        )
         ledger.start(1)
         open_accounts(cluster.description, accounts)
         figures = {"memory_mib": float(rss_kib(ledger.running[1][0].pid) >> 10)}

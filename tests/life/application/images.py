@@ -56,11 +56,22 @@ _TABLE = """
     def drift(self, key, cents):
         # Each booking writes a row, and folds an older one into the first. The result is 0 if no row was ever wrong.
         self.tabled += cents
-        self.rows[key] = {row}(cents)
+        self.rows[key] = {row}(cents * {unit})
         if len(self.rows) > 5:
             folded = self.rows.pop(next(self.rows.range(1))[0]).cents
             self.rows[0] = {row}(folded + self.rows.get(0, {row}(0)).cents)
-        return sum(row.cents for row in self.rows.values()) - self.tabled
+        return sum(row.cents for row in self.rows.values()) // {unit} - self.tabled
+"""
+_ROW_MIGRATION = """
+    @staticmethod
+    @migrates(from_version={version}, table="rows")
+    def row_up(key, row: {old}):
+        return {new}(row.cents * {new_unit} // {old_unit})
+
+    @staticmethod
+    @migrates(to_version={version}, table="rows")
+    def row_down(key, row):
+        return {old}(row.cents * {old_unit} // {new_unit})
 """
 _MIGRATION = """
     @migrates(from_version={version})
@@ -89,7 +100,8 @@ class Image:
         fee: Cents that wallets takes beyond each payment.
         is_lenient: Whether the shop wants a notice instead of a halt for an output that it cannot read.
         has_express: Whether `Paid` has a further kind, which clients do not know, and which wallets always sends.
-        has_tables: Whether each service also keeps its cents in a table. Its rows get a field with `renamed`.
+        has_tables: Whether each service also keeps its cents in a table. With `renamed`, its rows get a field,
+            and except in the shop another unit, which functions convert.
         counts_closed: Whether audit also handles `Closed`, which changes only its state.
         migration: A service, and its version whose attribute has the other name.
     """
@@ -138,7 +150,13 @@ class Image:
     def _state(self, service):
         new, old = self._total(service), self._total(service, is_other=True)
         migration = _MIGRATION.format(version=self.migration[1], new=new, old=old)
-        table = _TABLE.format(row="WideRow" if service in self.renamed else "Row")
+        forms = [("Row", 1), ("WideRow", 1 if service == SHOP else 10)]
+        (row, unit), (other, other_unit) = forms[:: -1 if service in self.renamed else 1]
+        table = _TABLE.format(row=row, unit=unit)
+        if self.migration[0] == service != SHOP:
+            table += _ROW_MIGRATION.format(
+                version=self.migration[1], new=row, old=other, new_unit=unit, old_unit=other_unit
+            )
         return f"{new}: int = 0" + migration * (self.migration[0] == service) + table * self.has_tables
 
     def _drift(self, key):

@@ -68,7 +68,22 @@ MUTATIONS = {
     ),
     # Tables.
     "conversion-ahead-misses-a-removal": _mutation(
-        20, "attribute", (f"{_MACHINE}._table_conversion:read_ahead", "known.rows.apply(changes)", "pass")
+        20,
+        "attribute",
+        (
+            f"{_MACHINE}._table_conversion:read_ahead",
+            "known.rows.apply(part.rows)",
+            "known.rows.apply(target.fill(_entries(part, target.rows, target.shape, None)))",
+        ),
+    ),
+    "row-is-migrated-twice": _mutation(
+        20,
+        "attribute",
+        (
+            f"{_MACHINE}._table_conversion:read_ahead",
+            "known.rows.apply(part.rows)",
+            "known.rows.apply(part.rows if via is None else _migrated(part, via, []).rows)",
+        ),
     ),
     "link-is-applied-to-the-wrong-tables": _mutation(
         20,

@@ -63,6 +63,20 @@ def test_the_first_answers_are_in_the_log_before_the_canary_ends_its_rounds(bank
     assert answers[0] == 2
 
 
+def test_the_oldest_messages_are_answered_before_all_that_have_waited_are_applied(bank, monkeypatch):
+    host, applied = bank.replicas[20].host, []
+    at = begin_slow_switch(bank)
+    for _ in range(100):
+        bank.deposit(1)
+    listener = host._follower._listener
+    noting = listener._replace(on_awaited=lambda: (listener.on_awaited(), applied.append(host.outputs)))
+    monkeypatch.setattr(host._follower, "_listener", noting)
+    bank.pause(21, is_paused=False)
+    assert isinstance(bank.decision(at), Converted)
+    bank.check_books()
+    assert 0 < applied[0] < applied[-1] == 100
+
+
 def count_duties(host, monkeypatch):
     """Return a list that gets the epoch of the host's kernel at each look at its duties."""
     epochs, do = [], host._do_duties

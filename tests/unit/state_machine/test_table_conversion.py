@@ -2,28 +2,43 @@
 
 import enum
 from collections import defaultdict
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from types import SimpleNamespace
 from uuid import UUID
 
 import msgspec
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 from sequencer.state_machine import (
     ExpiringMap,
     ExpiringTable,
     HandoverError,
-    Kernel,
     Table,
     message,
     migrates,
 )
+from sequencer.state_machine._outline import outline
+from sequencer.state_machine._round_trip import shape_of
 from sequencer.state_machine._snapshot import has_tables
+from sequencer.state_machine._table_conversion import table_outline, twin_of
+from sequencer.state_machine._table_types import TableType
 from sequencer.state_machine.exports import compare_way_back, read_export
-from sequencer.state_machine.versions import LogVersion
-from support.machines.tables import Account, Done, Refused, books, kernel_with
+from support.machines.tables import (
+    SOMEDAY,
+    Account,
+    Done,
+    Refused,
+    books,
+    by_export,
+    by_frame,
+    content,
+    continued,
+    in_process,
+    kernel_with,
+    observer_with,
+)
 
-SOMEDAY = datetime(2030, 1, 1, tzinfo=UTC)
-BEFORE = SimpleNamespace(time_ns=0)
 ROWS = {"bob": Account(2), "ann": Account(1, "a")}
 BOTH = {"b": Refused("b"), "a": Done("a")}
 
@@ -35,36 +50,6 @@ class Mutable(msgspec.Struct):
 
 class Held(Account, frozen=True):
     held: int = 0
-
-
-def continued(kernel, cls, version):
-    return Kernel.continue_from(kernel.export(version), [cls], epoch=2, service=1, version=version)
-
-
-def by_export(old, value, new):
-    kernel, _, lost = continued(kernel_with(old, value), new, 2)
-    return kernel, lost
-
-
-def _observer(old, value, new):
-    kernel = Kernel([new], service=1, version=2, previous={1: [old]})
-    kernel.machines[0].x = value
-    return kernel
-
-
-def in_process(old, value, new):
-    kernel, _, lost = _observer(old, value, new).continue_here(2, epoch=2)
-    return kernel, lost
-
-
-def by_frame(old, value, new):
-    kernel = _observer(old, value, new)
-    kernel.switch(LogVersion.of(2))
-    return kernel, []
-
-
-def content(found):
-    return dict(found.items(BEFORE) if isinstance(found, ExpiringMap | ExpiringTable) else found)
 
 
 @pytest.mark.parametrize("way", [by_export, in_process, by_frame])
@@ -290,6 +275,46 @@ def test_the_sweep_of_the_new_version_frees_the_same_rows(way):
 
 
 def test_a_conversion_in_one_process_leaves_the_old_table_alone():
-    observer = _observer(books(Table[str, int]), {"a": 1}, books(Table[str, int]))
+    observer = observer_with(books(Table[str, int]), {"a": 1}, books(Table[str, int]))
     observer.continue_here(2, epoch=2).kernel.machines[0].x["a"] = 2
     assert observer.machines[0].x == {"a": 1}
+
+
+@message(schema=914)
+class Opened(msgspec.Struct, frozen=True):
+    cents: int = 0
+    inner: Account | None = None
+
+
+@message(schema=915)
+class Closed(msgspec.Struct, frozen=True):
+    cents: int = 7
+    notes: tuple[str, ...] = ()
+
+
+_CENTS = st.sampled_from([0, 7])
+_OPENED = st.builds(Opened, _CENTS, st.none() | st.builds(Account, _CENTS, st.sampled_from(["", "a"])))
+_CLOSED = st.builds(Closed, _CENTS, st.sampled_from([(), ("a",)]))
+
+
+@pytest.mark.parametrize("kind", [Table, ExpiringTable])
+@pytest.mark.parametrize(
+    ("row", "values"),
+    [
+        (Opened | Closed | None, _OPENED | _CLOSED | st.none()),
+        (Opened, _OPENED),
+        (tuple[Closed], st.tuples(_CLOSED)),
+    ],
+)
+@given(data=st.data())
+def test_the_outline_of_samples_is_that_of_all_rows(kind, row, values, data):
+    own, runs = TableType(kind[int, row], "x"), data.draw(st.lists(st.tuples(values, st.integers(1, 6))))
+    rows = enumerate(value for value, count in runs for _ in range(count))
+    kept = own.keep(own.make(own.fill((key, value, 1) for key, value in rows)))
+    assert table_outline(own, kept) == outline(shape_of(own.twin), [twin_of(kept, own)] * bool(runs))
+
+
+def test_a_new_default_that_does_not_fit_its_field_stops_the_switch():
+    odd = msgspec.defstruct("Odd", [("held", int, None)], bases=(Account,), frozen=True)
+    with pytest.raises(HandoverError, match="does not fit the declared type of its rows"):
+        by_export(books(Table[str, Account]), ROWS, books(Table[str, odd]))

@@ -11,7 +11,7 @@ import pytest
 from life import search
 from life.application.history import History
 from life.application.images import Image
-from life.application.oracle import SHOP
+from life.application.oracle import AUDIT, SHOP
 from life.application.site import Site, module_of
 from life.application.steps import Setting, Step
 from sequencer._native import Rows
@@ -20,6 +20,7 @@ from sequencer.backup._exports import BaseFinder, export_problem
 from sequencer.hosting.exports import ExportReader, ExportStores
 from sequencer.object_store import ObjectStore
 from sequencer.service import _export_chain
+from sequencer.service._exporter import Exporter
 from sequencer.state_machine import Kernel, _table_conversion
 from sequencer.state_machine._links import ExportDraft
 from sequencer.state_machine.exports import parent_of, read_export
@@ -39,16 +40,18 @@ class Scene(History):
         self.site.deploy(SHOP, version, image)
         self.trade(3)
 
-    def switch(self, verb):
-        result = self.site.run("service", "canary", verb, SHOP, *["--min-messages", 1] * (verb == "promote"))
+    def switch(self, verb, service=SHOP):
+        result = self.site.run(
+            "service", "canary", verb, service, *["--min-messages", 1] * (verb == "promote")
+        )
         assert result.code == 0, result.text
         self.trade(0.6)
 
-    def records(self):
-        return [one for *_, one in read_records(self.ground.cluster.log.data, 0, service=service_id(SHOP))]
+    def records(self, service):
+        return [one for *_, one in read_records(self.ground.cluster.log.data, 0, service=service_id(service))]
 
-    def last_switch_is_link(self):
-        records = self.records()
+    def last_switch_is_link(self, service=SHOP):
+        records = self.records(service)
         behind = records[max(at for at, one in enumerate(records) if isinstance(one, SwitchRecord)) :]
         return parent_of([one for one in behind if isinstance(one, ExportPart)][-1].data) is not None
 
@@ -105,6 +108,41 @@ def test_a_promotion_and_its_rollback_convert_only_the_rows_that_have_changed(mo
         scene.switch("rollback")
         assert scene.last_switch_is_link()
         assert scene.links(2)
+
+    play(story)
+
+
+def test_functions_convert_only_the_last_rows_in_the_pause_of_either_switch(monkeypatch):
+    migrated, counts = _table_conversion._migrated, []
+    tenths = replace(FIRST, renamed=(AUDIT,)).continuing(AUDIT, 1, FIRST)
+
+    def story(scene):
+        def counting(kept, via, lost):
+            if any(unit.process.host.switches.is_pending for unit in scene.site.of(AUDIT, 2)):
+                counts.append(len(kept.rows))
+            return migrated(kept, via, lost)
+
+        scene.site.deploy(AUDIT, 2, tenths)
+        scene.trade(3)
+        monkeypatch.setattr(_table_conversion, "_migrated", counting)
+        for verb in ("promote", "rollback"):
+            scene.ground.run(2)
+            counts.clear()
+            scene.switch(verb, AUDIT)
+            assert scene.last_switch_is_link(AUDIT)
+            assert counts and max(counts) < 5
+
+    play(story)
+
+
+def test_a_replaced_version_frees_its_state():
+    def story(scene):
+        machines = [one.process.host.kernel.machines[0] for one in scene.site.of(SHOP, 1)]
+        assert all(len(one.rows) for one in machines)
+        scene.start_canary()
+        scene.switch("promote")
+        scene.ground.run(2)
+        assert [vars(one) for one in machines] == [{}, {}]
 
     play(story)
 
@@ -198,15 +236,15 @@ def test_two_replicas_agree_on_a_switch_although_only_one_has_the_chain(monkeypa
         scene.start_canary()
         scene.switch("promote")
         assert scene.last_switch_is_link()
-        parent, is_asked = _export_chain.ExportChain.parent, iter([True])
-        # The first replica to export for the switch has just lost its clone.
-        monkeypatch.setattr(
-            _export_chain.ExportChain,
-            "parent",
-            lambda chain, epoch, time_ns=None: (
-                (None, {}) if time_ns is None and next(is_asked, False) else parent(chain, epoch, time_ns)
-            ),
-        )
+        export, is_first = Exporter.export_for_switch, iter([True])
+
+        def forgetting(exporter, *arguments):
+            # The first replica to export for the switch has just lost its clone.
+            if next(is_first, False):
+                exporter.forget_chain()
+            export(exporter, *arguments)
+
+        monkeypatch.setattr(Exporter, "export_for_switch", forgetting)
         scene.switch("rollback")
         assert not scene.last_switch_is_link()
 

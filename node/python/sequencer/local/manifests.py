@@ -185,7 +185,7 @@ def _machine_fields(
 ) -> dict[str, object]:
     names = input_names(machines)
     for machine in python_machines(machines):
-        for _, older in machine._spec.migrations:
+        for _, older in (*machine._spec.migrations, *(key[:2] for key in machine._spec.row_migrations)):
             if older >= entry.version:
                 raise entry.error(
                     f"{machine.__name__} converts the state of version {older}, so set version to {older + 1} or more."

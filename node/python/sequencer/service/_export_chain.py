@@ -24,15 +24,25 @@ PERIOD_S: Final = 900
 _OPEN_MAX: Final = 4
 
 
+class _Clone(NamedTuple):
+    position: int
+    tables: Tables
+    form: int
+    period: int
+    is_first: bool
+
+
 class _Head(NamedTuple):
     record: Exported
-    tables: Tables
-    period: int
+    clone: _Clone
     since_s: float
 
 
 class ExportChain:
-    """The chain of one replica. Times are in seconds of a monotonic clock."""
+    """The chain of one replica. Times are in seconds of a monotonic clock.
+
+    The *form* of a chain is the lower version for which functions have converted its rows; 0 for none.
+    """
 
     def __init__(self) -> None:
         self._head: _Head | None = None
@@ -40,43 +50,45 @@ class ExportChain:
         """Position of the record of the newest export in the stores."""
         self._missed: Exported | None = None
         """That record, if this replica's tables at its position are unknown."""
-        self._open: dict[int, tuple[int, Tables, int]] = {}
-        """Position, tables and period of the own exports that the log has not answered, by request."""
+        self._open: dict[int, _Clone] = {}
+        """The own exports that the log has not answered, by request."""
 
-    def parent(self, epoch: int, time_ns: int | None = None) -> tuple[Parent | None, Tables]:
-        """Return the export that the next one continues, and its tables; None if it begins a chain.
+    @property
+    def form(self) -> int:
+        """Form of the head."""
+        return 0 if self._head is None else self._head.clone.form
 
-        Args:
-            time_ns: Log time of a rehearsal. A switch continues a chain of any age.
-        """
+    def parent(self, epoch: int, form: int) -> tuple[Parent | None, Tables]:
+        """Return the export that one for a switch continues, and its tables; None if there is none."""
         head = self._head
-        if (
-            head is None
-            or head.record.epoch != epoch
-            or (time_ns is not None and _period_of(time_ns) != head.period)
-        ):
+        if head is None or (head.record.epoch, head.clone.form) != (epoch, form):
             return None, {}
-        return Parent(head.record.request, head.record.hash, head.record.size), head.tables
+        return Parent(head.record.request, head.record.hash, head.record.size), head.clone.tables
 
     def is_missed(self, epoch: int) -> bool:
         """Return whether the newest export in the stores is of this epoch, and has not become the head."""
         return self._missed is not None and self._missed.epoch == epoch
 
-    def begin(self, request: int, position: int, time_ns: int, tables: Tables) -> None:
-        """Note the tables of an export for a rehearsal."""
-        self._open = dict(
-            [*self._open.items(), (request, (position, tables, _period_of(time_ns)))][-_OPEN_MAX:]
-        )
+    def begin(self, place: Exported, form: int, time_ns: int, tables: Tables) -> tuple[Parent | None, Tables]:
+        """Note the tables of a rehearsal at a log time, and return what it continues, as `parent` does."""
+        period = time_ns // (PERIOD_S * 10**9)
+        is_young = self._head is not None and self._head.clone.period == period
+        parent, before = self.parent(place.epoch, form) if is_young else (None, {})
+        clone = _Clone(place.position, tables, form, period, is_first=parent is None)
+        self._open = dict([*self._open.items(), (place.request, clone)][-_OPEN_MAX:])
+        return parent, before
 
     def on_exported(self, logged: Exported, at: int, now_s: float) -> bool:
-        """Take the record of a rehearsal, whichever replica has sent it; return whether it is the head now."""
-        position, tables, period = self._open.pop(logged.request, (-1, {}, 0))
+        """Take the record of any replica's rehearsal; return whether it is the head, and the own one began a chain."""
+        clone = self._open.pop(logged.request, None)
         if logged.place is not ExportPlace.STORE:
             return False
-        is_next, self._head_at = self._head_at < position == logged.position, at
-        self._head = _Head(logged, tables, period, now_s) if is_next else None
-        self._missed = None if is_next else logged
-        return is_next
+        before, self._head_at = self._head_at, at
+        if clone is None or not before < clone.position == logged.position:
+            self._head, self._missed = None, logged
+            return False
+        self._head, self._missed = _Head(logged, clone, now_s), None
+        return clone.is_first
 
     def turn(self, now_s: float) -> None:
         """Drop a head that nobody has used for long."""
@@ -96,7 +108,3 @@ class ExportChain:
 def is_chained(tables: Tables) -> bool:
     """Return whether tables are large enough for a chain."""
     return sum(one.rows.size for one in tables.values()) > CHAINED_BYTES_MIN
-
-
-def _period_of(time_ns: int) -> int:
-    return time_ns // (PERIOD_S * 10**9)

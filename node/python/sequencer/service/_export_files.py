@@ -22,6 +22,8 @@ from sequencer.state_machine.exports import Query, read_export
 
 Amend: TypeAlias = Callable[[bytes], bytes]
 """Completes the export of a state that was computed again after a divergence."""
+Encode: TypeAlias = Callable[[Callable[[], object]], Iterable[Piece]]
+"""Encodes an export, given a function to call now and then."""
 _PIECE_BYTES_MIN: Final = 512 << 10
 
 
@@ -91,9 +93,6 @@ class ExportWriter:
 class ExportInThread:
     """A part of a chain that an executor writes.
 
-    Args:
-        encode: Gets a function to call now and then.
-
     Attributes:
         future: Its record.
     """
@@ -104,7 +103,7 @@ class ExportInThread:
         executor: Executor,
         place: Exported,
         path: Path,
-        encode: Callable[[Callable[[], None]], Iterable[Piece]],
+        encode: Encode,
     ) -> None:
         self.path, self._encode, self._is_cancelled = path, encode, False
         self.future = executor.submit(writer.write, place, path, self._pieces, is_chained=True)

@@ -40,12 +40,14 @@ from sequencer.service._export_chain import ExportChain, is_chained
 from sequencer.service._export_delivery import ExportDelivery, failed
 from sequencer.service._export_files import (
     Amend,
+    Encode,
     ExportInThread,
     ExportWriter,
     checked,
     complete_export,
     reason_of,
 )
+from sequencer.service._lowered_rows import LoweredRows
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshots import ReplicaSnapshots
@@ -97,8 +99,8 @@ class Exporter:
         self._writer = ExportWriter(environment.clock, has_stores=bool(snapshots.stores))
         self._executor = environment.executor("exporting", 1)
         self._chain = ExportChain()
-        self._firsts: set[int] = set()
-        """Requests whose own export begins a chain."""
+        self._lowered = LoweredRows(environment.executor("lowering", 1))
+        self._clock = environment.clock.monotonic
         self._is_link = False
         """Whether the export for the switch is a link."""
         self._cancelled: set[int] = set()
@@ -113,7 +115,7 @@ class Exporter:
     def is_wanted(self) -> bool:
         """Whether a request waits for `begin`, and neither a copy nor a link of a chain is under way."""
         is_chaining = bool(self._threads) or any(one.is_chained for one in self._deliveries.values())
-        return bool(self._wanted) and not self._running and not is_chaining
+        return bool(self._wanted) and not (self._running or is_chaining or self._lowered.is_running)
 
     @property
     def is_busy(self) -> bool:
@@ -162,8 +164,9 @@ class Exporter:
         self, kernel: Kernel | NativeKernel, source: Source, queries: Sequence[Query], amend: Amend | None
     ) -> None:
         """Begin the export for the oldest request, with the answers to these queries."""
-        at = next(iter(self._wanted))
-        self._export_aside(at, self._wanted.pop(at), kernel, source, queries, amend)
+        at, request = next(iter(self._wanted.items()))
+        if self._export_aside(at, request, kernel, source, queries, amend):
+            self._wanted.pop(at, None)
 
     def export_base(self, at: Position, request: ExportWanted, kernel: Kernel | NativeKernel) -> None:
         """Begin the export of a base; the kernel stands in front of the request."""
@@ -188,12 +191,12 @@ class Exporter:
             exported = failed(exported, problem)
         elif switch.method is SwitchMethod.TRANSFER:
             version = LogVersion.read(switch.version).version
-            parent, before = self._chain.parent(kernel.epoch)
+            is_lowered = isinstance(kernel, Kernel) and kernel._row_lowering(version) is not None
+            parent, before = self._chain.parent(kernel.epoch, version if is_lowered else 0)
             self._is_link = parent is not None and bool(self._chained_tables(kernel, version, amend))
             if self._is_link and isinstance(kernel, Kernel):
-                exported = self._writer.write(
-                    exported, path, lambda: kernel._draft_export(version).chained(parent, before, tuple)
-                )
+                draft = partial(kernel._draft_export, version, known=self._lowered.known)
+                exported = self._writer.write(exported, path, lambda: draft().chained(parent, before, tuple))
             else:
                 exported = self._writer.write(
                     exported, path, lambda: complete_export(source(), version, (), amend)
@@ -218,20 +221,22 @@ class Exporter:
     def on_rehearsed(self, export: LoggedExport) -> None:
         """Take an export for a rehearsal from the log, before `finish`."""
         logged, delivery = export.record, self._deliveries.get(export.record.request)
-        is_head = self._chain.on_exported(logged, export.at, self._environment.clock.monotonic())
+        is_first = self._chain.on_exported(logged, export.at, self._clock())
         if delivery is not None and delivery.is_chained:
             if delivery.exported.hash != logged.hash:
                 delivery.discard()
-            elif is_head and logged.request in self._firsts:
+            elif is_first:
                 self.stores.end_chains(logged)
 
     def forget_chain(self) -> None:
         """Export all rows next time, because the replica has another kernel."""
         self._chain.clear()
+        self._lowered.clear()
 
     def rest(self, now_s: float) -> None:
         """Free what an idle exporter does not need."""
         self._chain.turn(now_s)
+        self._lowered.turn(now_s)
 
     def on_void(self, at: Position) -> None:
         """Delete what this replica has stored for a switch that is void: nobody ever reads it."""
@@ -255,7 +260,6 @@ class Exporter:
 
     def _drop(self, request: int) -> None:
         self._wanted.pop(Position(request), None)
-        self._firsts.discard(request)
         if request in self._running:
             self._cancelled.add(request)
         if request in self._threads:
@@ -325,28 +329,27 @@ class Exporter:
         source: Source,
         queries: Sequence[Query],
         amend: Amend | None = None,
-    ) -> None:
+    ) -> bool:
+        """Begin an export; return False if rows must be converted first."""
         place, is_base = self._describe(at, kernel, amend), request.purpose is ExportPurpose.BASE
-        path = next(self._paths)
-
-        tables = {} if is_base else self._chained_tables(kernel, request.version, amend)
-        parent, before = self._chain.parent(kernel.epoch, kernel.time_ns)
-        if tables:
-            self._chain.begin(at, kernel.position, kernel.time_ns, tables)
-            self._firsts |= {at} if parent is None else set()
-        if tables and isinstance(kernel, Kernel) and kernel._drafts_quickly(request.version):
+        path, version = next(self._paths), request.version
+        tables = {} if is_base else self._chained_tables(kernel, version, amend)
+        chained: Callable[[], Encode] | None = None
+        if tables and isinstance(kernel, Kernel):
             try:
-                encode = partial(kernel._draft_export(request.version, queries).chained, parent, before)
+                if (chained := self._link(kernel, place, version, queries, tables)) is None:
+                    return False
+                if kernel._drafts_quickly(version):
+                    self._threads[at] = ExportInThread(self._writer, self._executor, place, path, chained())
+                    return True
             except Exception as error:  # noqa: BLE001  # the state may be one that cannot be saved
                 self._deliver(failed(place, reason_of(error)), path, is_lasting=False)
-            else:
-                self._threads[at] = ExportInThread(self._writer, self._executor, place, path, encode)
-            return
+                return True
 
         def export() -> Iterable[Piece]:
-            if tables and isinstance(kernel, Kernel):
-                return kernel._draft_export(request.version, queries).chained(parent, before, tuple)
-            pieces = complete_export(source(), request.version, queries, amend)
+            if chained is not None:
+                return chained()(tuple)
+            pieces = complete_export(source(), version, queries, amend)
             return [checked(b"".join(pieces), self._snapshots.restore)] if is_base else pieces
 
         def write() -> Exported:
@@ -363,6 +366,29 @@ class Exporter:
             self._deliver(
                 failed(place, "the process of the replica cannot be copied"), path, is_lasting=is_base
             )
+        return True
+
+    def _link(
+        self, kernel: Kernel, place: Exported, version: int, queries: Sequence[Query], tables: Tables
+    ) -> Callable[[], Encode] | None:
+        """Note a rehearsal in the chain, and return a function that drafts it; None if rows must be converted first."""
+        # Nobody continues an export for the active version. It only keeps the tables of standbys current.
+        is_catch_up = version == kernel.acting.version
+        form = self._chain.form if is_catch_up else version
+        if form == 0 or (lower := kernel._row_lowering(form)) is None:
+            form = 0
+        elif (found := self._lowered.take(lower, form, kernel.position, self._clock())) is None:
+            return None
+        else:
+            tables = found
+        parent, before = self._chain.begin(place, form, kernel.time_ns, tables)
+
+        def draft() -> Encode:
+            made = kernel._draft_export(version, queries, known=self._lowered.known)
+            made = made._replace(tables=(), running=tables) if is_catch_up and form else made
+            return partial(made.chained, parent, before)
+
+        return draft
 
     def _chained_tables(self, kernel: Kernel | NativeKernel, version: int, amend: Amend | None) -> Tables:
         """Return clones of the tables if an export for a version belongs to a chain; otherwise none."""

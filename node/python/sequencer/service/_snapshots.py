@@ -35,8 +35,8 @@ from sequencer.hosting.snapshots import (
 )
 from sequencer.hosting.uploads import Uploads
 from sequencer.service._file_chores import FileChores
-from sequencer.service._identity import build_of
 from sequencer.service._held_tables import FREE_AFTER_S
+from sequencer.service._identity import build_of
 from sequencer.service._marker_age import MarkerAge
 from sequencer.service._marker_schedule import MarkerSchedule
 from sequencer.service._marker_uploads import MarkerUploads

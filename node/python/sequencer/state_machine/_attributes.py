@@ -17,6 +17,7 @@ from sequencer.state_machine._instance_check import misfit
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._outline import (
     UNDECLARED,
+    Place,
     compare_outlines,
     describe,
     message_versions,
@@ -223,7 +224,7 @@ def decode_attribute(attribute: Attribute, codec: StateCodec, name: str, like: o
         if not _SCALARS.issuperset(facts.type.split(" | ")):
             why = f"it needs a declared type such as {facts.type or 'the one that the migration assigns'}"
     elif facts is not None:
-        old = facts.outline if table is None or table.own is None else table_outline(table.own, table)
+        old = _outline_of(attribute)
         why, lost = compare_outlines(old, table_outline(own) if own else outline(shape, is_exact=is_exact))
     if not why:
         try:
@@ -248,6 +249,23 @@ def decode_attribute(attribute: Attribute, codec: StateCodec, name: str, like: o
         except (msgspec.MsgspecError, NoFormError, ValueError, TypeError) as error:
             why = str(error)
     raise _misfit_error(why, codec.path(name))
+
+
+def check_rows(attribute: Attribute, codec: StateCodec, name: str) -> list[str]:
+    """Compare the outline of a table with that of a codec's table, and return the filled fields that this one lacks.
+
+    Raises:
+        MisfitError: Decoding would change the meaning of a row.
+    """
+    why, lost = compare_outlines(_outline_of(attribute), table_outline(codec.tables[name]))
+    if why:
+        raise _misfit_error(why, codec.path(name))
+    return lost
+
+
+def _outline_of(attribute: Attribute) -> tuple[Place, ...]:
+    table = attribute.kept.table
+    return attribute.facts.outline if table is None or table.own is None else table_outline(table.own, table)
 
 
 def _misfit_error(why: str, path: str) -> MisfitError:

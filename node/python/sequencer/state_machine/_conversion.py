@@ -33,6 +33,7 @@ from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._outline import built_in_type, compare_versions, describe, message_versions
 from sequencer.state_machine._post_init import REWRITTEN
 from sequencer.state_machine._round_trip import ATOMS
+from sequencer.state_machine._row_migrations import RowMigration
 from sequencer.state_machine._state import StateCodec, declared_types, holder, is_empty
 from sequencer.state_machine._table_types import is_table
 
@@ -166,7 +167,9 @@ def _settled(attribute: LiveAttribute, source: Attribute | None, draft: Draft) -
     return attribute
 
 
-def convert(state: MachineState, codec: StateCodec, migration: Migration | None) -> Converted:
+def convert(
+    state: MachineState, codec: StateCodec, migration: Migration | None, rows: Mapping[str, RowMigration]
+) -> Converted:
     """Create a state machine that continues a state. Live attributes of equal types are moved, not copied.
 
     Raises:
@@ -177,6 +180,9 @@ def convert(state: MachineState, codec: StateCodec, migration: Migration | None)
     dropped = state.attributes.keys() - unchanged.keys() - set(state.derived)
     touched: dict[str, Attribute] = {}
     fields: dict[str, list[str]] = {}
+    unread: dict[str, list[str]] = {}
+    for name in sorted(rows.keys() & unchanged.keys()):
+        unchanged[name], unread[name] = rows[name].raise_rows(unchanged[name], codec)
     deleted, used = set(state.deleted), set[str]()
     seen: dict[str, list[str]] = {}
     if migration is not None:
@@ -216,6 +222,7 @@ def convert(state: MachineState, codec: StateCodec, migration: Migration | None)
             codec.assign(machine, name, found)
     lost = [name for name in dropped - used if not state.attributes[name].facts.is_initial]
     lost += [name + field for name in fields.keys() - used for field in fields[name]]
+    lost += [name + field for name, found in unread.items() for field in found]
     # The method may have taken a dropped field, but it cannot have known that a value was rewritten.
     decoded = (*fields.items(), *seen.items())
     lost += [name + field for name, found in decoded for field in found if field.endswith(REWRITTEN)]
@@ -223,13 +230,20 @@ def convert(state: MachineState, codec: StateCodec, migration: Migration | None)
 
 
 def lower(
-    state: MachineState, codec: StateCodec, down: Migration | None, up: Migration | None, *, has_tables: bool
+    state: MachineState,
+    codec: StateCodec,
+    down: Migration | None,
+    up: Migration | None,
+    *,
+    rows: Mapping[str, Attribute],
+    has_tables: bool,
 ) -> tuple[MachineState, list[str]]:
     """Convert the state of this version for a lower one, as far as this version knows its attributes.
 
     The lower version gets every attribute that `down` leaves untouched, and decodes it or reports its loss.
 
     Args:
+        rows: Tables that have been converted row by row.
         has_tables: Whether the lower version is known to read tables.
 
     Returns:
@@ -249,10 +263,10 @@ def lower(
         }
 
     if (migration := down or up) is None:
-        return state._replace(attributes=passable(state.attributes)), []
+        return state._replace(attributes=passable({**state.attributes, **rows})), []
     old = _codec_for(migration.shape, {} if codec.has_hooks else codec.types)
     bare = _codec_for(migration.shape, {})
-    before = Draft(old, _for_class(old, state.attributes), is_target=True)
+    before = Draft(old, _for_class(old, {**state.attributes, **rows}), is_target=True)
     replaced: dict[str, SavedAttribute] = {}
     if down is not None:
         _run(down, Draft(codec, state.attributes, is_target=False), before)
@@ -273,9 +287,12 @@ def lower(
             if name not in before.assigned and name in state.attributes:
                 # A class without `@message` in `before` says nothing about the version of the values that it has read.
                 replaced[name] = replaced[name].also_holding(state.attributes[name].versions)
-    attributes = {**state.attributes, **replaced}
+    attributes = {**state.attributes, **rows, **replaced}
     passed = {name: it for name, it in attributes.items() if name in replaced or bare.is_declared(name)}
-    equal = _equal_after_return(state, Draft(codec, {}, is_target=True), passed, before, up, replaced.keys())
+    returned = passed | {name: state.attributes[name] for name in rows.keys() - replaced.keys()}
+    equal = _equal_after_return(
+        state, Draft(codec, {}, is_target=True), returned, before, up, replaced.keys()
+    )
     lost = [
         f"{state.name}.{name}"
         for name in replaced.keys() & state.attributes.keys() - equal

@@ -21,7 +21,8 @@ import threading
 import time
 import uuid
 import zoneinfo
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from functools import wraps
 from types import FrameType, ModuleType
 from typing import Any
@@ -139,6 +140,16 @@ def watch(on_harmless: Callable[[], None] | None) -> None:
         on_harmless: Called for each harmless operation that earlier releases refused; None refuses it still.
     """
     _running[threading.get_ident()] = on_harmless
+
+
+@contextmanager
+def watching() -> Iterator[None]:
+    """Refuse nondeterministic operations on this thread during a block."""
+    watch(lambda: None)
+    try:
+        yield
+    finally:
+        unwatch()
 
 
 def is_watched() -> bool:

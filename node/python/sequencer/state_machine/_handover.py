@@ -13,9 +13,9 @@ Invariant: the result equals the state that a snapshot of the new version restor
 snapshot and replicas that ran through the promotion are the same.
 """
 
-from functools import partial
-
+from sequencer.state_machine._attributes import LiveAttribute, decode_attribute, live_attributes
 from sequencer.state_machine._machine import START, StateMachine
+from sequencer.state_machine._row_migrations import row_migrations
 from sequencer.state_machine._running_machines import RunningMachines
 from sequencer.state_machine._state import StateCodec
 from sequencer.state_machine.versions import SEPARATE
@@ -56,14 +56,42 @@ def _convert(
     """Create the state machine of version `new` that continues one of version `old`."""
     up = codec.cls._spec.migrations.get(("from_version", old))
     down = source._spec.migrations.get(("to_version", new))
-    if up is None and down is None:
+    tables = _converted_rows(source, source_codec, codec, old=old, new=new)
+    if up is None and down is None and not tables:
         return codec.convert(source, source_codec, None)
     origin, target = _separate(source_codec), _separate(codec)
     if origin is not source_codec:
         source = origin.convert(source, source_codec, None)
-    migrate = getattr(source, str(down)) if up is None else partial(getattr(target.cls, up), before=source)
+    # The tables that were converted by rows are empty while the other attributes cross.
+    held = {name: vars(source)[name] for name in tables}
+    for name, found in held.items():
+        vars(source)[name] = origin.tables[name].make() if name in origin.tables else type(found)()
+
+    def migrate(made: StateMachine) -> None:
+        vars(source).update(held)
+        for name, attribute in tables.items():
+            target.assign(made, name, decode_attribute(attribute, target, name, vars(made).get(name)).found)
+        if up is not None:
+            getattr(target.cls, up)(made, before=source)
+        elif down is not None:
+            getattr(source, down)(made)
+
     made = target.convert(source, origin, migrate)
     return made if target is codec else codec.convert(made, target, None)
+
+
+def _converted_rows(
+    source: StateMachine, source_codec: StateCodec, codec: StateCodec, *, old: int, new: int
+) -> dict[str, LiveAttribute]:
+    """Return the tables that the higher version converts by rows."""
+    attributes = live_attributes(source_codec, source)
+    if old < new:
+        migrations = row_migrations(codec.cls, old).items()
+        return {
+            name: it.raise_rows(attributes[name], codec)[0] for name, it in migrations if name in attributes
+        }
+    migrations = row_migrations(source_codec.cls, new).items()
+    return {name: it.lower_rows(it.down.source.keep(vars(source)[name]), {})[0] for name, it in migrations}
 
 
 def _separate(codec: StateCodec) -> StateCodec:

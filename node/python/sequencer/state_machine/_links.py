@@ -15,10 +15,12 @@ from typing import NamedTuple, TypeAlias
 from msgspec.structs import asdict, replace
 
 from sequencer._native import Rows
+from sequencer.state_machine import _guard
 from sequencer.state_machine._errors import DamagedSnapshotError
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._outline import Place
 from sequencer.state_machine._pieces import Piece
+from sequencer.state_machine._row_migrations import row_migrations
 from sequencer.state_machine._saved_tables import TableEntry
 from sequencer.state_machine._snapshot import ExactBody, has_tables, load_tables, pack, unpack
 from sequencer.state_machine._table_conversion import merged_outline, read_ahead, table_outline
@@ -36,7 +38,7 @@ class ExportDraft(NamedTuple):
 
     Attributes:
         export: It lacks its state, and the outlines of tables.
-        running: Tables of the exporting version.
+        running: Tables of the exporting version, or what its functions for rows make of them for a lower one.
     """
 
     export: Export
@@ -139,19 +141,24 @@ class LoadedExport(Export, frozen=True, kw_only=True):
         return b"".join(_encode(self.header, self.body, tables, None))
 
     def read_ahead(self, classes: Sequence[type[StateMachine]], before: Tables) -> "LoadedExport":
-        """Return it with its tables converted for these classes, as far as that needs no migration.
+        """Return it with its tables converted for these classes, as far as that goes row by row.
 
         Args:
             before: `running` of an earlier result, which is spent. Only the rows that have changed since are converted.
         """
         targets = {(cls._spec.name, name): it for cls in classes for name, it in tables_of(cls).items()}
-        tables = list(self.tables)
+        version, tables = -1 if self.is_lowered else self.version, list(self.tables)
+        functions = {
+            (cls._spec.name, name): it.up
+            for cls in classes
+            for name, it in row_migrations(cls, version).items()
+        }
         for index, one in enumerate(tables):
             key = self.body.machines[one.machine].name, one.name
             if one.is_running and key in targets:
                 # The rehearsal names a row that does not fit, unless a migration takes care of it.
-                with suppress(Exception):
-                    reading = read_ahead(one.table, targets[key], before.get(key))
+                with suppress(Exception, _guard.LeakError), _guard.watching():
+                    reading = read_ahead(one.table, targets[key], before.get(key), functions.get(key))
                     tables[index] = one._replace(table=one.table._replace(reading=reading))
         return replace(self, tables=tables)
 

@@ -7,7 +7,7 @@ Marks and class attributes are checked when the class is defined. Types that may
 from collections.abc import Callable
 from functools import cache
 from types import FunctionType
-from typing import TYPE_CHECKING, Any, ClassVar, Literal, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Literal, NamedTuple, TypeVar, overload
 
 import msgspec
 
@@ -31,6 +31,7 @@ TimerMethod = TypeVar(
     "TimerMethod", bound=Callable[[Any, Any, Context], None] | Callable[[Any, Context], None]
 )
 Before = TypeVar("Before")
+RowMethod = TypeVar("RowMethod", bound=Callable[[Any, Any], Any])
 Rule = TypeVar("Rule", bound=Callable[[Any], bool | None] | Callable[[Any, Moment], bool | None])
 
 _MARKS = "__sequencer_marks__"
@@ -58,6 +59,8 @@ class MachineSpec(NamedTuple):
     timers: dict[str, str]
     migrations: dict[tuple[str, int], str]
     """By `from_version` or `to_version`, and the other version."""
+    row_migrations: dict[tuple[str, int, str], str]
+    """By the same, and the name of the table."""
     invariants: list[str]
     noticed: set[type[msgspec.Struct]]
     """Messages whose handler wants a notice, and no halt, for an output that cannot be decoded."""
@@ -113,7 +116,7 @@ class StateMachine:
             raise MisuseError(f'on_error must be "halt" or "refuse", not {on_error!r}', path=path)
         if refuses and not is_atomic:
             raise MisuseError('on_error="refuse" must undo the message, so it needs `atomic=True`', path=path)
-        spec = MachineSpec(name or cls.__name__, {}, {}, {}, {}, {}, [], set(), is_atomic, refuses)
+        spec = MachineSpec(name or cls.__name__, {}, {}, {}, {}, {}, {}, [], set(), is_atomic, refuses)
         for attribute, mark in marks_of(cls, path):
             _note(spec, attribute, mark, f"{path}.{attribute}")
         for attribute in spec.invariants:
@@ -175,9 +178,17 @@ def answers(
     return _marker(Mark("answers", query))
 
 
+@overload
 def migrates(
     *, from_version: int | None = None, to_version: int | None = None
-) -> Callable[[Callable[[S, Before], None]], Callable[[S, Before], None]]:
+) -> Callable[[Callable[[S, Before], None]], Callable[[S, Before], None]]: ...
+@overload
+def migrates(
+    *, from_version: int | None = None, to_version: int | None = None, table: str
+) -> Callable[[RowMethod], RowMethod]: ...
+def migrates(
+    *, from_version: int | None = None, to_version: int | None = None, table: str = ""
+) -> Callable[[Any], Any]:
     """Mark the method that converts state between this version and a previous one: `def method(self, before) -> None`.
 
     `self` is the state machine of this version, and `before` has the attributes of the previous version. All attributes
@@ -189,11 +200,13 @@ def migrates(
     Args:
         from_version: Previous version whose state this version continues: the method sets attributes of `self`.
         to_version: Previous version to which a service may return: the method sets attributes of `before`.
+        table: Name of a table whose rows the method converts one by one, before the pause of the switch. It is then a
+            static method `def method(key, row: OldRow) -> NewRow`, and needs one for the other direction.
     """
     if (from_version is None) == (to_version is None):
         raise MisuseError("write either `from_version` or `to_version`", path="@migrates")
     what = ("to_version", to_version) if from_version is None else ("from_version", from_version)
-    return _marker(Mark("migrates", what))
+    return _marker(Mark("migrates", (*what, table) if table else what))
 
 
 def invariant(method: Rule) -> Rule:
@@ -213,7 +226,8 @@ def _marker(mark: Mark) -> Callable[[Any], Any]:
     def decorate(function: Callable[..., Any]) -> Callable[..., Any]:
         path = getattr(function, "__qualname__", repr(function))
         if not isinstance(function, FunctionType):
-            raise MisuseError(f"@{mark.kind} must decorate a plain method", path=path)
+            advice = "; write `@staticmethod` above it" * (mark.kind == "migrates" and len(mark.what) == 3)
+            raise MisuseError(f"@{mark.kind} must decorate a plain method{advice}", path=path)
         marks = (*getattr(function, _MARKS, ()), mark)
         setattr(function, _MARKS, marks)
         return function
@@ -247,21 +261,22 @@ def _note(spec: MachineSpec, attribute: str, mark: Mark, path: str) -> None:
         spec.invariants.append(attribute)
         return
     if mark.kind == "migrates":
-        _enter(spec.migrations, mark.what, attribute, "{}={}".format(*mark.what), path)
+        table = spec.migrations if len(mark.what) == 2 else spec.row_migrations
+        _enter(table, mark.what, attribute, "{}={}".format(*mark.what), path)
         return
     if not isinstance(mark.what, type):
         raise MisuseError(f"@{mark.kind} needs a message class, as in `@{mark.kind}(NewOrder)`", path=path)
     schema_id = schema_of(mark.what, path).schema_id
     tables = {"handles": spec.handlers, "validates": spec.validators, "answers": spec.answers}
-    table = tables[mark.kind]
-    for other, method in table.items():
+    methods = tables[mark.kind]
+    for other, method in methods.items():
         if other is not mark.what and schema_of(other, path).schema_id == schema_id:
             raise MisuseError(
                 f"{mark.what.__qualname__} has the same schema {schema_id} as {other.__qualname__} of `{method}`; mark "
                 "methods only for the current class of a schema, and upcast older versions to it",
                 path=path,
             )
-    _enter(table, mark.what, attribute, mark.what.__qualname__, path)
+    _enter(methods, mark.what, attribute, mark.what.__qualname__, path)
     if mark.wants_notice:
         spec.noticed.add(mark.what)
 

@@ -19,6 +19,7 @@ from sequencer.state_machine._outline import compare_versions, message_versions
 from sequencer.state_machine._random import Random
 from sequencer.state_machine._round_trip import Shape, shape_of
 from sequencer.state_machine._routes import check_machines, make_routes
+from sequencer.state_machine._row_migrations import all_row_migrations
 from sequencer.state_machine._running_context import RunningContext, Shared
 from sequencer.state_machine._snapshot import KeptMachine, SavedMachine, SavedTimer
 from sequencer.state_machine._state import StateCodec
@@ -51,6 +52,8 @@ class RunningMachines:
         """For each state machine, the payload types of its timers, by name."""
         self.codecs = [StateCodec(cls) for cls in self.classes]
         check_atomic(self.codecs)
+        for cls in self.classes:
+            all_row_migrations(cls)
         self.tables_since = 0
         """Lowest earlier version that has had this state with tables; 0 for none. Lower ones may not read any."""
         self.shared = Shared()

@@ -1,16 +1,18 @@
 """The part of a kernel that passes its state to another version, or continues the state of one."""
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from types import MappingProxyType
-from typing import Any, Self
+from typing import Any, Self, cast
 
 import msgspec
 
 from sequencer.state_machine._apply import Applying
 from sequencer.state_machine._attributes import live_attributes
+from sequencer.state_machine._collector import collector_paused
 from sequencer.state_machine._errors import HandoverError
 from sequencer.state_machine._links import ExportDraft, LoadedExport, Outlines, Tables, load_export
 from sequencer.state_machine._machine import StateMachine
+from sequencer.state_machine._row_migrations import Lowered, row_migrations
 from sequencer.state_machine._snapshot import ExactBody, KeptMachine, SavedEpoch, table_entries, with_machines
 from sequencer.state_machine._transfer import (
     continue_state,
@@ -33,6 +35,7 @@ from sequencer.state_machine.exports import (
     sample_queries,
 )
 from sequencer.state_machine.inputs import Divergence
+from sequencer.state_machine.tables import BaseTable
 from sequencer.state_machine.versions import UNKNOWN_VERSION, LogVersion
 from sequencer.types import Position
 
@@ -105,13 +108,35 @@ class Switching(Applying):
         return self._draft_export(for_version).describe(self._outlines)
 
     def _chained_tables(self, for_version: int) -> Tables:
-        """Return clones of the tables, if an export for a version has any, and the state is sound."""
+        """Return clones of the unconverted tables, if an export for a version has any, and the state is sound."""
         running, version = self._machines, self.acting.version
         has_tables = for_version >= version or reads_tables(running.tables_since, for_version)
         return running.tables() if has_tables and self.stopped is None else {}
 
+    def _row_lowering(self, for_version: int) -> Callable[[Lowered], Tables] | None:
+        """Return a function for any thread that converts the present rows for a lower version; None if none changes.
+
+        It takes and updates earlier results, returns all tables of that version's export, and raises `HandoverError`.
+        """
+        version, position, tables = self.acting.version, self.position, self._machines.tables()
+        classes = self._machines.classes if for_version < version else ()
+        found = {
+            (cls._spec.name, name): it
+            for cls in classes
+            for name, it in row_migrations(cls, for_version).items()
+        }
+
+        def lower(known: Lowered) -> Tables:
+            with converting(version, for_version, position, has_guard=self._has_guard):
+                rows = {key: it.lower_rows(tables[key], known)[0].found for key, it in found.items()}
+            return tables | {
+                key: it.down.target.keep(cast(BaseTable, rows[key])) for key, it in found.items()
+            }
+
+        return lower if found else None
+
     def _drafts_quickly(self, for_version: int) -> bool:
-        """Return whether `_draft_export` is over at once, and runs no migration."""
+        """Return whether `_draft_export` is over at once, and runs no migration of a whole state machine."""
         migrations = (version for cls in self._machines.classes for _, version in cls._spec.migrations)
         is_migrated = for_version < self.acting.version and for_version in migrations
         return (
@@ -119,16 +144,25 @@ class Switching(Applying):
         )
 
     def _draft_export(
-        self, for_version: int, queries: Iterable[Query] = (), *, former: Sequence[type[StateMachine]] = ()
+        self,
+        for_version: int,
+        queries: Iterable[Query] = (),
+        *,
+        former: Sequence[type[StateMachine]] = (),
+        known: Lowered | None = None,
     ) -> ExportDraft:
-        """Do all of `export` that needs the kernel."""
+        """Do all of `export` that needs the kernel; `known` is as for `_row_lowering`."""
+        known = {} if known is None else known
         if self.stopped is not None:
             raise self.stopped
         running, version = self._machines, self.acting.version
         state = live_state(running, version, is_encoded=True)
         if for_version < version:
-            with converting(version, for_version, self.position, has_guard=self._has_guard):
-                state = lower_state(state, running, for_version, former)
+            with (
+                converting(version, for_version, self.position, has_guard=self._has_guard),
+                collector_paused(),
+            ):
+                state = lower_state(state, running, for_version, former, known)
         kept, facts = encode_state(state)
         export = Export(
             service=self.service,
@@ -153,7 +187,10 @@ class Switching(Applying):
             queries=sample_queries(self.answer, queries),
         )
         body = self._body(kept, {}, running.routes.messages)
-        return ExportDraft(export, body, table_entries(kept), running.tables())
+        lower = self._row_lowering(for_version)
+        return ExportDraft(
+            export, body, table_entries(kept), running.tables() if lower is None else lower(known)
+        )
 
     @classmethod
     def continue_from(
@@ -188,7 +225,10 @@ class Switching(Applying):
         export.check_target(service=kernel.service, version=version, language="Python")
         loaded = export if isinstance(export, LoadedExport) else load_export(export, {})
         body, state, kernel._outlines = loaded.body, exported_state(loaded), loaded.outlines
-        with converting(export.version, version, export.position, has_guard=kernel._has_guard):
+        with (
+            converting(export.version, version, export.position, has_guard=kernel._has_guard),
+            collector_paused(),
+        ):
             converted, lost = continue_state(state, kernel._machines, version, former)
             digest = converted_digest(kernel._machines, converted)
         place = (body.position, body.time_ns, body.mark, body.epoch_index, body.next_id)
@@ -215,10 +255,10 @@ class Switching(Applying):
         kernel = type(self)(self._classes, skips=self.skips, **self._options)
         kernel.name = self.name
         old, new = self.acting.version, kernel._run_code_of(number, self.position)
-        with converting(old, new, self.position, has_guard=self._has_guard):
+        with converting(old, new, self.position, has_guard=self._has_guard), collector_paused():
             state = live_state(self._machines, old, is_encoded=False)
             if new < old:
-                state = lower_state(state, self._machines, new, kernel._machines.classes)
+                state = lower_state(state, self._machines, new, kernel._machines.classes, {})
             _, lost = continue_state(state, kernel._machines, new, self._machines.classes)
         position, time_ns, mark, index, epochs, _ = self._native.place()
         place = (position, time_ns, mark, index, self._native.next_id())

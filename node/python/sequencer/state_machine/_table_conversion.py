@@ -7,19 +7,21 @@ Invariants:
 
 from collections import deque
 from collections.abc import Callable, Iterator
-from itertools import takewhile
+from itertools import repeat, takewhile
 from typing import Any, Final
 
+import msgspec
 from msgspec import Raw
 from msgspec.msgpack import encode
 
+from sequencer._native import Rows
 from sequencer.state_machine._changes import Change, Kind, find_changes
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._outline import Place, outline
 from sequencer.state_machine._post_init import has_post_init, rewritten
 from sequencer.state_machine._round_trip import Dict, Fields, Shape, shape_of
 from sequencer.state_machine._row_codec import RowCodec
-from sequencer.state_machine._table_types import KeptTable, Reading, TableType
+from sequencer.state_machine._table_types import KeptTable, Reading, RowFunction, TableType
 from sequencer.state_machine.expiring import ExpiringMap
 from sequencer.state_machine.instances import NoFormError
 from sequencer.state_machine.tables import BaseTable
@@ -51,7 +53,7 @@ def read_table(kept: KeptTable, target: TableType, lost: list[str] | None = None
     rows = kept.rows
     if kept.is_expiring != target.is_expiring:
         raise NoFormError("only one of the two tables has times of expiry")
-    if kept.reading is not None and kept.reading.target is target:
+    if kept.reading is not None and kept.reading.target is target and kept.reading.via is None:
         rows = rows if kept.reading.rows is None else kept.reading.rows
         if lost is not None:
             lost += kept.reading.lost
@@ -66,31 +68,77 @@ def read_table(kept: KeptTable, target: TableType, lost: list[str] | None = None
     return table
 
 
-def read_ahead(kept: KeptTable, target: TableType, before: KeptTable | None) -> Reading:
+def read_ahead(
+    kept: KeptTable, target: TableType, before: KeptTable | None, via: RowFunction | None = None
+) -> Reading:
     """Convert a table as `read_table` does, but only the rows that differ from an earlier state with such a result.
 
     Args:
         before: Its converted rows are changed in place.
+        via: Function that each row passes.
 
     Raises:
         As `read_table`.
+        MisuseError: The function fails.
     """
-    if target.reads(kept):
+    if via is None and target.reads(kept):
         return Reading(target, None, [], kept.outline)
-    is_alike = kept.description == target.description
+
+    def convert(rows: Rows, lost: list[str]) -> tuple[KeptTable, Rows | None]:
+        if via is None:
+            return target.keep(read_table(kept._replace(rows=rows), target, lost)), None
+        found = _migrated(kept._replace(rows=rows), via, lost)
+        return found, None if via.back is None else _unrestored(rows, found, via.back)
+
     known = None if before is None or before.description != kept.description else before.reading
     # Rows that were changed in place show no difference.
-    if before is None or known is None or (kept.changes is None and kept.rows is before.rows):
-        lost = list[str]()
-        whole = target.keep(read_table(kept, target, lost))
-        return Reading(target, None if is_alike else whole.rows, lost, table_outline(target, whole))
+    if (
+        before is None
+        or known is None
+        or known.via is not via
+        or (kept.changes is None and kept.rows is before.rows)
+    ):
+        whole, lossy = convert(kept.rows, lost := list[str]())
+        is_alike = via is None and kept.description == target.description
+        return Reading(
+            target, None if is_alike else whole.rows, lost, table_outline(target, whole), via, lossy
+        )
     lost, found = list(known.lost), known.outline
     for changes in (kept.rows.changes_since(before.rows),) if kept.changes is None else kept.changes:
-        part = target.keep(read_table(kept._replace(rows=changes), target, lost))
-        found = table_outline(target, part, known=found)
+        part, lossy = convert(changes, lost)
+        # Only a standby describes its result by this; an export has the outlines of its own rows.
+        found = found if lossy is not None else table_outline(target, part, known=found)
         if known.rows is not None:
             known.rows.apply(part.rows)
-    return Reading(target, known.rows, lost, found)
+        if known.lossy is not None and lossy is not None:
+            known.lossy.apply(changes.with_values(repeat(b""), is_expiring=False))
+            known.lossy.apply(lossy)
+    return known._replace(lost=lost, outline=found)
+
+
+def _migrated(kept: KeptTable, via: RowFunction, lost: list[str]) -> KeptTable:
+    """Return the rows that a function makes of these."""
+
+    def entries() -> Iterator[_Entry]:
+        for key, value, end_ns in _entries(kept, via.source.rows, via.source.shape, lost):
+            try:
+                found = via.function(key, value)
+            except Exception as error:
+                text = f"it has failed for the key {key!r} with {type(error).__name__}: {error}"
+                raise MisuseError(text, path=via.function.__qualname__) from error
+            yield key, found, end_ns
+
+    if kept.is_expiring != via.source.is_expiring:
+        raise NoFormError("only one of the two tables has times of expiry")
+    return via.target.keep(via.target.make(via.target.refill(kept.rows, entries())))
+
+
+def _unrestored(rows: Rows, lowered: KeptTable, back: RowFunction) -> Rows:
+    """Return the rows that differ after the way down and up. If the way up fails, it proves nothing."""
+    try:
+        return rows.changes_since(_migrated(lowered, back, []).rows)
+    except (MisuseError, msgspec.MsgspecError):
+        return rows.copy()
 
 
 def table_from(found: object, target: TableType) -> BaseTable:

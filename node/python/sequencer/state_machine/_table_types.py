@@ -6,7 +6,7 @@ place. So no table can be shared, deleted, or missing from a digest.
 
 import hashlib
 import typing
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property
 from itertools import chain, islice
@@ -29,6 +29,19 @@ _BATCH: Final = 400
 _KEY_KINDS: Final = {int: b"i", str: b"s", bytes: b"b", UUID: b"u"}
 
 
+class RowFunction(NamedTuple):
+    """A function of key and value that converts rows; see `_row_migrations`.
+
+    Attributes:
+        back: If it leads to a lower version, the function that should restore each row.
+    """
+
+    function: Callable[[Any, Any], Any]
+    source: "TableType"
+    target: "TableType"
+    back: "RowFunction | None" = None
+
+
 class Reading(NamedTuple):
     """The rows of a kept table, converted ahead of a switch; see `_table_conversion.read_ahead`."""
 
@@ -37,6 +50,9 @@ class Reading(NamedTuple):
     """None if they keep their bytes."""
     lost: list[str]
     outline: tuple[Place, ...]
+    via: RowFunction | None = None
+    lossy: Rows | None = None
+    """With `via.back`, the rows that it does not restore."""
 
 
 class KeptTable(NamedTuple):
@@ -60,7 +76,8 @@ class KeptTable(NamedTuple):
         """Return it with other objects for its rows, so that links can be applied to these."""
         reading = self.reading
         if reading is not None and reading.rows is not None:
-            reading = reading._replace(rows=reading.rows.copy())
+            lossy = None if reading.lossy is None else reading.lossy.copy()
+            reading = reading._replace(rows=reading.rows.copy(), lossy=lossy)
         return self._replace(rows=self.rows.copy(), reading=reading, changes=())
 
     @property

@@ -11,6 +11,7 @@ Invariant: the result depends only on the state and the classes, so it is the sa
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import NamedTuple, TypeVar
 
 import msgspec
@@ -23,16 +24,16 @@ from sequencer.state_machine._attributes import (
     live_attributes,
     summarize,
 )
-from sequencer.state_machine._collector import collector_paused
 from sequencer.state_machine._conversion import Converted, MachineState, Migration, convert, lower
 from sequencer.state_machine._errors import HandoverError, MisuseError
 from sequencer.state_machine._links import LoadedExport
 from sequencer.state_machine._machine import START, StateMachine
 from sequencer.state_machine._outline import compare_versions, describe, message_versions
 from sequencer.state_machine._round_trip import shape_of
+from sequencer.state_machine._row_migrations import Lowered, row_migrations
 from sequencer.state_machine._running_machines import RunningMachines, timers_name
 from sequencer.state_machine._snapshot import KeptMachine, SavedTimer, kept_machines
-from sequencer.state_machine._state import join_attributes, split_attributes
+from sequencer.state_machine._state import StateCodec, join_attributes, split_attributes
 from sequencer.state_machine.exports import (
     AttributeFacts,
     ExportedAttribute,
@@ -159,24 +160,43 @@ def reads_tables(since: int, version: int) -> bool:
 
 
 def lower_state(
-    state: ServiceState, running: RunningMachines, version: int, former: Sequence[type[StateMachine]]
+    state: ServiceState,
+    running: RunningMachines,
+    version: int,
+    former: Sequence[type[StateMachine]],
+    known: Lowered,
 ) -> ServiceState:
     """Convert the state of running state machines for a lower version; see `lower`.
 
     Args:
         former: State machines of that version, if this process has them; see `_with_former`.
+        known: Tables that have been converted before; it gets the present ones.
     """
     machines, lost, has_tables = [], [], reads_tables(state.tables_since, version)
     for machine, codec in zip(state.machines, running.codecs, strict=True):
         down, up = (Migration.of(codec.cls, which, version) for which in ("to_version", "from_version"))
+        rows: dict[str, LiveAttribute] = {}
+        for name, migration in row_migrations(codec.cls, version).items():
+            rows[name], is_lossy = migration.lower_rows(running.tables()[machine.name, name], known)
+            lost += [f"{machine.name}.{name}"] * is_lossy
 
-        def step(shape: type | None) -> tuple[MachineState, list[str]]:
-            return lower(machine, codec, _shaped(down, shape), _shaped(up, shape), has_tables=has_tables)  # noqa: B023  # called at once
-
+        step = partial(_lower, machine, codec, down, up, rows, has_tables)
         lowered, names = _with_former(step, former if down or up else (), machine.name)
         machines.append(lowered)
         lost.extend(names)
-    return state._replace(machines=machines, lost=sorted(lost))
+    return state._replace(machines=machines, lost=sorted(set(lost)))
+
+
+def _lower(
+    machine: MachineState,
+    codec: StateCodec,
+    down: Migration | None,
+    up: Migration | None,
+    rows: Mapping[str, LiveAttribute],
+    has_tables: bool,
+    shape: type | None,
+) -> tuple[MachineState, list[str]]:
+    return lower(machine, codec, _shaped(down, shape), _shaped(up, shape), rows=rows, has_tables=has_tables)
 
 
 def continue_state(
@@ -197,9 +217,10 @@ def continue_state(
             converted.append(Converted(codec.cls(), {}, []))
             continue
         up = Migration.of(codec.cls, "from_version", state.version)
+        rows = row_migrations(codec.cls, state.version) if state.version < version else {}
         converted.append(
             _with_former(
-                lambda shape: convert(source, codec, _shaped(up, shape)),  # noqa: B023  # called at once
+                lambda shape: convert(source, codec, _shaped(up, shape), rows),  # noqa: B023  # called at once
                 former if up else (),
                 source.name,
             )
@@ -246,8 +267,7 @@ def converting(old: int, new: int, position: Position, *, has_guard: bool) -> It
     if has_guard:
         _guard.watch(lambda: None)
     try:
-        with collector_paused():
-            yield
+        yield
     except MisuseError as error:
         which = f"from_version={old}" if new > old else f"to_version={new}"
         advice = (

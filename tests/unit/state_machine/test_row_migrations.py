@@ -1,0 +1,214 @@
+"""Tables that functions of key and value convert: in both directions, on each way, and in parts."""
+
+import time
+from functools import wraps
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from sequencer.state_machine import (
+    ExpiringMap,
+    ExpiringTable,
+    HandoverError,
+    Kernel,
+    MisuseError,
+    Table,
+    migrates,
+)
+from sequencer.state_machine._links import load_export
+from sequencer.state_machine.exports import Parent, read_export
+from sequencer.state_machine.versions import LogVersion
+from support.machines.tables import (
+    SOMEDAY,
+    Account,
+    books,
+    by_export,
+    by_frame,
+    content,
+    continued,
+    in_process,
+    kernel_with,
+)
+
+
+def copy_of(function):
+    return wraps(function)(lambda *arguments: function(*arguments))
+
+
+def in_cents(kind=Table, calls=None, **members):
+    """Version 2 has accounts in cents. Version 1 has whole euros."""
+
+    def up(key, row: int):
+        (calls or []).append(key)
+        return Account(100 * row, key)
+
+    def down(key, row):
+        (calls or []).append(key)
+        return row.cents // 100
+
+    marked = {
+        "up": ("from_version", members.pop("up", up)),
+        "down": ("to_version", members.pop("down", down)),
+    }
+    functions = {
+        name: staticmethod(migrates(**{way: 1}, table="x")(copy_of(it))) for name, (way, it) in marked.items()
+    }
+    return books(kind[str, Account], **functions, **members)
+
+
+@pytest.mark.parametrize("way", [by_export, in_process, by_frame])
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [(Table, Table), (dict, Table), (ExpiringTable, ExpiringTable), (ExpiringMap, ExpiringTable)],
+)
+def test_functions_convert_each_row_in_both_directions(way, old, new):
+    first = books(old[str, int], old)
+    euros = {"ann": 1, "bob": 2} if new is Table else ExpiringMap.of({"ann": 1, "bob": 2}, until=SOMEDAY)
+    kernel, lost = way(first, euros, in_cents(new))
+    assert (content(kernel.machines[0].x), lost) == (
+        {"ann": Account(100, "ann"), "bob": Account(200, "bob")},
+        [],
+    )
+    back, _, lost = continued(kernel, first, 1)
+    assert (content(back.machines[0].x), lost) == ({"ann": 1, "bob": 2}, [])
+    if new is ExpiringTable:
+        assert back.machines[0].x.get("ann", SimpleNamespace(time_ns=2**62)) is None
+    if way is not by_export:
+        assert (
+            content(kernel.continue_here(LogVersion(1, 2).number, epoch=3).kernel.machines[0].x)["bob"] == 2
+        )
+        kernel.switch(LogVersion(1, 2))
+        assert content(kernel.machines[0].x) == {"ann": 1, "bob": 2}
+
+
+def test_only_the_version_that_they_name_passes_the_functions():
+    second, _ = by_export(books(Table[str, int]), {"ann": 1}, in_cents())
+    for version in (2, 3):
+        assert continued(second, in_cents(), version).kernel.machines[0].x == {"ann": Account(100, "ann")}
+
+
+@pytest.mark.parametrize("way", [by_export, in_process, by_frame])
+def test_a_method_of_the_state_machine_finds_the_rows_of_each_version(way):
+    seen = []
+
+    @migrates(from_version=1)
+    def whole(self, before):
+        seen.append((before.x["ann"], self.x["ann"]))
+
+    kernel, _ = way(books(Table[str, int]), {"ann": 1}, in_cents(whole=whole))
+    assert seen == [(1, Account(100, "ann"))]
+    assert continued(kernel, books(Table[str, int]), 1).kernel.machines[0].x == {"ann": 1}
+
+
+_WRITES = st.lists(
+    st.dictionaries(st.sampled_from("abcde"), st.none() | st.integers(0, 4), max_size=3), max_size=6
+)
+
+
+def _write(table, writes, row_of):
+    """Return the keys whose rows have changed."""
+    before = dict(table)
+    for key, number in writes.items():
+        if number is None:
+            table.pop(key, None)
+        else:
+            table[key] = row_of(key, number)
+    return sorted(key for key, row in table.items() if before.get(key) != row)
+
+
+@given(_WRITES)
+def test_a_standby_converts_only_the_rows_of_each_link_and_gets_the_same_table(steps):
+    calls = ["is not empty"]
+    first, second = kernel_with(books(Table[str, int]), {}), in_cents(calls=calls)
+    parent, before, held = None, {}, {}
+    for writes in steps:
+        changed, draft = _write(first.machines[0].x, writes, lambda _, number: number), first._draft_export(2)
+        del calls[1:]
+        loaded = load_export(read_export(b"".join(draft.chained(parent, before, tuple))), held)
+        loaded = loaded.read_ahead([second], held)
+        found = Kernel.continue_from(loaded, [second], epoch=2, service=1, version=2)
+        assert calls[1:] == changed
+        assert found.digest == continued(first, second, 2).digest
+        parent, before = Parent(1, 1, 1), draft.running
+        held = {name: it.copy() for name, it in loaded.running.items()}
+
+
+@given(_WRITES)
+def test_the_way_down_converts_only_changed_rows_and_names_exactly_the_present_loss(steps):
+    calls, known = ["is not empty"], {}
+    kernel, _ = by_export(books(Table[str, int]), {"a": 0}, in_cents(calls=calls))
+    kernel._draft_export(1, known=known)
+    for writes in steps:
+        changed = _write(table := kernel.machines[0].x, writes, lambda key, number: Account(50 * number, key))
+        del calls[1:]
+        data = b"".join(kernel._draft_export(1, known=known).pieces())
+        assert calls[1:] == changed * 2
+        assert data == kernel.export(1)
+        assert read_export(data).dropped == ("Books.x",) * any(row.cents % 100 for row in table.values())
+
+
+def test_a_filled_field_that_the_annotation_lacks_is_named():
+    narrow = msgspec.defstruct("Narrow", [("cents", int)], frozen=True)
+
+    def up(key, row: narrow):
+        return Account(row.cents)
+
+    assert by_export(books(Table[str, Account]), {"a": Account(1, "Ann")}, in_cents(up=up))[1] == [
+        "Books.x.owner"
+    ]
+
+
+def _divides(key, row: int):
+    return Account(1 // row)
+
+
+def _forgets(key, row: int):
+    Account(row)
+
+
+def _leaks(key, row: int):
+    return Account(time.time_ns())
+
+
+def _expects_text(key, row: str):
+    return Account(int(row))
+
+
+@pytest.mark.parametrize("way", [by_export, in_process])
+@pytest.mark.parametrize(
+    ("up", "said"),
+    [
+        (_divides, "_divides: it has failed for the key 'b' with ZeroDivisionError"),
+        (_forgets, r"Books.x\['a'\]: the value None does not fit"),
+        (_leaks, "used time.time_ns"),
+        (_expects_text, "_expects_text: .*got `int`.*annotate the row with its type in the lower version"),
+    ],
+)
+def test_a_function_that_fails_stops_the_switch(way, up, said):
+    with pytest.raises(HandoverError, match=said):
+        way(books(Table[str, int]), {"a": 1, "b": 0}, in_cents(up=up))
+
+
+@pytest.mark.parametrize(
+    ("members", "said"),
+    [
+        (
+            {"up": staticmethod(migrates(from_version=1, table="x")(lambda key, row: 1))},
+            r"to_version=1, table='x'",
+        ),
+        ({"up": staticmethod(migrates(from_version=1, table="y")(lambda key, row: 1))}, "has no table 'y'"),
+        ({"up": migrates(from_version=1, table="x")(lambda self, row: 1)}, "write `@staticmethod` above"),
+        (
+            {
+                "up": staticmethod(migrates(from_version=1, table="x")(lambda key, row: 1)),
+                "down": staticmethod(migrates(to_version=1, table="x")(lambda key, row: 1)),
+            },
+            "annotate `row` with the type of a row in version 1",
+        ),
+    ],
+)
+def test_functions_that_cannot_work_are_refused_at_the_start(members, said):
+    with pytest.raises(MisuseError, match=said):
+        Kernel([books(Table[str, int], **members)], service=1, version=2)
