@@ -31,6 +31,7 @@ _ROUNDS_MAX = 8
 _REPAIRS_MAX = 150
 _CONSENTS = tuple(one for one in CONSENTS if one != "--may-lose")
 _FIRST = re.compile(r"Deploy (?:service|reader) (\w+) first")
+_CONVERTS_OTHERWISE = "has lost the `@migrates` methods, put them back"
 _MIGRATE = "Convert attributes in a method marked with `@migrates`"
 _KEEP_HANDLER = "would lose waiting messages of type Closed. Keep the handlers"
 _DEFAULT = re.compile(r"`Pay.cents` has another default than (\d+)")
@@ -232,6 +233,10 @@ class Player:
             ways = [way for way in ways if "promote" in way[-1]] or ways
         for words in dice.choice(ways):
             self._follow(name, health["version"], self._own_words(words), attempt, "--no-check-code" in text)
+        if any(_CONVERTS_OTHERWISE in unit.process.error for unit in self.site.of(name, self.active(name))):
+            images = self.site.images[name, self.active(name)]
+            if (mended := replace(images[-1], migration=images[0].migration)) not in images:
+                images.append(mended)
         waiting = [
             n for one in health["warnings"] if one["code"] == "code_waits" for n in one["facts"]["replicas"]
         ]

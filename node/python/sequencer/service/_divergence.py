@@ -78,7 +78,8 @@ def converted_error(converted: Converted, digest: int, *, replica: int) -> Diver
     return DivergenceError(
         f"This replica ({replica}) has converted the state at {converted.start}, where epoch {converted.epoch} begins, "
         f"and its digest is {digest:#018x}, but the log has {converted.digest:#018x}. It has sent nothing. Start it "
-        "with the code that was promoted, or from a snapshot of another replica.",
+        "from a snapshot of another replica, or with code that converts the state as the promoted code did: if a later "
+        "build has lost the `@migrates` methods, put them back.",
         position=Position(converted.start),
         replica=replica,
         expected=digest,
