@@ -15,52 +15,27 @@ from typing import Final
 from sequencer.client import Client
 from sequencer.local import ClusterSettings, Process, RunningCluster, rss_kib, run_cluster
 
-from bench.ledgers import service
 from bench.ledgers.service import Booked, GetFees, Transfer, name_of
+from bench.ledgers.versions import source_of
 from bench.versions.client import NAME, open_accounts, sending
 from bench.versions.deployment import Deployment, Way
 
 _LIMIT_S: Final = 900.0
 _MARGIN_S: Final = 0.25
-_FUNCTIONS: Final = """
-from sequencer.state_machine import migrates
-
-class Before(Struct, frozen=True):
-    owner: str
-    cents: int
-    held: int = 0
-    bookings: int = 0
-
-class Tables(Tables, name="bank"):
-    @staticmethod
-    @migrates(from_version=1, table="accounts")
-    def with_limit(name: str, account: Before) -> Account:
-        return Account(account.owner, account.cents, account.held, account.bookings, len(name))
-
-    @staticmethod
-    @migrates(to_version=1, table="accounts")
-    def without_limit(name: str, account: Account) -> Before:
-        return Before(account.owner, account.cents, account.held, account.bookings)
-"""
 _Figures = dict[str, float]
 
 
 class Ledger(Deployment):
-    """Versions of the ledger. The second one has another limit, and another field in each account."""
+    """Versions of the ledger."""
 
-    def __init__(self, cluster: RunningCluster, machine: str, store: str, *, has_functions: bool) -> None:
+    def __init__(self, cluster: RunningCluster, side: str, store: str) -> None:
         super().__init__(cluster, 2, Way.TRANSFER, is_probed=False)
-        self._machine, self.store, self._has_functions = machine, Path(store).as_uri(), has_functions
+        self._side, self.store = side, Path(store).as_uri()
 
     def write(self, version: int) -> Path:
         """See `Deployment.write`."""
-        source, last = Path(service.__file__).read_text(encoding="utf-8"), "    bookings: int = 0\n"
-        if version > 1:
-            source = source.replace(last, last + "    limit: int = 0\n").replace("= 10**8", "= 10**7")
-        if version > 1 and self._has_functions:
-            source += _FUNCTIONS
         (folder := self.cluster.directory / f"version-{version}").mkdir(exist_ok=True)
-        (folder / "bank.py").write_text(f"{source}\n\nBank = {self._machine}\n", encoding="utf-8")
+        (folder / "bank.py").write_text(source_of(self._side, version), encoding="utf-8")
         return folder
 
 
@@ -80,9 +55,7 @@ def measure(
         run_cluster(home, ClusterSettings()) as cluster,
     ):
         cluster.wait_for_leader()
-        ledger = Ledger(
-            cluster, "Dicts" if side == "dicts" else "Tables", store, has_functions=side == "functions"
-        )
+        ledger = Ledger(cluster, side, store)
         ledger.start(1)
         open_accounts(cluster.description, accounts)
         figures = {"memory_mib": float(rss_kib(ledger.running[1][0].pid) >> 10)}

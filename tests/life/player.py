@@ -33,7 +33,11 @@ class Player:
     """
 
     def __init__(self, ground, make_site=ByHand):
-        self.ground, self.story, first = ground, ground.story, Release(1, Rules())
+        self.ground, self.story, first = (
+            ground,
+            ground.story,
+            Release(1, Rules(has_tables=ground.setting.has_tables)),
+        )
         self.releases, self.canary, self.counts = [first], None, Counter()
         self.log = LogFacts(first, ground.read_frames, self._tell_record)
         self.properties = Properties(self.log, first)

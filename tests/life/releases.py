@@ -8,6 +8,9 @@ import hashlib
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
+from unittest import mock
+
+from sequencer.service import _canary_rounds, _export_chain
 
 DEPOSIT, HOLD, AUDIT, RECEIPT, STATEMENT = 501, 502, 503, 504, 505
 POISON, LUCKY, LARGE = 13, 77, 1000
@@ -35,6 +38,7 @@ class Rules:
         drift: Error in an attribute that no receipt shows.
         blur: Error in the answers to queries.
         leak: Cents that each booking creates, against the invariant.
+        has_tables: Whether a table also keeps the booked cents. With `has_accounts`, its rows have another unit.
     """
 
     fee: int = 0
@@ -51,6 +55,7 @@ class Rules:
     drift: int = 0
     blur: int = 0
     leak: int = 0
+    has_tables: bool = False
 
 
 @dataclass(frozen=True)
@@ -155,6 +160,14 @@ SUBTLE = {
 CHANGES = GOOD | BAD | SUBTLE
 
 
+def chaining_small_tables():
+    """Return patches with which small tables take the way of large ones."""
+    return (
+        mock.patch.object(_export_chain, "CHAINED_BYTES_MIN", 0),
+        mock.patch.object(_canary_rounds, "_CATCH_UP_BYTES", 500),
+    )
+
+
 def next_release(base, change, version, earlier):
     """Return `base` with one change, and with migrations for those of the `earlier` releases that need one."""
     rules = replace(base.rules, **CHANGES[change](base.rules))
@@ -183,9 +196,11 @@ def _source(release):
     lines = [
         _HEAD,
         "    GOLD = 2" * rules.has_gold,
+        _ENTRY * rules.has_tables,
         _DEPOSITS[rules.schema],
         "class Bank(StateMachine):",
         *(f"    {name}: {kind}" for name, kind in attributes.items()),
+        _JOURNAL.format(*_ROWS[has_accounts]) * rules.has_tables,
         "    def __init__(self) -> None:",
         *(f"        self.{name} = {'0' if kind == 'int' else '{}'}" for name, kind in attributes.items()),
         "    def all_balances(self) -> dict[str, int]:",
@@ -197,6 +212,7 @@ def _source(release):
         f"        self.fees += fee + {rules.leak}",
         f"        self.bookings += 1 + {rules.drift}",
         f"        shown = cents + {rules.skew} + {rules.luck} * (cents == {LUCKY})",
+        "        shown += self.note(cents)" * rules.has_tables,
         f"        ctx.emit(Receipt(name, shown, fee, balance, 'm' * 210 + '{rules.memo}'))",
         "    @handles(Deposit)",
         "    def deposit(self, deposit: Deposit, ctx: Context) -> None:",
@@ -244,6 +260,8 @@ def _migrations(release, version, had_accounts):
         f"    @migrates(to_version={version})" * differs,
         f"    def to_{version}(self, before: {before}) -> None:" * differs,
         f"        {down.format('before', 'self')}" * differs,
+        _ROW_FUNCTIONS.format(version, *_ROWS[had_accounts], *_ROWS[not had_accounts])
+        * (differs and release.rules.has_tables),
     ]
 
 
@@ -317,4 +335,34 @@ _TIMER = """\
         name, cents = {2}
         self.held -= cents
         self.book(name, cents, ctx)"""
+_ENTRY = """\
+from sequencer.state_machine import Table
+class Entry(msgspec.Struct, frozen=True):
+    tenths: int"""
+_ROWS = {
+    False: ("int", "lambda cents: cents", "lambda row: row"),
+    True: ("Entry", "lambda cents: Entry(10 * cents)", "lambda row: row.tenths // 10"),
+}
+"""Type of the rows, and the functions that make one of cents and the reverse, by `has_accounts`."""
+_JOURNAL = """\
+    journal: Table[int, {0}]
+    noted: int = 0
+    def note(self, cents: int) -> int:
+        # Each booking writes a row, and folds an older one into the first. The result is 0 if no row was ever wrong.
+        row_of, cents_in = {1}, {2}
+        self.noted += cents
+        self.journal[max(self.journal, default=0) + 1] = row_of(cents)
+        if len(self.journal) > 4:
+            folded = cents_in(self.journal.pop(next(self.journal.range(1))[0]))
+            self.journal[0] = row_of(folded + cents_in(self.journal.get(0, row_of(0))))
+        return sum(map(cents_in, self.journal.values())) - self.noted"""
+_ROW_FUNCTIONS = """\
+    @staticmethod
+    @migrates(from_version={0}, table="journal")
+    def row_from_{0}(key: int, row: {1}) -> {4}:
+        return ({5})(({3})(row))
+    @staticmethod
+    @migrates(to_version={0}, table="journal")
+    def row_to_{0}(key: int, row: {4}) -> {1}:
+        return ({2})(({6})(row))"""
 _UNPACKED = {"Held": "held.name, held.cents", "str": "held.split()[0], int(held.split()[1])"}

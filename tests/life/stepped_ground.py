@@ -14,6 +14,7 @@ from dataclasses import replace
 from unittest import mock
 
 from life import shell
+from life.releases import chaining_small_tables
 from life.story import Violation
 from sequencer import _native
 from sequencer._bodies import rollback_body
@@ -152,6 +153,8 @@ class SteppedGround:
         self.listen_to(logging.getLogger("sequencer"), logging.WARNING)
         self._stack.enter_context(mock.patch("sequencer.cli.service.run.start_logging"))
         self._stack.enter_context(mock.patch("sequencer.admin._service.rollback_body", self._delay_rewind))
+        for patch in chaining_small_tables():
+            self._stack.enter_context(patch)
         if self.setting.has_small_limits:
             self._stack.enter_context(mock.patch.object(exports, "SMALL_BYTES_MAX", 1000))
             self._stack.enter_context(mock.patch.object(_export_delivery, "PART_BYTES_MAX", 512))

@@ -24,6 +24,7 @@ class Setting(NamedTuple):
         is_replayed: Whether the history ends with a replay of all epochs.
         start: `announced` or `history` if the service has had messages before its first replica runs.
         cluster_version: With 5 the service is strict; with 4 it has the rules of release 0.3.0.
+        has_tables: That of the releases. With a store, their exports form chains.
     """
 
     seed: int
@@ -37,6 +38,7 @@ class Setting(NamedTuple):
     is_replayed: bool = False
     start: str = ""
     cluster_version: int = 5
+    has_tables: bool = False
 
 
 class Step(NamedTuple):
@@ -244,6 +246,7 @@ def plan(seed):
         start={4: "announced", 9: "history"}.get(seed % 9 + 1, ""),
         cluster_version=4 if seed % 4 == 0 else 5,
     )
+    setting = setting._replace(has_tables=seed % 4 in (1, 2) if setting.has_store else seed % 10 == 3)
     episodes = dice.sample(EPISODES, 3)
     ambushes = dice.sample(FAULTS, 3) + dice.sample(SURPRISES, 3)
     extras = ambushes + dice.sample(CHORES, 4) + dice.sample(STRAYS, 2)

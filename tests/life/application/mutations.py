@@ -76,13 +76,18 @@ MUTATIONS = {
             "known.rows.apply(target.fill(_entries(part, target.rows, target.shape, None)))",
         ),
     ),
-    "row-is-migrated-twice": _mutation(
-        20,
+    # In a round, the canary itself would notice it.
+    "row-is-migrated-twice-at-the-switch": _mutation(
+        82,
         "attribute",
         (
-            f"{_MACHINE}._table_conversion:read_ahead",
-            "known.rows.apply(part.rows)",
-            "known.rows.apply(part.rows if via is None else _migrated(part, via, []).rows)",
+            f"{_SERVICE}._held_tables:HeldTables._load",
+            "if is_head:",
+            f"from {_MACHINE}._table_conversion import _migrated\n"
+            "    for it in (one.table.reading for one in loaded.tables if not is_round):\n"
+            "        if it and it.via:\n"
+            "            it.rows.apply(_migrated(it.target.keep(it.target.make(it.rows)), it.via, []).rows)\n"
+            "    if is_head:",
         ),
     ),
     "link-is-applied-to-the-wrong-tables": _mutation(

@@ -5,7 +5,6 @@ import re
 import shlex
 from collections import Counter
 from dataclasses import replace
-from unittest import mock
 
 import msgspec
 from life import shell
@@ -17,7 +16,6 @@ from life.player import CONSENTS
 from life.story import Violation, require
 from sequencer import errors
 from sequencer._bodies import read_record
-from sequencer.service import _canary_rounds, _export_chain
 from sequencer.service._code_acceptance import PATIENCE_S
 from sequencer.types import FrameKind, service_id
 
@@ -54,14 +52,6 @@ class Player:
         setting, self.ground, self.story = ground.setting, ground, ground.story
         self.books, self.site = Books(is_lenient=setting.is_lenient), Site(ground)
         self.counts, self._rows = self.books.counts, 0
-        if setting.has_tables:
-            # Small tables then take the way of large ones.
-            for patch in (
-                mock.patch.object(_export_chain, "CHAINED_BYTES_MIN", 0),
-                mock.patch.object(_canary_rounds, "_CATCH_UP_BYTES", 500),
-            ):
-                patch.start()
-                ground.at_exit(patch.stop)
         first = edit(
             Image(is_lenient=setting.is_lenient, has_tables=setting.has_tables),
             setting.first_edit,

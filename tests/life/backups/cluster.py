@@ -2,7 +2,7 @@
 
 import json
 import shutil
-from functools import cached_property
+from functools import cache, cached_property
 from itertools import pairwise
 
 import msgspec
@@ -25,11 +25,16 @@ from support.stepped.cluster import ADDRESS, SMALL_LIMITS
 
 ANSWER_S = 10.0
 """Time within which a service answers, also from an empty disk."""
-RELEASES = [Release(1, Rules())]
-for _change in ("shape", "fee", "points", "shape"):
-    RELEASES.append(next_release(RELEASES[-1], _change, len(RELEASES) + 1, RELEASES))
 STAMPS = service_id(stamps.NAME)
 _TOLD = (FrameKind.RETENTION, FrameKind.TRIM_FLOOR, FrameKind.CLUSTER_VERSION, FrameKind.SNAPSHOT_MARKER)
+
+
+@cache
+def _releases(has_tables):
+    found = [Release(1, Rules(has_tables=has_tables))]
+    for change in ("shape", "fee", "points", "shape"):
+        found.append(next_release(found[-1], change, len(found) + 1, found))
+    return found
 
 
 def make_config(cluster, data, directory="/stepped"):
@@ -127,9 +132,9 @@ class Cluster:
     def _follow(self, log):
         self.logs.append(log)
         self._taken, self._term, self._checked = 0, None, log.inherited
-        self.facts = LogFacts(RELEASES[0], self._take_frames, lambda *_: None)
-        self.facts.started = [(0, one) for one in RELEASES]
-        self._properties = Properties(self.facts, RELEASES[0])
+        self.facts = LogFacts(self.releases[0], self._take_frames, lambda *_: None)
+        self.facts.started = [(0, one) for one in self.releases]
+        self._properties = Properties(self.facts, self.releases[0])
 
     def read(self):
         """Read the frames that were committed since the last call."""
@@ -161,7 +166,7 @@ class Cluster:
 
     def check(self):
         """Compare the outputs of both services with the oracle, and check that a closed cluster does nothing."""
-        self._properties.wishes.update(one.version for one in RELEASES)
+        self._properties.wishes.update(one.version for one in self.releases)
         self._properties.check()
         deposits, stamped = self.stamps()
         numbers = [(cause, fields["number"]) for cause, fields in stamped]
@@ -230,6 +235,11 @@ class Cluster:
     # Processes.
 
     @property
+    def releases(self):
+        """The releases of the bank, by their versions from 1 on."""
+        return _releases(self._ground.setting.has_tables)
+
+    @property
     def store_flags(self):
         """Options that name its stores."""
         return [word for url in self.stores for word in ("--store", url)]
@@ -238,7 +248,7 @@ class Cluster:
         """Start a version of the bank, or with 0 the second service. A running replica is stopped first."""
         if version in self.replicas:
             self._ground.stop(self.replicas[version])
-        release = RELEASES[version - 1] if version else None
+        release = self.releases[version - 1] if version else None
         words = ["run", "stamps:Stamps", "--name", stamps.NAME]
         if release is not None:
             words = ["canary", "start"] if version > 1 else ["run"]

@@ -14,6 +14,7 @@ from unittest import mock
 from life import shell
 from life.backups import stamps
 from life.backups.system import System
+from life.releases import chaining_small_tables
 from life.stepped_ground import machines_of
 from life.story import Violation, require
 from sequencer import _stop_requests
@@ -45,6 +46,7 @@ class Ground:
         logger.setLevel(logging.WARNING)
         for patch in (
             mock.patch.dict(vars(SYSTEM), vars(system.environment)),
+            *chaining_small_tables(),
             mock.patch.dict(os.environ),
             mock.patch("os.urandom", system.dice.randbytes),
             mock.patch.multiple(logger, handlers=[self.story], propagate=False),

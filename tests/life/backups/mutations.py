@@ -27,6 +27,9 @@ MUTATIONS = {
         (_STATE_AT, "state.position < limit:", "state.position < limit and point.position is not None:"),
         (_STATE_AT, "if state.position == 0:", "if False:"),
     ),
+    "lost-link-is-not-missed": _mutation(
+        -35, (f"{_BACKUP}._exports:export_problem", "if parent is None:", "if True:")
+    ),
     "time-before-the-log-restores-nothing": _mutation(
         -2, (_STATE_AT, "if state.position == 0:", "if False:")
     ),

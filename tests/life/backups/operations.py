@@ -4,7 +4,6 @@ import contextlib
 import re
 
 from life.backups import stamps
-from life.backups.cluster import RELEASES
 from life.backups.family import parts_among
 from life.backups.ground import MERGED_BYTES, OPEN_PARTS
 from life.backups.player import DAY_S, MARGIN_S, GameOver
@@ -18,7 +17,14 @@ from sequencer.object_store import ObjectStore, new_key
 from support.stepped.cluster import SMALL_LIMITS
 
 _SNAPSHOT = re.compile(r"clusters/([^/]+)/services/(\d+)/snapshots/(\d+)")
-_OBJECTS = {"part": ".frames", "state": ".state", "snapshot": ".data", "manifest": ".json"}
+_OBJECTS = {
+    "part": ".frames",
+    "state": ".state",
+    "snapshot": ".data",
+    "manifest": ".json",
+    "link": ".data",
+    "snapshots": "",
+}
 
 
 class Operations(Restores):
@@ -119,7 +125,7 @@ class Operations(Restores):
         """Promote the next release of the bank, and stop the one before. Histories of versions judge a refusal."""
         main = self.main
         version = main.facts.books().release.version + 1
-        if version > len(RELEASES) or main.facts.pending is not None:
+        if version > len(main.releases) or main.facts.pending is not None:
             return
         main.start_replica(version, self.keys)
         for _ in range(3):
@@ -368,7 +374,7 @@ class Operations(Restores):
         self._harm(what, dice, removes=False)
 
     def expire(self, what, dice):
-        """Remove one object of a kind, or the `oldest` parts of the log."""
+        """Remove one object of a kind, all `snapshots`, or the `oldest` parts of the log."""
         self._harm(what, dice, removes=True)
 
     def tidy(self, *_):
@@ -404,7 +410,10 @@ class Operations(Restores):
         store, suffix = self.stores[dice.choice(self.main.stores)], _OBJECTS.get(what, ".frames")
         names = [one for one in sorted(store.objects) if one.endswith(suffix)]
         names = [one for one in names if what != "manifest" or "/snapshots/" in one]
-        if what == "oldest":
+        names = [one for one in names if what != "link" or "/links/" in one]
+        if what == "snapshots":
+            names = [one for one in names if "/snapshots/" in one]
+        elif what == "oldest":
             names = sorted(names, key=lambda one: parts_among([one])[0].first)[: dice.randint(1, 3)]
         elif what == "middle":
             names = names[len(names) // 2 :][:1]

@@ -15,6 +15,7 @@ class Setting(NamedTuple):
         is_locked: Whether the stores refuse each deletion.
         delay_s: The archiver's `--delay`.
         window_days: The archiver's `--recovery-window`; 0 for none.
+        has_tables: That of the releases, whose exports then form chains.
     """
 
     seed: int
@@ -25,6 +26,7 @@ class Setting(NamedTuple):
     is_encrypted: bool = False
     delay_s: float = 0.1
     window_days: int = 0
+    has_tables: bool = False
 
 
 PROBES = ("probe:status", "probe:verify", "probe:archiver", "ready")
@@ -182,6 +184,17 @@ def _lost_replica(dice):
     ]
 
 
+def _chain(dice):
+    harm = dice.choice(([], [], ["expire:link"], ["damage:link"]))
+    return [
+        "promote",
+        "wait",
+        *dice.choice(([], ["expire:snapshots"])),
+        *harm,
+        dice.choice((*PROBES, "lose_disk")),
+    ]
+
+
 def _long_shot(dice):
     """Return steps that some faults need, and that the other episodes hardly ever combine."""
     return dice.choice(
@@ -248,6 +261,10 @@ KNOWN = {
     -32: ("backup, wait, replace:latest, wait, damage_note:replacement", {}),
     -33: ("backup, wait, ready, delete", {"delay_s": 0.5}),
     -34: ("backup, traffic, wait, damage:oldest, ready", {}),
+    -35: (
+        "backup, traffic, promote, wait, expire:snapshots, expire:link, probe:verify, probe:status",
+        {"has_tables": True},
+    ),
     -100: ("backup, traffic, wait, lose_tail", {}),
 }
 """Steps and setting of the negative seeds: a short history for each fault that backups once had."""
@@ -268,6 +285,7 @@ def plan(seed):
         is_encrypted=dice.random() < 0.3,
         delay_s=dice.choice((0.1, 0.1, 0.5)),
         window_days=dice.choice((0, 0, 3, 30)),
+        has_tables=seed % 3 == 0,
     )
     extras, extra_share = dice.sample(FAULTS, 2) + dice.sample(CHORES, 4), dice.choice((0.05, 0.15, 0.3))
     late = (
@@ -280,4 +298,6 @@ def plan(seed):
             while dice.random() < extra_share:
                 words.append(dice.choice(extras))
             words.append(word)
+    if setting.has_tables:
+        words += _chain(random.Random(f"chain {seed}"))  # noqa: S311
     return setting, [parse(word, dice.getrandbits(32)) for word in words]
