@@ -97,6 +97,9 @@ def test_a_lost_export_is_a_refusal_whose_advice_works(tmp_path, fault):
         till.archive(end)
         assert stored(till).state_at(LogPoint()).position == till.cluster.log.end
         assert "for a restore to an earlier point" in stores.verify().logs[0].error
+        if fault == "missing":
+            before, behind = stored(till).window().ranges
+            assert before.end == converted_at < end < behind.start
 
 
 def test_a_drill_begins_at_the_base_or_audits_all_epochs(tmp_path):

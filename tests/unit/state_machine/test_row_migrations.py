@@ -102,6 +102,37 @@ def test_a_method_of_the_state_machine_finds_the_rows_of_each_version(way):
     assert continued(kernel, books(Table[str, int]), 1).kernel.machines[0].x == {"ann": 1}
 
 
+@pytest.mark.parametrize(("factor", "lost"), [(None, []), (1, []), (100, ["Books.x"])])
+def test_a_table_that_a_method_touches_on_the_way_down_must_come_back_through_its_function(factor, lost):
+    class Before:
+        x: Table[str, int]
+
+    @migrates(to_version=1)
+    def whole(self, before: Before):
+        if len(before.x) and factor:
+            before.x = Table({key: factor * it.cents // 100 for key, it in self.x.items()})
+
+    first = books(Table[str, int])
+    assert continued(by_export(first, {"ann": 5}, in_cents(whole=whole))[0], first, 1).lost == lost
+
+
+def test_rows_that_a_method_passes_down_in_the_new_unit_are_a_loss():
+    @migrates(to_version=1)
+    def whole(self, before):
+        before.x = self.x
+
+    up = staticmethod(migrates(from_version=1, table="x")(copy_of(_times_100)))
+    down = staticmethod(migrates(to_version=1, table="x")(lambda key, row: row // 100))
+    kernel, _ = by_export(
+        first := books(Table[str, int]), {"ann": 5}, books(Table[str, int], up=up, down=down, whole=whole)
+    )
+    assert continued(kernel, first, 1).lost == ["Books.x"]
+
+
+def _times_100(key, row: int):
+    return 100 * row
+
+
 _WRITES = st.lists(
     st.dictionaries(st.sampled_from("abcde"), st.none() | st.integers(0, 4), max_size=3), max_size=6
 )

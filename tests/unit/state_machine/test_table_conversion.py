@@ -14,16 +14,18 @@ from sequencer.state_machine import (
     ExpiringMap,
     ExpiringTable,
     HandoverError,
+    Kernel,
     Table,
     message,
     migrates,
 )
+from sequencer.state_machine._links import load_export
 from sequencer.state_machine._outline import outline
 from sequencer.state_machine._round_trip import shape_of
 from sequencer.state_machine._snapshot import has_tables
 from sequencer.state_machine._table_conversion import table_outline, twin_of
 from sequencer.state_machine._table_types import TableType
-from sequencer.state_machine.exports import compare_way_back, read_export
+from sequencer.state_machine.exports import Parent, compare_way_back, read_export
 from support.machines.tables import (
     SOMEDAY,
     Account,
@@ -318,3 +320,16 @@ def test_a_new_default_that_does_not_fit_its_field_stops_the_switch():
     odd = msgspec.defstruct("Odd", [("held", int, None)], bases=(Account,), frozen=True)
     with pytest.raises(HandoverError, match="does not fit the declared type of its rows"):
         by_export(books(Table[str, Account]), ROWS, books(Table[str, odd]))
+
+
+def test_a_field_that_was_cleared_is_no_loss_behind_a_link_that_has_read_all_rows():
+    first, narrow = kernel_with(books(Table[str, Held]), {"a": Held(1, held=1)}), books(Table[str, Account])
+    parent, before, held, losses = None, {}, {}, []
+    for outlines_all in (False, False, True, False):
+        draft = first._draft_export(2)
+        data = b"".join(draft.chained(parent, before, tuple, outlines_all=outlines_all))
+        loaded = load_export(read_export(data), held)
+        losses.append(Kernel.continue_from(loaded, [narrow], epoch=2, service=1, version=2).lost)
+        parent, before, held = Parent(1, 1, 1), draft.running, loaded.running
+        first.machines[0].x["a"] = Held(1)
+    assert losses == [["Books.x.held"], ["Books.x.held"], [], []]

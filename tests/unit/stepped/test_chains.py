@@ -16,6 +16,7 @@ from life.application.site import Site, module_of
 from life.application.steps import Setting, Step
 from sequencer._native import Rows
 from sequencer._switch_records import ExportPart, SwitchRecord, read_records
+from sequencer.backup import _exports
 from sequencer.backup._exports import BaseFinder, export_problem
 from sequencer.hosting.exports import ExportReader, ExportStores
 from sequencer.object_store import ObjectStore
@@ -199,6 +200,8 @@ def test_a_chain_is_restorable_only_with_every_link(place):
         data = link.read_bytes()
         link.write_bytes(data[:-1] + bytes([data[-1] ^ 1]))
         assert "is damaged in" in scene.base_problem(reads=True)
+        _exports._PARENTS.clear()
+        assert "is damaged in" in scene.base_problem(reads=False)
         link.unlink()
         assert "is missing in" in scene.base_problem(reads=False)
         assert link.name in scene.base_problem(reads=True)
@@ -255,10 +258,10 @@ def test_two_replicas_agree_on_a_switch_although_only_one_has_the_chain(monkeypa
 def test_a_link_that_misses_a_removal_stops_the_switch(monkeypatch):
     chained = ExportDraft.chained
 
-    def forgetful(draft, parent, before, pause):
+    def forgetful(draft, parent, before, pause, **options):
         # Compared with empty tables, each row is new, and none is removed.
         return chained(
-            draft, parent, {name: one._replace(rows=Rows()) for name, one in before.items()}, pause
+            draft, parent, {name: one._replace(rows=Rows()) for name, one in before.items()}, pause, **options
         )
 
     def story(scene):

@@ -143,7 +143,7 @@ def export_problem(stores: Sequence[ObjectStore], cluster: str, export: BaseExpo
 
     Args:
         cluster: The folders of its ancestors count as well.
-        reads: Also compare the hashes. Otherwise it is enough that a store lists the objects.
+        reads: Also compare the hashes. Otherwise only the first part of each object is read, once.
 
     Raises:
         ConfigError: A key is missing.
@@ -157,7 +157,7 @@ def export_problem(stores: Sequence[ObjectStore], cluster: str, export: BaseExpo
         problem, parent = search.find(record, folder)
         if problem:
             places = ", ".join(str(store.location) for store in stores)
-            file = export_name("CLUSTER", export.service, record, folder)
+            file = export_name(cluster, export.service, record, folder)
             state = f"The state with which epoch {export.epoch} goes on at {record.position}"
             return f"{state} {problem} {places} ({file})."
         if parent is None:
@@ -199,7 +199,7 @@ class _Search:
                 return _PARENTS[name]
         parts = store.download(name, record.size)
         first = next(parts, b"")
-        if self._reads and hash_of(chain([first], parts)) != record.hash:
+        if (self._reads or len(first) == record.size) and hash_of(chain([first], parts)) != record.hash:
             raise StorageError(f"{name} has another hash")
         if len(_PARENTS) >= _PARENTS_MAX:
             _PARENTS.clear()

@@ -151,12 +151,14 @@ class WindowFinder:
         end = Position(whole.end)
         state = newest_state(self._stores, self._cluster, LogPoint(position=end))
         readers.find_lost(state, run.first)
+        if state.position >= run.first:
+            # Damage in that log is the business of the caller, who restores the newest point.
+            with suppress(*(() if readers.lost else (CorruptionError, StorageError))):
+                state = follow_log(state, [run.archive], end, None).state
+                readers.find_lost(state, run.first)
         if not readers.lost:
             yield whole
             return
-        if state.position >= run.first:
-            state = follow_log(state, [run.archive], end, None).state
-            readers.find_lost(state, run.first)
         ranges = [(whole.start, whole.end)]
         for (service, base), lost in readers.lost.items():
             # A later snapshot replaces the export, and so does a later base, at the latest at the end.

@@ -276,7 +276,9 @@ def _gather(parts: Iterable[bytes], exported: Exported, where: str) -> bytes | m
 def _verify(size: int, found: int, exported: Exported, where: str) -> None:
     if (size, found) != (exported.size, exported.hash):
         raise CorruptionError(
-            f"The state that was exported at {exported.position} is incomplete or damaged in {where}.",
+            f"The state that was exported at {exported.position} is incomplete or damaged in {where} "
+            f"({exported.request:020d}-{exported.hash:016x}.data). If a replica still has the state, run `sequencer "
+            "service snapshot`; otherwise try `sequencer backup verify --repair`.",
             position=Position(exported.position),
         )
 

@@ -11,6 +11,7 @@ Invariants:
    used stays for ever, because its epoch gets no further export.
 """
 
+import math
 from typing import Final, NamedTuple
 
 from sequencer._switch_records import Exported, ExportPlace
@@ -21,6 +22,8 @@ CHAINED_BYTES_MIN: Final = 1 << 20
 """Smaller tables cross whole, and in the log."""
 PERIOD_S: Final = 900
 """Longest life of a chain, and of an unused head. Its clone holds the old form of each page that was written since."""
+_OUTLINED_BYTES_PER_S: Final = 4 << 20
+"""Average rate at which rounds read all rows; less than a hundredth of a core."""
 _OPEN_MAX: Final = 4
 
 
@@ -50,6 +53,7 @@ class ExportChain:
         """Position of the record of the newest export in the stores."""
         self._missed: Exported | None = None
         """That record, if this replica's tables at its position are unknown."""
+        self._outlined_s = -math.inf
         self._open: dict[int, _Clone] = {}
         """The own exports that the log has not answered, by request."""
 
@@ -77,6 +81,14 @@ class ExportChain:
         clone = _Clone(place.position, tables, form, period, is_first=parent is None)
         self._open = dict([*self._open.items(), (place.request, clone)][-_OPEN_MAX:])
         return parent, before
+
+    def outlines_all(self, tables: Tables, now_s: float, *, is_first: bool) -> bool:
+        """Return whether a link for a round should read all rows, so that a cleared field is no loss any more."""
+        is_due = (
+            now_s - self._outlined_s >= sum(one.rows.size for one in tables.values()) / _OUTLINED_BYTES_PER_S
+        )
+        self._outlined_s = now_s if is_due or is_first else self._outlined_s
+        return is_due
 
     def on_exported(self, logged: Exported, at: int, now_s: float) -> bool:
         """Take the record of any replica's rehearsal; return whether it is the head, and the own one began a chain."""

@@ -382,11 +382,14 @@ class Exporter:
         else:
             tables = found
         parent, before = self._chain.begin(place, form, kernel.time_ns, tables)
+        outlines_all = not is_catch_up and self._chain.outlines_all(
+            tables, self._clock(), is_first=parent is None
+        )
 
         def draft() -> Encode:
             made = kernel._draft_export(version, queries, known=self._lowered.known)
             made = made._replace(tables=(), running=tables) if is_catch_up and form else made
-            return partial(made.chained, parent, before)
+            return partial(made.chained, parent, before, outlines_all=outlines_all)
 
         return draft
 

@@ -235,7 +235,7 @@ def lower(
     down: Migration | None,
     up: Migration | None,
     *,
-    rows: Mapping[str, Attribute],
+    rows: Mapping[str, tuple[RowMigration, Attribute]],
     has_tables: bool,
 ) -> tuple[MachineState, list[str]]:
     """Convert the state of this version for a lower one, as far as this version knows its attributes.
@@ -243,7 +243,7 @@ def lower(
     The lower version gets every attribute that `down` leaves untouched, and decodes it or reports its loss.
 
     Args:
-        rows: Tables that have been converted row by row.
+        rows: Tables that have been converted row by row, each with its migration.
         has_tables: Whether the lower version is known to read tables.
 
     Returns:
@@ -262,11 +262,12 @@ def lower(
             for name, it in attributes.items()
         }
 
+    converted = {**state.attributes, **{name: table for name, (_, table) in rows.items()}}
     if (migration := down or up) is None:
-        return state._replace(attributes=passable({**state.attributes, **rows})), []
+        return state._replace(attributes=passable(converted)), []
     old = _codec_for(migration.shape, {} if codec.has_hooks else codec.types)
     bare = _codec_for(migration.shape, {})
-    before = Draft(old, _for_class(old, {**state.attributes, **rows}), is_target=True)
+    before = Draft(old, _for_class(old, converted), is_target=True)
     replaced: dict[str, SavedAttribute] = {}
     if down is not None:
         _run(down, Draft(codec, state.attributes, is_target=False), before)
@@ -287,9 +288,15 @@ def lower(
             if name not in before.assigned and name in state.attributes:
                 # A class without `@message` in `before` says nothing about the version of the values that it has read.
                 replaced[name] = replaced[name].also_holding(state.attributes[name].versions)
-    attributes = {**state.attributes, **rows, **replaced}
+    attributes = {**converted, **replaced}
     passed = {name: it for name, it in attributes.items() if name in replaced or bare.is_declared(name)}
-    returned = passed | {name: state.attributes[name] for name in rows.keys() - replaced.keys()}
+    returned = {name: it for name, it in passed.items() if name not in rows}
+    for name, (by_rows, _) in rows.items():
+        with suppress(MisuseError, LeakError):
+            is_replaced = name in replaced
+            returned[name] = (
+                by_rows.raise_rows(replaced[name], codec)[0] if is_replaced else state.attributes[name]
+            )
     equal = _equal_after_return(
         state, Draft(codec, {}, is_target=True), returned, before, up, replaced.keys()
     )

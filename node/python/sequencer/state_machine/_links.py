@@ -55,12 +55,20 @@ class ExportDraft(NamedTuple):
         """Encode a complete export; the first piece is all that `read_export` needs."""
         return _encode(self.export, self.body, [_outlined(one, {}, tuple) for one in self.tables], None)
 
-    def chained(self, parent: Parent | None, before: Tables, pause: Callable[[], object]) -> Iterator[Piece]:
+    def chained(
+        self,
+        parent: Parent | None,
+        before: Tables,
+        pause: Callable[[], object],
+        *,
+        outlines_all: bool = False,
+    ) -> Iterator[Piece]:
         """Encode a link, or without a parent the first export of a chain.
 
         Args:
             before: Tables of the running version in the parent.
             pause: Called now and then, to let other threads run or to end the work by an exception.
+            outlines_all: Whether a link reads all rows for its outlines. Otherwise a place that was filled stays so.
         """
         names, attributes = [one.name for one in self.body.machines], {one[:2]: one for one in self.tables}
         tables = []
@@ -71,11 +79,16 @@ class ExportDraft(NamedTuple):
             else:
                 entry = entry._replace(is_attribute=False)
             if parent is not None:
-                changes = table.rows.changes_since(before[machine, name].rows)
-                entry = entry._replace(table=table._replace(rows=changes), whole=table.summary)
-            tables.append(entry)
-        tables += [one._replace(is_running=False) for one in attributes.values()]
-        return _encode(self.export, self.body, [_outlined(one, {}, pause) for one in tables], parent)
+                changes = table._replace(rows=table.rows.changes_since(before[machine, name].rows))
+                entry = entry._replace(whole=table.summary, is_outlined=outlines_all)
+                found = _outlined(
+                    entry if outlines_all else entry._replace(table=changes), {}, pause
+                ).table.outline
+                tables.append(entry._replace(table=changes._replace(outline=found)))
+            else:
+                tables.append(_outlined(entry, {}, pause))
+        tables += [_outlined(one._replace(is_running=False), {}, pause) for one in attributes.values()]
+        return _encode(self.export, self.body, tables, parent)
 
 
 def _is_same(one: KeptTable, other: KeptTable) -> bool:
@@ -184,7 +197,7 @@ def load_export(export: Export, before: Tables) -> LoadedExport:
         if one.whole:
             key = body.machines[one.machine].name, one.name
             known = before.get(key, one.table._replace(rows=Rows()))
-            outline = merged_outline(known.outline, one.table.outline)
+            outline = merged_outline(() if one.is_outlined else known.outline, one.table.outline)
             known.rows.apply(one.table.rows)
             changes = None if known.changes is None else (*known.changes, one.table.rows)
             table = one.table._replace(rows=known.rows, outline=outline, changes=changes)
@@ -194,6 +207,6 @@ def load_export(export: Export, before: Tables) -> LoadedExport:
                     "had there: restart the replicas of the active version, which then export all rows",
                     position=export.position,
                 )
-            tables[index] = one._replace(table=table, whole=b"")
+            tables[index] = one._replace(table=table, whole=b"", is_outlined=False)
     header = replace(_with_outlines(export, body, tables), state=memoryview(b""))
     return LoadedExport(**asdict(header), body=body, tables=tables)

@@ -25,6 +25,7 @@ class TableEntry(NamedTuple):
         is_running: Whether the exporting version has it so, in which case the next link may refer to it.
         is_attribute: Whether it belongs to the state. A conversion for a lower version may have replaced it.
         whole: If the rows are only the changes since the link before, `KeptTable.summary` of all rows.
+        is_outlined: Whether the outline of such changes is that of all rows.
     """
 
     machine: int
@@ -33,6 +34,7 @@ class TableEntry(NamedTuple):
     is_running: bool = True
     is_attribute: bool = True
     whole: bytes = b""
+    is_outlined: bool = False
 
 
 class SavedTable(msgspec.Struct, frozen=True, array_like=True):
@@ -43,6 +45,7 @@ class SavedTable(msgspec.Struct, frozen=True, array_like=True):
     is_running: bool
     is_attribute: bool
     whole: bytes
+    is_outlined: bool
     description: str
     signature: int
     outline: tuple[Place, ...]
@@ -63,6 +66,7 @@ class SavedTable(msgspec.Struct, frozen=True, array_like=True):
             is_running=entry.is_running,
             is_attribute=entry.is_attribute,
             whole=entry.whole,
+            is_outlined=entry.is_outlined,
             description=table.description,
             signature=table.signature,
             outline=table.outline,
@@ -83,7 +87,9 @@ class SavedTable(msgspec.Struct, frozen=True, array_like=True):
         """
         rows = Rows.load(_pieces_in(self.rows, behind), self.count, self.digest, self.size, self.cursor)
         table = KeptTable(rows, self.description, self.signature, outline=self.outline)
-        return TableEntry(self.machine, self.name, table, self.is_running, self.is_attribute, self.whole)
+        return TableEntry(
+            self.machine, self.name, table, self.is_running, self.is_attribute, self.whole, self.is_outlined
+        )
 
 
 def pieces_of_rows(path: str, rows: Rows) -> Iterator[bytes]:

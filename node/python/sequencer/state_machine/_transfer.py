@@ -30,7 +30,7 @@ from sequencer.state_machine._links import LoadedExport
 from sequencer.state_machine._machine import START, StateMachine
 from sequencer.state_machine._outline import compare_versions, describe, message_versions
 from sequencer.state_machine._round_trip import shape_of
-from sequencer.state_machine._row_migrations import Lowered, row_migrations
+from sequencer.state_machine._row_migrations import Lowered, RowMigration, row_migrations
 from sequencer.state_machine._running_machines import RunningMachines, timers_name
 from sequencer.state_machine._snapshot import KeptMachine, SavedTimer, kept_machines
 from sequencer.state_machine._state import StateCodec, join_attributes, split_attributes
@@ -175,9 +175,10 @@ def lower_state(
     machines, lost, has_tables = [], [], reads_tables(state.tables_since, version)
     for machine, codec in zip(state.machines, running.codecs, strict=True):
         down, up = (Migration.of(codec.cls, which, version) for which in ("to_version", "from_version"))
-        rows: dict[str, LiveAttribute] = {}
+        rows: dict[str, tuple[RowMigration, LiveAttribute]] = {}
         for name, migration in row_migrations(codec.cls, version).items():
-            rows[name], is_lossy = migration.lower_rows(running.tables()[machine.name, name], known)
+            table, is_lossy = migration.lower_rows(running.tables()[machine.name, name], known)
+            rows[name] = migration, table
             lost += [f"{machine.name}.{name}"] * is_lossy
 
         step = partial(_lower, machine, codec, down, up, rows, has_tables)
@@ -192,7 +193,7 @@ def _lower(
     codec: StateCodec,
     down: Migration | None,
     up: Migration | None,
-    rows: Mapping[str, LiveAttribute],
+    rows: Mapping[str, tuple[RowMigration, LiveAttribute]],
     has_tables: bool,
     shape: type | None,
 ) -> tuple[MachineState, list[str]]:
