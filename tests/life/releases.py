@@ -8,9 +8,6 @@ import hashlib
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
-from unittest import mock
-
-from sequencer.service import _canary_rounds, _export_chain
 
 DEPOSIT, HOLD, AUDIT, RECEIPT, STATEMENT = 501, 502, 503, 504, 505
 POISON, LUCKY, LARGE = 13, 77, 1000
@@ -158,14 +155,6 @@ SUBTLE = {
 }
 """Mistakes that only certain traffic reveals."""
 CHANGES = GOOD | BAD | SUBTLE
-
-
-def chaining_small_tables():
-    """Return patches with which small tables take the way of large ones."""
-    return (
-        mock.patch.object(_export_chain, "CHAINED_BYTES_MIN", 0),
-        mock.patch.object(_canary_rounds, "_CATCH_UP_BYTES", 500),
-    )
 
 
 def next_release(base, change, version, earlier):

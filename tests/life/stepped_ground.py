@@ -14,7 +14,6 @@ from dataclasses import replace
 from unittest import mock
 
 from life import shell
-from life.releases import chaining_small_tables
 from life.story import Violation
 from sequencer import _native
 from sequencer._bodies import rollback_body
@@ -22,7 +21,14 @@ from sequencer.admin import Admin
 from sequencer.archiving._process import ArchiverProcess, ArchiverSettings
 from sequencer.errors import SequencerError
 from sequencer.hosting import exports
-from sequencer.service import _export_delivery, _identity, _unread_parts, open_replica
+from sequencer.service import (
+    _canary_rounds,
+    _export_chain,
+    _export_delivery,
+    _identity,
+    _unread_parts,
+    open_replica,
+)
 from sequencer.types import FrameKind
 from support.stepped.cluster import ADMIN_ADDRESS, SteppedCluster
 
@@ -45,6 +51,14 @@ def _load(source, surcharge, name="bank"):
 def machines_of(release):
     """Return the state machines of a release, with the packages of its own image."""
     return [_load(release.source, release.rules.surcharge).Bank]
+
+
+def chaining_small_tables():
+    """Return patches with which small tables take the way of large ones."""
+    return (
+        mock.patch.object(_export_chain, "CHAINED_BYTES_MIN", 0),
+        mock.patch.object(_canary_rounds, "_CATCH_UP_BYTES", 500),
+    )
 
 
 class Replica:

@@ -14,8 +14,7 @@ from unittest import mock
 from life import shell
 from life.backups import stamps
 from life.backups.system import System
-from life.releases import chaining_small_tables
-from life.stepped_ground import machines_of
+from life.stepped_ground import chaining_small_tables, machines_of
 from life.story import Violation, require
 from sequencer import _stop_requests
 from sequencer.environment import SYSTEM, Response
