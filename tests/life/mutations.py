@@ -82,7 +82,7 @@ MUTATIONS = {
         (f"{_SERVICE}._digest_check:DigestCheck.turn", "", "self.epoch = epoch; return"),
     ),
     "rollback-admits-newer-messages": _mutation(
-        38,
+        136,
         "schema.*newest",
         (f"{_VERDICT}.switch_record:plan_switch", "if lowers_schemas else", "if False else"),
     ),
@@ -103,7 +103,7 @@ MUTATIONS = {
         ("sequencer.admin._service:Service._send_promotion", "mark |= RECOMPUTED", "pass"),
     ),
     "replica-without-the-old-code-answers-for-it": _mutation(
-        7,
+        151,
         "plan rollback",
         (
             f"{_MACHINE}._apply:Applying._change_version",
