@@ -287,3 +287,8 @@ def test_the_oracle_imports_nothing_of_the_product():
 def test_a_replay_agrees_after_a_rollback_between_two_versions_that_halt_at_one_message():
     outcome = search.play(9587151000163)
     assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
+
+
+def test_a_replica_reads_again_as_soon_as_a_restarted_node_leads():
+    outcome = search.play(3294409000138, (2, 3, 8, 11, 12, 13, 14, 15, 16, 18), tells=True)
+    assert not outcome.broken, f"{outcome.story}\n{outcome.text}"

@@ -156,6 +156,8 @@ impl Engine {
                     Change::None => {}
                     Change::Away => self.leader_away(on_event),
                     Change::Here => {
+                        // A node that has just restarted serves no reader until there is a leader.
+                        self.connection(Purpose::Reader).router.hurry();
                         self.commands.void(on_event);
                         if let Some(session) = &mut self.session {
                             session.leader_here();

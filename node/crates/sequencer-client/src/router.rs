@@ -116,6 +116,11 @@ impl Router {
         self.hops = 0;
     }
 
+    /// Ends the delay, because the cause of the failures has probably gone.
+    pub(crate) fn hurry(&mut self) {
+        (self.failures, self.not_before_ns) = (0, 0);
+    }
+
     /// Handles the loss of a connection, or a failed attempt. `worked_ns` is the time for which the connection served its purpose.
     pub(crate) fn lost(&mut self, now_ns: u64, worked_ns: Option<u64>) {
         if worked_ns.is_some_and(|worked| worked >= WORKED_NS_MIN) {
