@@ -136,6 +136,20 @@ def test_functions_convert_only_the_last_rows_in_the_pause_of_either_switch(monk
     play(story)
 
 
+def test_a_stored_export_that_is_no_chain_makes_no_replica_wait_at_the_switch(monkeypatch):
+    lacks_head, answers = Exporter.lacks_head, []
+    monkeypatch.setattr("sequencer.hosting.exports.SMALL_BYTES_MAX", 0)
+    monkeypatch.setattr("sequencer.service._exporter.is_chained", lambda _: False)
+    monkeypatch.setattr(Exporter, "lacks_head", lambda *given: answers.append(lacks_head(*given)))
+
+    def story(scene):
+        scene.start_canary()
+        scene.switch("promote")
+        assert answers and not any(answers)
+
+    play(story)
+
+
 def test_a_replaced_version_frees_its_state():
     def story(scene):
         machines = [one.process.host.kernel.machines[0] for one in scene.site.of(SHOP, 1)]

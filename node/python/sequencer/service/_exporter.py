@@ -205,9 +205,10 @@ class Exporter:
         self._deliver(exported, path, is_lasting=True)
         self._of_switch = self._deliveries[at]
 
-    def lacks_head(self, epoch: int) -> bool:
+    def lacks_head(self, kernel: Kernel | NativeKernel) -> bool:
         """Return whether another replica has probably the head of a chain, which this one lacks."""
-        return self._settings.replicas > 1 and self._chain.is_missed(epoch)
+        is_missed = self._settings.replicas > 1 and self._chain.is_missed(kernel.epoch)
+        return is_missed and bool(self._chained_tables(kernel, kernel.version, None))
 
     def gives_up_link(self) -> bool:
         """Return True once if the link for a switch gets too few votes: the other replicas may lack its parent."""

@@ -427,7 +427,7 @@ class Switches:
             return
         if ahead is None or not (ahead.is_complete or mode is Mode.CONTRADICTING):
             return
-        if now_s < pending.began_s + _LINK_WAIT_S and self._exporter.lacks_head(kernel.epoch):
+        if now_s < pending.began_s + _LINK_WAIT_S and self._exporter.lacks_head(kernel):
             return
         problem = ahead.unreadable(pending.record.schemas, before=pending.at)
         if (kernel.stopped is not None or follower.dispute is not None) and not pending.is_transfer:
