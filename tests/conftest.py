@@ -1,8 +1,10 @@
-"""Settings for every Python suite: the hypothesis profile, the handler of Ctrl-C, and no cluster of the user's."""
+"""Settings for every Python suite: hypothesis, Ctrl-C, no cluster of the user's, and early removal of large files."""
 
 import os
+import shutil
 import signal
 
+import pytest
 from hypothesis import settings
 
 # Examples have no deadline, because a shared host may pause a test at any time. A failure prints the blob that replays
@@ -21,3 +23,17 @@ for name in ("PROFILE", "ADMIN", "ADDRESSES", "CLUSTER", "DIR", "REPLICA_ADDRESS
     os.environ.pop(f"SEQUENCER_{name}", None)
 for name in ("TLS_DIR", "ADMIN_TOKEN_FILE", "IDENTITY", "SECRET_FILE"):
     os.environ.pop(f"SEQUENCER_{name}", None)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def remove_directories_of_module(request, tmp_path_factory):
+    """Remove the directories of a module's fixtures at its end, unless one of its tests has failed.
+
+    pytest keeps them until the end of the run, and each cluster preallocates 768 MiB.
+    """
+    base = tmp_path_factory.getbasetemp()
+    before, failed = set(base.iterdir()), request.session.testsfailed
+    yield
+    if request.session.testsfailed == failed:
+        for made in set(base.iterdir()) - before:
+            shutil.rmtree(made, ignore_errors=True)

@@ -3,6 +3,8 @@
 Input: handwritten outcomes, and a small Makefile.
 """
 
+import shutil
+import subprocess
 import sys
 from pathlib import Path
 
@@ -70,3 +72,30 @@ def test_each_test_of_all_suites_has_one_duration(tmp_path, monkeypatch):
     seconds, tests = zip(*map(str.split, suites.DURATIONS.read_text().splitlines()), strict=True)
     assert sorted(tests) == ["test_it.py::test_one", "test_it.py::test_two"]
     assert float(seconds[0]) >= float(seconds[1])
+
+
+def test_the_directories_of_a_module_go_at_its_end_unless_it_has_failed(tmp_path):
+    shutil.copy(Path(suites.__file__).parents[1] / "tests" / "conftest.py", tmp_path)
+    module = (
+        "import pytest\n@pytest.fixture(scope='module')\n"
+        "def place(tmp_path_factory): return tmp_path_factory.mktemp({0!r})\n"
+        "def test_it(place): assert {0!r} != 'failed'\n"
+    )
+    for name in ("failed", "passed"):
+        (tmp_path / f"test_{name}.py").write_text(module.format(name))
+    run = [
+        sys.executable,
+        "-m",
+        "pytest",
+        "-c",
+        "/dev/null",
+        "--rootdir",
+        ".",
+        "--basetemp",
+        "base",
+        "-n1",
+        ".",
+    ]
+    printed = subprocess.run(run, cwd=tmp_path, capture_output=True, text=True, check=False).stdout
+    assert "1 failed, 1 passed" in printed
+    assert [path.name for path in tmp_path.glob("base/*/*0")] == ["failed0"]
