@@ -30,6 +30,7 @@ def main() -> None:
     add("--accounts", type=int, default=1_000_000, help="accounts, and as many keys")
     add("--rate", type=int, default=1000, help="transfers per second")
     add("--callers", type=int, default=500, help="calls in flight, for the highest rate")
+    add("--cpu", type=float, default=1.0, help="CPU limit of each replica, in cores; 0 for none")
     add("--seconds", type=float, default=10.0, help="duration of each steady window")
     add("--rounds", type=int, default=1, help="number of times that all sides run")
     add("--keep", type=Path, help="directory in which clusters and logs stay")
@@ -40,7 +41,7 @@ def main() -> None:
             figures = postgres.measure(**load)
         else:
             home = wishes.keep and wishes.keep / f"{side}-{time.time_ns()}"
-            figures = phases.measure(side, home, callers=wishes.callers, **load)
+            figures = phases.measure(side, home, callers=wishes.callers, cpu=wishes.cpu, **load)
         print(json.dumps({"side": side, "accounts": wishes.accounts} | figures), flush=True)
 
 

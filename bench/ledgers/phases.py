@@ -15,6 +15,7 @@ from typing import Final
 from sequencer.client import Client
 from sequencer.local import ClusterSettings, Process, RunningCluster, rss_kib, run_cluster
 
+from bench.ledgers.limits import cpu_limits
 from bench.ledgers.service import Booked, GetFees, Transfer, name_of
 from bench.ledgers.versions import source_of
 from bench.versions.client import NAME, open_accounts, sending
@@ -46,16 +47,18 @@ def random_transfer(accounts: int, _number: int = 0) -> Transfer:
 
 
 def measure(
-    side: str, home: Path | None, *, accounts: int, rate: int, callers: int, seconds: float
+    side: str, home: Path | None, *, accounts: int, rate: int, callers: int, seconds: float, cpu: float
 ) -> _Figures:
     """Run all phases on a new cluster with default settings, and return their figures."""
     # A real store is another host, whose writes do not stall the disk of the log.
     with (
         tempfile.TemporaryDirectory(dir="/dev/shm") as store,
+        cpu_limits(cpu) as limit,
         run_cluster(home, ClusterSettings()) as cluster,
     ):
         cluster.wait_for_leader()
         ledger = Ledger(cluster, side, store)
+        ledger.on_started = limit
         ledger.start(1)
         open_accounts(cluster.description, accounts)
         figures = {"memory_mib": float(rss_kib(ledger.running[1][0].pid) >> 10)}

@@ -69,6 +69,7 @@ class Deployment:
     Attributes:
         store: URL of the object store.
         running: Replicas, by version.
+        on_started: Called with each new replica.
     """
 
     def __init__(self, cluster: RunningCluster, replicas: int, way: Way, *, is_probed: bool) -> None:
@@ -76,6 +77,7 @@ class Deployment:
         self.service = cluster.admin.service(NAME)
         self.store = (cluster.directory / "store").absolute().as_uri()
         self.running: dict[int, list[Process]] = {}
+        self.on_started: Callable[[Process], None] = lambda _: None
         self._first: dict[int, Callable[[], Process]] = {}
         """Starts the first replica of each version."""
         self._replicas = replicas
@@ -99,15 +101,16 @@ class Deployment:
         numbers = range(version * self._replicas, (version + 1) * self._replicas)
         for number in numbers:
             (self.cluster.directory / f"{NAME}-{number}.log").unlink(missing_ok=True)
-        start = partial(
-            self.cluster.start_replica,
-            ["bank:Bank"],
-            service=NAME,
-            options=options,
-            variables={"PYTHONPATH": paths},
-        )
-        started = self.running[version] = [start(replica=number) for number in numbers]
-        self._first[version] = partial(start, replica=numbers[0])
+
+        def start(number: int) -> Process:
+            replica = self.cluster.start_replica(
+                ["bank:Bank"], service=NAME, replica=number, options=options, variables={"PYTHONPATH": paths}
+            )
+            self.on_started(replica)
+            return replica
+
+        started = self.running[version] = [start(number) for number in numbers]
+        self._first[version] = partial(start, numbers[0])
         until(f"version {version} is ready", lambda: all(map(_is_ready, started)), every_s=0.005)
 
     def restart(self, version: int, on_ready: Callable[[float], object]) -> None:

@@ -100,6 +100,8 @@ def test_a_lost_export_is_a_refusal_whose_advice_works(tmp_path, fault):
         if fault == "missing":
             before, behind = stored(till).window().ranges
             assert before.end == converted_at < end < behind.start
+            with pytest.raises(StorageError, match=f"between that and the point .* from {behind.start} to"):
+                stored(till).state_at(LogPoint(position=end))
 
 
 def test_a_drill_begins_at_the_base_or_audits_all_epochs(tmp_path):

@@ -8,6 +8,7 @@ import os
 import signal
 import time
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 from sequencer.canary import Trial
@@ -61,7 +62,7 @@ class Noting(Till, name="Till"):
 
 class Run:
     def __init__(self, directory, new, workers):
-        self.bank, self.now_s = Bank(directory), 0.0
+        self.bank, self.now_s, self.workers = Bank(directory), 0.0, workers
         self.observer = Kernel([new], service=SERVICE, version=2, previous={1: [Till]}, guard=False)
         self.trial = Trial(SERVICE, [new, Till], clock=lambda: self.now_s, start_worker=workers.start)
         self.read()
@@ -110,6 +111,22 @@ def test_the_caller_does_not_wait_for_a_conversion(start):
     run = start(NeverConverting)
     run.until(lambda: run.now_s > 0.1)
     assert (run.trial.rounds, run.trial.is_busy) == ([], True)
+
+
+def test_workers_stand_still_during_a_switch_and_go_on_by_themselves(start):
+    run = start(NeverConverting)
+    run.until(lambda: run.now_s > 0.1)
+    (worker,) = run.workers._started
+
+    def is_stopped():
+        return "State:\tT" in Path(f"/proc/{worker._process}/status").read_text()
+
+    run.workers.hold(10.0)
+    run.until(is_stopped)
+    run.workers.turn(10.5)
+    assert is_stopped()
+    run.workers.turn(11.0)
+    run.until(lambda: not is_stopped())
 
 
 @pytest.mark.parametrize("options", [{"standby": True}, {"previous": {1: [Till]}}])

@@ -83,6 +83,14 @@ def test_functions_convert_each_row_in_both_directions(way, old, new):
         assert content(kernel.machines[0].x) == {"ann": 1, "bob": 2}
 
 
+def test_the_log_names_a_row_that_does_not_come_back(caplog):
+    kernel, _ = by_export(first := books(Table[str, int]), {"ann": 1, "bob": 2, "eve": 3}, in_cents())
+    assert not continued(kernel, first, 1).lost and not caplog.records
+    kernel.machines[0].x.update({"bob": Account(250, "bob"), "eve": Account(1, "eve")})
+    assert continued(kernel, first, 1).lost == ["Books.x"]
+    assert (caplog.records[0].facts["rows"], caplog.records[0].facts["first_key"]) == (2, "'bob'")
+
+
 def test_only_the_version_that_they_name_passes_the_functions():
     second, _ = by_export(books(Table[str, int]), {"ann": 1}, in_cents())
     for version in (2, 3):

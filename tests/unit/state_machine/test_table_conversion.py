@@ -203,6 +203,25 @@ def test_a_migration_that_repairs_only_the_rows_that_do_not_fit_is_refused():
         by_export(books(Table[str, int | None]), {"a": 1, "b": None}, books(Table[str, int], up=up))
 
 
+def test_other_rows_do_not_make_up_for_one_that_a_migration_has_left_out():
+    class Before:
+        x: Table[str, int | None]
+
+    @migrates(from_version=1)
+    def up(self, before: Before):
+        self.x.update({key: cents for key, cents in before.x.items() if cents is not None} | {"fees": 0})
+
+    @migrates(from_version=1)
+    def numbering(self, before: Before):
+        self.x.update({ord(key): cents or 0 for key, cents in before.x.items()})
+
+    first, rows = books(Table[str, int | None]), {"a": 1, "b": None, "c": 3}
+    with pytest.raises(HandoverError, match="wrote no row for the key 'b'"):
+        by_export(first, rows, books(Table[str, int], up=up))
+    kernel, _ = by_export(first, rows, books(Table[int, int], up=numbering))
+    assert kernel.machines[0].x == {97: 1, 98: 0, 99: 3}
+
+
 @pytest.mark.parametrize("kind", [Table, dict])
 def test_a_migration_that_converts_the_empty_stand_in_is_refused(kind):
     @migrates(from_version=1)

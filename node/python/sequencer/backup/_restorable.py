@@ -361,6 +361,7 @@ def _lacking(readers: Sequence[Reader]) -> str:
         for one in readers
     }
     return (
-        f"No intact snapshot of {', '.join(map(str, readers))} was stored after that, so the state would be lost. "
-        f"If the cluster still runs, {', and '.join(sorted(steps))}. To restore the rest, use `--ignore-service NAME`."
+        f"No intact snapshot of {', '.join(map(str, readers))} lies between that and the point to restore, so the "
+        f"state would be lost. If the cluster still runs, {', and '.join(sorted(steps))}. "
+        "To restore the rest, use `--ignore-service NAME`."
     )

@@ -51,8 +51,8 @@ class ExportChain:
         self._head: _Head | None = None
         self._head_at = 0
         """Position of the record of the newest export in the stores."""
-        self._missed: Exported | None = None
-        """That record, if this replica's tables at its position are unknown."""
+        self._missed_epoch: int | None = None
+        """Epoch of that export, if this replica's tables at its position are unknown."""
         self._outlined_s = -math.inf
         self._open: dict[int, _Clone] = {}
         """The own exports that the log has not answered, by request."""
@@ -71,7 +71,7 @@ class ExportChain:
 
     def is_missed(self, epoch: int) -> bool:
         """Return whether the newest export in the stores is of this epoch, and has not become the head."""
-        return self._missed is not None and self._missed.epoch == epoch
+        return self._missed_epoch == epoch
 
     def begin(self, place: Exported, form: int, time_ns: int, tables: Tables) -> tuple[Parent | None, Tables]:
         """Note the tables of a rehearsal at a log time, and return what it continues, as `parent` does."""
@@ -97,9 +97,9 @@ class ExportChain:
             return False
         before, self._head_at = self._head_at, at
         if clone is None or not before < clone.position == logged.position:
-            self._head, self._missed = None, logged
+            self._head, self._missed_epoch = None, logged.epoch
             return False
-        self._head, self._missed = _Head(logged, clone, now_s), None
+        self._head, self._missed_epoch = _Head(logged, clone, now_s), None
         return clone.is_first
 
     def turn(self, now_s: float) -> None:

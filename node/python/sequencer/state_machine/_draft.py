@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
+from sequencer._native import Rows
 from sequencer.state_machine._assignments import noting
 from sequencer.state_machine._attributes import (
     Attribute,
@@ -20,6 +21,7 @@ from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._outline import compare_versions, message_versions
 from sequencer.state_machine._round_trip import shapes_in
 from sequencer.state_machine._state import SAVED, StateCodec, is_empty
+from sequencer.state_machine._table_types import KeptTable
 from sequencer.state_machine.instances import instances_in
 from sequencer.state_machine.messages import is_message, schema_of
 
@@ -52,8 +54,7 @@ class Draft:
         self._initial = dict(vars(self.machine))
         self._misfits: dict[str, tuple[MisfitError, bytes | None]] = {}
         """Error for each attribute that did not fit, and the encoded value that it has instead."""
-        self._counts: dict[str, int] = {}
-        """Number of rows of each table that did not fit."""
+        self._unfit_tables: dict[str, KeptTable] = {}
         self._is_exposed = False
         """Whether the method has had `vars` of the state machine, through which it can change anything unnoticed."""
         self._is_busy = False
@@ -98,8 +99,8 @@ class Draft:
                 raise
             if not is_empty(attribute.kept.data):
                 self._misfits[name] = (error, self._encoded(name))
-            if attribute.kept.table is not None and name in self.codec.tables:
-                self._counts[name] = len(attribute.kept.table.rows)
+            if (table := attribute.kept.table) is not None and table.rows and name in self.codec.tables:
+                self._unfit_tables[name] = table
         finally:
             self._is_busy = False
         del self.pending[name]
@@ -112,19 +113,18 @@ class Draft:
                 empty stand-in for the old content.
         """
         for name, (error, initial) in self._misfits.items():
-            count = self._counts.get(name, 0)
+            unfit = self._unfit_tables.get(name)
             if name not in self.assigned and self._encoded(name) == initial:
                 raise error
-            if count and (table := vars(self.machine)[name]) is self._initial[name]:
-                if (written := len(table._rows())) >= count:
+            if unfit and (table := vars(self.machine)[name]) is self._initial[name]:
+                if not (omission := _omission(unfit.rows, table._rows())):
                     continue
-                text = f"wrote only {written:,} of {count:,} rows; write all of them, or assign the table to drop some"
-            elif count or (name != SAVED and is_empty(initial or b"") and self._encoded(name) == initial):
+                text = f"{omission}; write all of them, or assign the table to drop or rename some"
+            elif unfit or (name != SAVED and is_empty(initial or b"") and self._encoded(name) == initial):
                 text = "has read it; read `before` in a method with `from_version`, and `self` in one with `to_version`"
             else:
                 continue
-            why = str(error).removeprefix(f"{error.path}: ")
-            raise MisfitError(f"{why}, so it began empty, and the migration {text}", path=error.path)
+            raise MisfitError(f"{error._why}, so it began empty, and the migration {text}", path=error.path)
 
     def check_messages(self, misread: Mapping[int, tuple[object, str]]) -> None:
         """Check that the method has kept no message that it has read as another version. Messages are immutable.
@@ -185,3 +185,18 @@ class Draft:
     def _on_delete(self, name: str) -> None:
         self._on_read(name)
         self._on_assign(name)
+
+
+def _omission(old: Rows, new: Rows) -> str:
+    """Return which old rows a migration has not written. If the keys have got another type, only their number tells."""
+    if len(new) < len(old):
+        return f"wrote only {len(new):,} of {len(old):,} rows"
+    old_keys, new_keys = ((key for key, _, _ in rows.scan()) for rows in (old, new))
+    if _type_of(next(old.scan())[0]) != _type_of(next(new.scan())[0]):
+        return ""
+    # Both are sorted, so each search goes on where the last one has ended.
+    return next((f"wrote no row for the key {key!r}" for key in old_keys if key not in new_keys), "")
+
+
+def _type_of(key: object) -> object:
+    return tuple(map(type, key)) if isinstance(key, tuple) else type(key)

@@ -15,6 +15,11 @@ class MisuseError(ConfigError):
     def __init__(self, message: str, *, path: str) -> None:
         super().__init__(f"{path}: {message}", path=path)
 
+    @property
+    def _why(self) -> str:
+        """The message without the path."""
+        return str(self).removeprefix(f"{self.path}: ")
+
 
 class UnkeptStateError(MisuseError):
     """A snapshot would not restore this state unchanged, so none is taken; the message names the attribute.

@@ -43,8 +43,7 @@ def load_state(running: RunningMachines, body: ExactBody, *, version: int) -> No
         changes = _load(running, body)
         found = next((one for one in changes if one.kind.loses or saved_by == version), None)
     except MisuseError as error:
-        why = str(error).removeprefix(f"{error.path}: ")
-        raise _refusal(running, body, version, error.path, why) from error
+        raise _refusal(running, body, version, error.path, error._why) from error
     if found is not None:
         raise _refusal(running, body, version, found.path, f"it {found.kind.value}")
     if saved_by == version and (lost := [one for one in body.handled if one not in running.routes.messages]):

@@ -9,6 +9,7 @@ Invariant: each row passes its function exactly once. Functions always read the 
 """
 
 import inspect
+import logging
 from collections.abc import Mapping
 from typing import Final, NamedTuple, TypeAlias, get_args
 from weakref import WeakKeyDictionary
@@ -31,6 +32,7 @@ from sequencer.state_machine._table_conversion import read_ahead
 from sequencer.state_machine._table_types import KeptTable, RowFunction, tables_of
 from sequencer.state_machine.instances import NoFormError
 
+_LOG = logging.getLogger(__name__)
 Lowered: TypeAlias = dict[RowFunction, KeptTable]
 """For each function that leads down, the table when it was last converted, with the result as its `reading`."""
 
@@ -86,6 +88,14 @@ class RowMigration(NamedTuple):
         reading = read_ahead(kept, self.down.target, None if before is None else before.copy(), self.down)
         lowered[self.down] = kept._replace(reading=reading)
         return LiveAttribute(self.lower, self.name, self.down.target.make(reading.rows)), bool(reading.lossy)
+
+
+def log_losses(lowered: Lowered) -> None:
+    """Log a key of each table whose rows do not all come back. The name of the loss has none, so that consent lasts."""
+    for down, table in lowered.items():
+        if table.reading is not None and (lossy := table.reading.lossy):
+            facts = {"table": down.source.path, "rows": len(lossy), "first_key": repr(next(lossy.scan())[0])}
+            _LOG.warning("rows would not come back equal from a rollback", extra={"facts": facts})
 
 
 _PREPARED: Final[WeakKeyDictionary[type, dict[tuple[int, str], RowMigration]]] = WeakKeyDictionary()

@@ -43,6 +43,11 @@ def _entries(kept: KeptTable, codec: RowCodec, shape: Shape, lost: list[str] | N
         yield key, value, end_ns
 
 
+def _check_expiry(kept: KeptTable, declared: TableType) -> None:
+    if kept.is_expiring != declared.is_expiring:
+        raise NoFormError("only one of the two tables has times of expiry")
+
+
 def read_table(kept: KeptTable, target: TableType, lost: list[str] | None = None) -> BaseTable:
     """Return a table of a type with these rows.
 
@@ -51,8 +56,7 @@ def read_table(kept: KeptTable, target: TableType, lost: list[str] | None = None
         msgspec.MsgspecError: The same.
     """
     rows = kept.rows
-    if kept.is_expiring != target.is_expiring:
-        raise NoFormError("only one of the two tables has times of expiry")
+    _check_expiry(kept, target)
     if kept.reading is not None and kept.reading.target is target and kept.reading.via is None:
         rows = rows if kept.reading.rows is None else kept.reading.rows
         if lost is not None:
@@ -61,7 +65,7 @@ def read_table(kept: KeptTable, target: TableType, lost: list[str] | None = None
         try:
             rows = target.refill(rows, _entries(kept, target.rows, target.shape, lost))
         except MisuseError as error:
-            raise NoFormError(str(error).removeprefix(f"{error.path}: ")) from error
+            raise NoFormError(error._why) from error
     elif not target.reads(kept):
         deque(_entries(kept, target.rows, target.shape, lost), maxlen=0)
     table: BaseTable = target.make(rows)
@@ -128,8 +132,7 @@ def _migrated(kept: KeptTable, via: RowFunction, lost: list[str]) -> KeptTable:
                 raise MisuseError(text, path=via.function.__qualname__) from error
             yield key, found, end_ns
 
-    if kept.is_expiring != via.source.is_expiring:
-        raise NoFormError("only one of the two tables has times of expiry")
+    _check_expiry(kept, via.source)
     return via.target.keep(via.target.make(via.target.refill(kept.rows, entries())))
 
 
@@ -150,7 +153,7 @@ def table_from(found: object, target: TableType) -> BaseTable:
     try:
         table: BaseTable = target.make(target.rows_of(found))
     except MisuseError as error:
-        raise NoFormError(str(error).removeprefix(f"{error.path}: ")) from error
+        raise NoFormError(error._why) from error
     return table
 
 

@@ -10,7 +10,7 @@ Invariant: the result depends only on the state and the classes, so it is the sa
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
 from typing import NamedTuple, TypeVar
 
@@ -265,10 +265,9 @@ def converting(old: int, new: int, position: Position, *, has_guard: bool) -> It
         HandoverError: The conversion has failed.
     """
     what = f"version {new} cannot continue the state of version {old} at position {position}"
-    if has_guard:
-        _guard.watch(lambda: None)
     try:
-        yield
+        with _guard.watching() if has_guard else nullcontext():
+            yield
     except MisuseError as error:
         which = f"from_version={old}" if new > old else f"to_version={new}"
         advice = (
@@ -284,8 +283,6 @@ def converting(old: int, new: int, position: Position, *, has_guard: bool) -> It
         ) from None
     except Exception as error:
         raise HandoverError(f"{what}: {type(error).__name__}: {error}", position=position) from error
-    finally:
-        _guard.unwatch()
 
 
 def _match(state: ServiceState, classes: Sequence[type[StateMachine]]) -> list[MachineState | None]:

@@ -1,0 +1,42 @@
+"""Gives each replica the CPU limit of a pod, with a control group of its own. This needs root."""
+
+import contextlib
+import os
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from sequencer.local import Process
+
+from e2e.cluster.local import cgroups
+
+_PERIOD_US: Final = 100_000
+"""That of the kubelet."""
+
+
+@contextlib.contextmanager
+def cpu_limits(cores: float) -> Iterator[Callable[[Process], None]]:
+    """Yield a function that limits a process and its later copies; to nothing if `cores` is 0."""
+    name, quota_us = f"sequencer-bench-{os.getpid()}", round(cores * _PERIOD_US)
+
+    def limit(process: Process) -> None:
+        if cgroups.is_unified():
+            (group := cgroups.TOP / name / str(process.pid)).mkdir()
+            (group / "cpu.max").write_text(f"{quota_us} {_PERIOD_US}")
+        else:
+            (group := cgroups.TOP / "cpu" / name / str(process.pid)).mkdir()
+            (group / "cpu.cfs_quota_us").write_text(str(quota_us))
+        (group / "cgroup.procs").write_text(str(process.pid))
+
+    if not cores:
+        yield lambda _: None
+        return
+    try:
+        cgroups.make(name)
+    except OSError as error:
+        raise SystemExit(
+            f"The replicas cannot get a CPU limit ({error}). Run as root, or add --cpu 0."
+        ) from error
+    try:
+        yield limit
+    finally:
+        cgroups.remove(name)
