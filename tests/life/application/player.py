@@ -29,7 +29,7 @@ _ROUNDS_MAX = 8
 _REPAIRS_MAX = 150
 _CONSENTS = tuple(one for one in CONSENTS if one != "--may-lose")
 _FIRST = re.compile(r"Deploy (?:service|reader) (\w+) first")
-_CONVERTS_OTHERWISE = "has lost the `@migrates` methods, put them back"
+_CONVERTS_OTHERWISE = "Put the `@migrates` methods back"
 _MIGRATE = "Convert attributes in a method marked with `@migrates`"
 _KEEP_HANDLER = "would lose waiting messages of type Closed. Keep the handlers"
 _DEFAULT = re.compile(r"`Pay.cents` has another default than (\d+)")

@@ -5,9 +5,11 @@ Input: real replicas on a stepped cluster. Checked: who is compared, what the lo
 
 import pytest
 from sequencer import _native
+from sequencer._switch_records import Converted
 from sequencer.errors import RejectedError
 from sequencer.service import Mode
 from sequencer.service._check_extent import OUTPUTS_MIN
+from sequencer.state_machine import migrates
 from sequencer.types import FrameKind
 from support.machines.bank import SERVICE
 from support.machines.switching_bank import FeeTill, FreeTill, SwitchingBank
@@ -120,6 +122,40 @@ def test_a_few_equal_outputs_behind_a_stored_snapshot_are_not_enough(bank):
     bank.check_books()
     assert outcome(bank, SameTill, 12) is None
     assert builds(bank)[-1]["compared"] == OUTPUTS_MIN
+
+
+class NotingTill(FeeTill, name="Till"):
+    """Its conversion shows in no output."""
+
+    @migrates(from_version=1)
+    def convert(self, before: FreeTill) -> None:
+        self.ballast = b"converted"
+
+
+class StillNotingTill(NotingTill, name="Till"):
+    """Another build with the same behaviour."""
+
+
+@pytest.mark.parametrize("number", [20, 21], ids=["in place", "empty disk"])
+def test_a_build_that_has_dropped_the_migration_of_its_epoch_is_refused(bank, number):
+    store_snapshot = with_store(bank)
+    bank.options["snapshot_bytes"] = 4096
+    bank.start(NotingTill, 20, standby=True)
+    bank.cluster.run(1.0)
+    assert isinstance(bank.switch(2, votes=1), Converted)
+    bank.kill(10)
+    for _ in range(3):
+        store_snapshot()
+        for _ in range(OUTPUTS_MIN):
+            bank.deposit(1)
+        bank.check_books()
+    if number == 20:
+        bank.kill(20)
+    for _ in range(2):
+        assert "could not start from an empty disk" in str(start(bank, FeeTill, number))
+    assert start(bank, StillNotingTill, number) is None
+    bank.cluster.run(0.1)
+    assert builds(bank)[-1]["checked_from"] > bank.whereabouts().base.position, "it has not converted"
 
 
 def test_clients_send_no_version_that_an_active_handler_cannot_read(bank):

@@ -65,7 +65,7 @@ def test_a_replica_that_halts_at_its_start_leaves_the_unanswered_inputs_to_the_n
 def test_a_build_that_has_lost_the_migration_of_its_base_says_what_an_empty_disk_needs():
     outcome = search.play(97001203, (1, 3, 4, 9), tells=True)
     assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
-    assert "has lost the `@migrates` methods, put them back" in outcome.story
+    assert "Put the `@migrates` methods back" in outcome.story
 
 
 def books_after(*outputs, excuse="", sent=(("cents", 100),)):

@@ -52,8 +52,8 @@ _SECURED = "secured-epoch"
 _BORROWED = "borrowed-"
 _MARKER_TIME = "marker-time"
 _DOUBTFUL = "doubtful-"
-_BUILD = -1
-"""Key in `SnapshotHead.schemas`; no frame ends at position 1, so no anchor has it."""
+_BUILD, _MIGRATIONS = -1, -2
+"""Keys in `SnapshotHead.schemas`; no frame ends at position 1 or 2, so no anchor has them."""
 
 
 class SnapshotHead(msgspec.Struct, frozen=True, kw_only=True):
@@ -70,7 +70,7 @@ class SnapshotHead(msgspec.Struct, frozen=True, kw_only=True):
     schemas: dict[int, tuple[int, int, int]] = {}
     """Schemas registered in the log up to there. By id: newest version, kind of the owner, owner.
 
-    Entries with a negative id are no schemas: see `anchor` and `build`.
+    Entries with a negative id are no schemas: see `anchor`, `build` and `migrations`.
     """
     inherited: int = 0
     """Position up to which another version has computed the state; 0 if there is none."""
@@ -105,6 +105,17 @@ class SnapshotHead(msgspec.Struct, frozen=True, kw_only=True):
     def built_by(self, build: int) -> "SnapshotHead":
         """Return this head with a build."""
         return msgspec.structs.replace(self, schemas={**self.schemas, _BUILD: (build, 0, self.position)})
+
+    @property
+    def migrations(self) -> int:
+        """Number of methods with `@migrates` that have converted the state for its epoch. It counts as `build` does."""
+        count, _, position = self.schemas.get(_MIGRATIONS, (0, 0, 0))
+        return count if position == self.position else 0
+
+    def migrated_by(self, count: int) -> "SnapshotHead":
+        """Return this head with a number of migrations."""
+        entry = {_MIGRATIONS: (count, 0, self.position)} if count else {}
+        return msgspec.structs.replace(self, schemas={**self.schemas, **entry})
 
 
 class Snapshot(NamedTuple):

@@ -9,7 +9,8 @@ behind those, so at the end of the log:
    code has left. Nobody knows that position beforehand, so the kernel computes the log up to there once more.
 4. An unknown build that begins at a base in the middle of its epoch waits for as many live outputs as it has left out.
 5. Without a fresh digest, a message that only this code handles must lie in front of the newest one.
-6. The log names the build, and the replica answers from there on: see `_build_record`.
+6. An unknown build must have kept the methods with `@migrates`, as long as a replica without a snapshot needs them.
+7. The log names the build, and the replica answers from there on: see `_build_record`.
 
 Invariant: code is accepted only if it has computed all that the log has of its epoch, and has matched a fresh digest if
 a running replica gives one. Until then the replica is not ready, and a difference ends only this replica.
@@ -128,6 +129,8 @@ class CodeAcceptance:
         """
         follower, snapshots = self._follower, self._snapshots
         needs_proof = follower.kernel.is_in_charge and follower.dispute is None
+        if needs_proof:
+            self._check_migrations()
         if needs_proof and not (snapshots.is_of_own_build or follower.extent.is_enough(follower.origin)):
             follower.restart(Restart(follower.extent.widen(follower.origin)))
             return
@@ -144,6 +147,16 @@ class CodeAcceptance:
                 extra={"facts": {"outputs": follower.extent.compared}},
             )
         snapshots.code.accept()
+
+    def _check_migrations(self) -> None:
+        start, snapshots = self._follower.start, self._snapshots
+        if start.begins_with_conversion and start.is_unknown(snapshots.build) and snapshots.lacks_migrations:
+            snapshots.set_unchecked_aside()
+            raise FailedError(
+                f"The code of this replica ({self._settings.replica}) could not start from an empty disk, because it "
+                f"lacks a method that has converted the state at {self._follower.origin}. It has sent nothing. Put "
+                "the `@migrates` methods back; the next version may drop them."
+            )
 
     def _looks_for_gained(self) -> bool:
         """Read the log again for the messages that only this code handles, once; return False if that is not needed.

@@ -77,9 +77,9 @@ def converted_error(converted: Converted, digest: int, *, replica: int) -> Diver
     """Return the error for a replica that converts the state at a switch with another result than the log has."""
     return DivergenceError(
         f"This replica ({replica}) has converted the state at {converted.start}, where epoch {converted.epoch} begins, "
-        f"and its digest is {digest:#018x}, but the log has {converted.digest:#018x}. It has sent nothing. Start it "
-        "from a snapshot of another replica, or with code that converts the state as the promoted code did: if a later "
-        "build has lost the `@migrates` methods, put them back.",
+        f"and its digest is {digest:#018x}, but the log has {converted.digest:#018x}. It has sent nothing. Put the "
+        "`@migrates` methods back as they were at that promotion. Code that has answered before can also start from "
+        "a copy of the files `snapshot-*` in the state directory of another replica.",
         position=Position(converted.start),
         replica=replica,
         expected=digest,

@@ -59,6 +59,8 @@ class Loaded(NamedTuple):
     """Last frame that the snapshot includes, if it names that frame."""
     build: int = 0
     """Build that has taken the snapshot, if it names one."""
+    migrations: int = 0
+    """See `SnapshotHead.migrations`."""
 
 
 class SnapshotLoader:
@@ -216,7 +218,9 @@ class SnapshotLoader:
         }
         _LOG.info("snapshot loaded", extra={"facts": {"position": kernel.position}})
         inherited, size = self._inherited(snapshot), len(snapshot.kernel)
-        return Loaded(kernel, schemas, inherited, size, anchor=head.anchor, build=head.build)
+        return Loaded(
+            kernel, schemas, inherited, size, anchor=head.anchor, build=head.build, migrations=head.migrations
+        )
 
     def _inherited(self, snapshot: Snapshot) -> Position:
         head = snapshot.head

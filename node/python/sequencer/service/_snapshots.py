@@ -133,6 +133,8 @@ class ReplicaSnapshots:
         self.inherited = Position(0)
         self.applying = b"", Position(0)
         self._loaded: Anchor | None = None
+        self._migrations: dict[int, int] = {}
+        """`SnapshotHead.migrations` of the loaded snapshots, by epoch."""
         self.marked: Progress | None = None
         self.is_paused = False
         self.is_recounting = False
@@ -243,6 +245,7 @@ class ReplicaSnapshots:
         self.schemas.update(loaded.schemas | self.schemas)
         self._use(loaded.kernel, loaded.inherited, newest=loaded.newest, size=loaded.size)
         self._loaded = loaded.anchor
+        self._migrations[loaded.kernel.epoch] = max(loaded.migrations, self._count_migrations())
         self.is_of_own_build |= loaded.build == self.build and not self.code.names_other_code
         if loaded.is_fetched:
             self._secure(loaded.kernel.epoch)
@@ -263,6 +266,17 @@ class ReplicaSnapshots:
             self.is_of_own_build |= not self.code.names_other_code
         elif self._settings.check_code is not False:
             self.code.doubt(is_shared=head is not None and head.build != self.build)
+
+    @property
+    def lacks_migrations(self) -> bool:
+        """Whether the code has fewer methods with `@migrates` for its epoch than code whose snapshot it has loaded."""
+        kernel = self._kernel
+        return isinstance(kernel, Kernel) and kernel._count_migrations() < self._count_migrations()
+
+    def _count_migrations(self) -> int:
+        kernel = self._kernel
+        own = kernel._count_migrations() if isinstance(kernel, Kernel) else 0
+        return max(own, self._migrations.get(kernel.epoch, 0))
 
     def saved_progress(self, skips: frozenset[int]) -> Progress | None:
         """Return the digest of the newest snapshot in the directory; None without one."""
@@ -492,9 +506,13 @@ class ReplicaSnapshots:
         if (anchor := self.anchor) is None:
             return None
         schemas = {number: (one.version, int(one.kind), one.owner) for number, one in self.schemas.items()}
-        head = msgspec.structs.replace(
-            self._saved.head(kernel.position), inherited=self.inherited, schemas=schemas
-        ).anchored(anchor)
+        head = (
+            msgspec.structs.replace(
+                self._saved.head(kernel.position), inherited=self.inherited, schemas=schemas
+            )
+            .anchored(anchor)
+            .migrated_by(self._count_migrations())
+        )
         if self.code.is_new:
             self.unchecked.add(kernel.position)
         is_known = kernel.is_in_charge and (self.is_of_own_build or not self.code.is_new)

@@ -111,6 +111,14 @@ class StartingPoint:
         return bool(known) and build not in known
 
     @property
+    def begins_with_conversion(self) -> bool:
+        """Whether a replica without a snapshot converts the state of another version."""
+        origin = self.origin
+        return origin is not None and any(
+            (epoch.number, epoch.start) == (origin.epoch, origin.position) for epoch in self.epochs
+        )
+
+    @property
     def can_compute(self) -> bool:
         """Whether the log alone can lead to the state of the service, without a snapshot or an export."""
         own = next((epoch for epoch in self.epochs if self.is_own(epoch.version)), None)

@@ -72,6 +72,12 @@ class Switching(Applying):
         versions = [LogVersion.read(SavedEpoch(*epoch).version).version for epoch in epochs[: index + 1]]
         return next((version for version in reversed(versions) if version != self.version), 0)
 
+    def _count_migrations(self) -> int:
+        """Return the number of methods with which this code converts the state of the version that it continues."""
+        specs = (cls._spec for cls in self._machines.classes)
+        marks = [key[:2] for spec in specs for key in (*spec.migrations, *spec.row_migrations)]
+        return marks.count(("from_version", self.continued_version())) if marks else 0
+
     def attribute_facts(self) -> dict[str, AttributeFacts]:
         """Describe the attributes and the pending timers as `Export.attributes` does.
 
