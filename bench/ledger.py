@@ -33,6 +33,7 @@ def main() -> None:
     add("--cpu", type=float, default=1.0, help="CPU limit of each replica, in cores; 0 for none")
     add("--seconds", type=float, default=10.0, help="duration of each steady window")
     add("--rounds", type=int, default=1, help="number of times that all sides run")
+    add("--no-switches", dest="switches", action="store_false", help="end before the canary")
     add("--keep", type=Path, help="directory in which clusters and logs stay")
     wishes = parser.parse_args()
     load = {"accounts": wishes.accounts, "rate": wishes.rate, "seconds": wishes.seconds}
@@ -41,7 +42,9 @@ def main() -> None:
             figures = postgres.measure(**load)
         else:
             home = wishes.keep and wishes.keep / f"{side}-{time.time_ns()}"
-            figures = phases.measure(side, home, callers=wishes.callers, cpu=wishes.cpu, **load)
+            figures = phases.measure(
+                side, home, callers=wishes.callers, cpu=wishes.cpu, switches=wishes.switches, **load
+            )
         print(json.dumps({"side": side, "accounts": wishes.accounts} | figures), flush=True)
 
 

@@ -47,9 +47,17 @@ def random_transfer(accounts: int, _number: int = 0) -> Transfer:
 
 
 def measure(
-    side: str, home: Path | None, *, accounts: int, rate: int, callers: int, seconds: float, cpu: float
+    side: str,
+    home: Path | None,
+    *,
+    accounts: int,
+    rate: int,
+    callers: int,
+    seconds: float,
+    cpu: float,
+    switches: bool,
 ) -> _Figures:
-    """Run all phases on a new cluster with default settings, and return their figures."""
+    """Run the phases on a new cluster with default settings, and return their figures."""
     # A real store is another host, whose writes do not stall the disk of the log.
     with (
         tempfile.TemporaryDirectory(dir="/dev/shm") as store,
@@ -91,13 +99,14 @@ def measure(
                 "restart", partial(ledger.restart, 1, lambda took_s: figures.update(start_s=round(took_s, 2)))
             )
             figures["start_peak_mib"] = _status_kib(ledger.running[1][0].pid, "VmHWM") >> 10
-            during("canary", partial(ledger.try_version, 2))
-            figures["canary_mib"] = _status_kib(ledger.running[2][0].pid, "VmHWM") >> 10
-            during("trial", partial(time.sleep, seconds))
-            during("promotion", partial(ledger.promote, 2))
-            during("behind", partial(ledger.wait_for_snapshots, 2))
-            during("rollback", partial(ledger.service.canary().rollback, wait_s=_LIMIT_S))
-            figures["active_peak_mib"] = _status_kib(ledger.running[1][1].pid, "VmHWM") >> 10
+            if switches:
+                during("canary", partial(ledger.try_version, 2))
+                figures["canary_mib"] = _status_kib(ledger.running[2][0].pid, "VmHWM") >> 10
+                during("trial", partial(time.sleep, seconds))
+                during("promotion", partial(ledger.promote, 2))
+                during("behind", partial(ledger.wait_for_snapshots, 2))
+                during("rollback", partial(ledger.service.canary().rollback, wait_s=_LIMIT_S))
+                figures["active_peak_mib"] = _status_kib(ledger.running[1][1].pid, "VmHWM") >> 10
         if (fees := asyncio.run(_fees(cluster))) != calls + client.sent:
             raise SystemExit(f"the ledger has booked {fees} of {calls + client.sent} transfers")
         for version in list(ledger.running):

@@ -18,6 +18,7 @@ from sequencer.state_machine import (
     migrates,
 )
 from sequencer.state_machine._links import load_export
+from sequencer.state_machine._row_migrations import describe_losses
 from sequencer.state_machine.exports import Parent, read_export
 from sequencer.state_machine.versions import LogVersion
 from support.machines.tables import (
@@ -83,12 +84,15 @@ def test_functions_convert_each_row_in_both_directions(way, old, new):
         assert content(kernel.machines[0].x) == {"ann": 1, "bob": 2}
 
 
-def test_the_log_names_a_row_that_does_not_come_back(caplog):
+def test_a_row_that_does_not_come_back_is_named():
     kernel, _ = by_export(first := books(Table[str, int]), {"ann": 1, "bob": 2, "eve": 3}, in_cents())
-    assert not continued(kernel, first, 1).lost and not caplog.records
+    kernel._draft_export(1, known=(known := {}))
+    assert not continued(kernel, first, 1).lost and not describe_losses(known)
     kernel.machines[0].x.update({"bob": Account(250, "bob"), "eve": Account(1, "eve")})
     assert continued(kernel, first, 1).lost == ["Books.x"]
-    assert (caplog.records[0].facts["rows"], caplog.records[0].facts["first_key"]) == (2, "'bob'")
+    kernel._draft_export(1, known=known)
+    (said,) = describe_losses(known)
+    assert "2 of 3 rows" in said and said.endswith("'bob'")
 
 
 def test_only_the_version_that_they_name_passes_the_functions():

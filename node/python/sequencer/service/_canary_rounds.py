@@ -8,7 +8,8 @@
 
 Between two rounds, a standby keeps large tables current: it requests exports for the active version itself, at which
 nobody begins a round. So the export of a switch has only the rows of the last moments. An export may be
-stale once it is loaded; the standby then catches up, and requests its round again.
+stale once it is loaded; the standby then catches up, and requests its round again. A switch may follow a round at once,
+so a round with large tables is reported only after the replica has recovered from copying its process.
 
 Observers request snapshot markers only if the cluster or the active version does not know the records.
 
@@ -60,6 +61,12 @@ _CATCH_UP_TURN_S: Final = 0.1
 _CURRENT_BYTES: Final = 3 * _CATCH_UP_BYTES
 _CATCH_UP_S_MAX: Final = 8.0
 """A round waits until the tables are so close to the end of the log, or for this time."""
+_SETTLING: Final = 2
+_SETTLING_S_MAX: Final = 3.0
+"""That takes this multiple of the time from the copy to its result, which grows with the memory; at most this time."""
+_HURRY: Final = 5
+_HURRY_S: Final = 0.4
+"""Meanwhile, and for this time afterwards, requests for changes lie so much closer together, in time and in the log."""
 _HELD_S: Final = 180.0
 """Time for which a version that is no candidate keeps its tables behind a round; longer than the round counts."""
 
@@ -71,6 +78,14 @@ class _Loading(NamedTuple):
     waited_s: float
     """Time that its parts took through the log."""
     future: Future[tuple[bytes | LoadedExport, float]]
+
+
+class _Settling(NamedTuple):
+    """The round that is not reported yet. Its end is unknown until its conversion has a result."""
+
+    request: int
+    began_s: float
+    ends_s: float = math.inf
 
 
 class RoundDriver:
@@ -99,8 +114,9 @@ class RoundDriver:
         self._marker_s, self._samples_s = math.inf, _SAMPLES_S
         self._catching_up: Future[object] | None = None
         self._is_round_owed = False
-        self._round_s = self._requested_s = self._catch_up_s = -math.inf
+        self._round_s = self._requested_s = self._catch_up_s = self._hurried_s = -math.inf
         self._loaded_s = math.inf
+        self._settling: _Settling | None = None
         self._host.tables.clear()
         self._answered()
 
@@ -113,6 +129,17 @@ class RoundDriver:
     def is_busy(self) -> bool:
         """Whether background work is about to finish."""
         return self._trial.is_busy or (bool(self._loading) and self._trial.has_room)
+
+    @property
+    def settled(self) -> list[Round]:
+        """The rounds to report. A failure does not wait."""
+        hidden = None if self._settling is None else self._settling.request
+        return [one for one in self._trial.rounds if one.problem or one.request != hidden]
+
+    @property
+    def is_settling(self) -> bool:
+        """Whether `settled` is about to get another round."""
+        return self._settling is not None
 
     def read(
         self,
@@ -159,7 +186,7 @@ class RoundDriver:
         if isinstance(request, ExportWanted) and request.purpose is ExportPurpose.REHEARSAL:
             settings, busy_s = self._host.settings, _CATCH_UP_SHARE * min(record.seconds_ns / 1e9, 0.3)
             turn_s = settings.replica % max(settings.replicas, 1) * _CATCH_UP_TURN_S
-            self._catch_up_s = self._requested_s + max(_CATCH_UP_S_MIN, busy_s) + turn_s
+            self._catch_up_s = self._requested_s + (max(_CATCH_UP_S_MIN, busy_s) + turn_s) / self._hurry
             if (
                 request.version == self._active
                 and self._host.tables.position is not None
@@ -208,6 +235,7 @@ class RoundDriver:
         for request in [one for one, due_s in self._unsampled.items() if now_s >= due_s or not is_observer]:
             self._sample(request)
         trial.work()
+        self._settle(self._clock())
         if (missing := trial.take_missing()) is not None:
             if is_observer:
                 # The workers cannot keep up, and an observer must not fall behind for their sake.
@@ -224,14 +252,27 @@ class RoundDriver:
         if (position := self._host.tables.position) is not None and not is_loading:
             self._keep_current(now_s, position, is_candidate=is_candidate)
 
+    def _settle(self, now_s: float) -> None:
+        if (found := self._settling) is None:
+            return
+        if found.ends_s == math.inf and any(one.request == found.request for one in self._trial.rounds):
+            found = found._replace(ends_s=now_s + min(_SETTLING * (now_s - found.began_s), _SETTLING_S_MAX))
+            self._hurried_s = found.ends_s + _HURRY_S
+        self._settling = found if now_s < found.ends_s else None
+
     def _is_behind(self, position: int | None, now_s: float) -> bool:
         """Return whether held tables of this position are too old for a round, which a switch may follow at once."""
         self._round_s, self._loaded_s = now_s, min(self._loaded_s, now_s)
         is_old = position is not None and self._host.reader.commit - position > _CURRENT_BYTES
         return is_old and now_s - self._loaded_s < _CATCH_UP_S_MAX
 
+    @property
+    def _hurry(self) -> int:
+        return _HURRY if self._clock() < self._hurried_s else 1
+
     def _keep_current(self, now_s: float, position: int, *, is_candidate: bool) -> None:
-        is_due = now_s >= self._catch_up_s and self._host.reader.commit - position >= _CATCH_UP_BYTES
+        behind = self._host.reader.commit - position
+        is_due = now_s >= self._catch_up_s and behind >= _CATCH_UP_BYTES // self._hurry
         if not is_candidate and now_s - self._round_s > _HELD_S:
             self._host.tables.clear()
         elif is_due and self._active > 0 and (self._catching_up is None or self._catching_up.done()):
@@ -259,6 +300,8 @@ class RoundDriver:
         if isinstance(data, bytes):
             self._trial.begin_transfer(begun, data, continue_from)
         else:
+            if self._host.tables.position is not None:
+                self._settling = _Settling(record.request, self._clock())
             # Changed rows cross once, however many rounds there are.
             self._trial.begin_transfer(
                 begun, write_export(data.header), lambda _: continue_from(data), data.plain_bytes

@@ -18,6 +18,7 @@ from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._process_figures import let_others_run
 from sequencer.state_machine import Kernel
 from sequencer.state_machine._pieces import Piece
+from sequencer.state_machine._row_migrations import Lowered
 from sequencer.state_machine.exports import Query, read_export
 
 Amend: TypeAlias = Callable[[bytes], bytes]
@@ -28,11 +29,15 @@ _PIECE_BYTES_MIN: Final = 512 << 10
 
 
 def complete_export(
-    kernel: Kernel | NativeKernel, version: int, queries: Sequence[Query], amend: Amend | None
+    kernel: Kernel | NativeKernel,
+    version: int,
+    queries: Sequence[Query],
+    amend: Amend | None,
+    known: Lowered,
 ) -> Iterable[Piece]:
-    """Encode an export that is no link."""
+    """Encode an export that is no link; `known` gets the tables that functions have converted for it."""
     if isinstance(kernel, Kernel) and amend is None:
-        return kernel._draft_export(version, queries).pieces()
+        return kernel._draft_export(version, queries, known=known).pieces()
     return [(amend or bytes)(kernel.export(version, queries))]
 
 

@@ -54,6 +54,7 @@ from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.state_machine import Kernel
 from sequencer.state_machine._links import Tables
 from sequencer.state_machine._pieces import Piece
+from sequencer.state_machine._row_migrations import Lowered, describe_losses
 from sequencer.state_machine.exports import Export, Query, SampledQuery, write_export
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import Position
@@ -199,7 +200,7 @@ class Exporter:
                 exported = self._writer.write(exported, path, lambda: draft().chained(parent, before, tuple))
             else:
                 exported = self._writer.write(
-                    exported, path, lambda: complete_export(source(), version, (), amend)
+                    exported, path, lambda: complete_export(source(), version, (), amend, {})
                 )
         self._switch = at
         self._deliver(exported, path, is_lasting=True)
@@ -347,20 +348,24 @@ class Exporter:
                 self._deliver(failed(place, reason_of(error)), path, is_lasting=False)
                 return True
 
+        lowered: Lowered = {}
+
         def export() -> Iterable[Piece]:
             if chained is not None:
                 return chained()(tuple)
-            pieces = complete_export(source(), version, queries, amend)
+            pieces = complete_export(source(), version, queries, amend, lowered)
             return [checked(b"".join(pieces), self._snapshots.restore)] if is_base else pieces
 
         def write() -> Exported:
             return self._writer.write(place, path, export, is_chained=bool(tables))
 
         def work(outcome: CopyOutcome) -> None:
-            outcome.result = msgspec.json.encode(write()).decode()
+            # A copy has no log.
+            outcome.result = msgspec.json.encode((write(), describe_losses(lowered))).decode()
 
         if not self._environment.forks:
             self._deliver(write(), path, is_lasting=is_base, is_chained=bool(tables))
+            _warn(describe_losses(lowered))
         elif self._copies.run(at, work):
             self._running[at] = request, place, path, bool(tables)
         else:
@@ -382,6 +387,7 @@ class Exporter:
             return None
         else:
             tables = found
+            _warn([] if is_catch_up else describe_losses(self._lowered.known))
         parent, before = self._chain.begin(place, form, kernel.time_ns, tables)
         outlines_all = not is_catch_up and self._chain.outlines_all(
             tables, self._clock(), is_first=parent is None
@@ -411,8 +417,9 @@ class Exporter:
             return
         is_base = request.purpose is ExportPurpose.BASE
         if outcome.result:
+            exported, losses = msgspec.json.decode(outcome.result, type=tuple[Exported, list[str]])
+            _warn(losses)
             # A copy has a low priority, so its CPU time says more about a switch than the time that has passed.
-            exported = msgspec.json.decode(outcome.result, type=Exported)
             exported = msgspec.structs.replace(exported, seconds_ns=round(outcome.cpu_s * 1e9))
         else:
             exported = failed(place, outcome.error.strip().rpartition("\n")[2] or "the export has failed")
@@ -438,3 +445,8 @@ class Exporter:
             is_chained=is_chained,
             environment=self._environment,
         )
+
+
+def _warn(losses: Sequence[str]) -> None:
+    for one in losses:
+        _LOG.warning("%s", one)

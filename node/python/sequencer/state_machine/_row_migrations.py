@@ -9,7 +9,6 @@ Invariant: each row passes its function exactly once. Functions always read the 
 """
 
 import inspect
-import logging
 from collections.abc import Mapping
 from typing import Final, NamedTuple, TypeAlias, get_args
 from weakref import WeakKeyDictionary
@@ -32,7 +31,6 @@ from sequencer.state_machine._table_conversion import read_ahead
 from sequencer.state_machine._table_types import KeptTable, RowFunction, tables_of
 from sequencer.state_machine.instances import NoFormError
 
-_LOG = logging.getLogger(__name__)
 Lowered: TypeAlias = dict[RowFunction, KeptTable]
 """For each function that leads down, the table when it was last converted, with the result as its `reading`."""
 
@@ -90,12 +88,14 @@ class RowMigration(NamedTuple):
         return LiveAttribute(self.lower, self.name, self.down.target.make(reading.rows)), bool(reading.lossy)
 
 
-def log_losses(lowered: Lowered) -> None:
-    """Log a key of each table whose rows do not all come back. The name of the loss has none, so that consent lasts."""
-    for down, table in lowered.items():
-        if table.reading is not None and (lossy := table.reading.lossy):
-            facts = {"table": down.source.path, "rows": len(lossy), "first_key": repr(next(lossy.scan())[0])}
-            _LOG.warning("rows would not come back equal from a rollback", extra={"facts": facts})
+def describe_losses(lowered: Lowered) -> list[str]:
+    """Describe each table whose rows do not all come back. The name of a loss has no key, so that consent lasts."""
+    return [
+        f"{down.source.path} has {len(lossy):,} of {len(table.rows):,} rows that would not come back equal from a "
+        f"rollback; the first has the key {next(lossy.scan())[0]!r}"
+        for down, table in lowered.items()
+        if table.reading is not None and (lossy := table.reading.lossy)
+    ]
 
 
 _PREPARED: Final[WeakKeyDictionary[type, dict[tuple[int, str], RowMigration]]] = WeakKeyDictionary()

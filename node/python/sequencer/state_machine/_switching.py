@@ -12,7 +12,7 @@ from sequencer.state_machine._collector import collector_paused
 from sequencer.state_machine._errors import HandoverError
 from sequencer.state_machine._links import ExportDraft, LoadedExport, Outlines, Tables, load_export
 from sequencer.state_machine._machine import StateMachine
-from sequencer.state_machine._row_migrations import Lowered, log_losses, row_migrations
+from sequencer.state_machine._row_migrations import Lowered, row_migrations
 from sequencer.state_machine._snapshot import ExactBody, KeptMachine, SavedEpoch, table_entries, with_machines
 from sequencer.state_machine._transfer import (
     continue_state,
@@ -169,7 +169,6 @@ class Switching(Applying):
                 collector_paused(),
             ):
                 state = lower_state(state, running, for_version, former, known)
-            log_losses(known)
         kept, facts = encode_state(state)
         export = Export(
             service=self.service,
