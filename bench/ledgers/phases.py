@@ -105,7 +105,11 @@ def measure(
                 during("trial", partial(time.sleep, seconds))
                 during("promotion", partial(ledger.promote, 2))
                 during("behind", partial(ledger.wait_for_snapshots, 2))
-                during("rollback", partial(ledger.service.canary().rollback, wait_s=_LIMIT_S))
+                steps_s: list[float] = []
+                roll_back = partial(ledger.service.canary().rollback, wait_s=_LIMIT_S)
+                during("rollback", partial(roll_back, on_progress=lambda _: steps_s.append(time.monotonic())))
+                switch = client.waits(steps_s[0] - _MARGIN_S, steps_s[-1] + _MARGIN_S)
+                figures["rollback_switch_wait_ms"] = switch.longest
                 figures["active_peak_mib"] = _status_kib(ledger.running[1][1].pid, "VmHWM") >> 10
         if (fees := asyncio.run(_fees(cluster))) != calls + client.sent:
             raise SystemExit(f"the ledger has booked {fees} of {calls + client.sent} transfers")

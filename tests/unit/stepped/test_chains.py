@@ -18,6 +18,7 @@ from sequencer._native import Rows
 from sequencer._switch_records import ExportPart, SwitchRecord, read_records
 from sequencer.backup import _exports
 from sequencer.backup._exports import BaseFinder, export_problem
+from sequencer.canary import Trial
 from sequencer.hosting.exports import ExportReader, ExportStores
 from sequencer.object_store import ObjectStore
 from sequencer.service import _export_chain
@@ -109,6 +110,26 @@ def test_a_promotion_and_its_rollback_convert_only_the_rows_that_have_changed(mo
         scene.switch("rollback")
         assert scene.last_switch_is_link()
         assert scene.links(2)
+
+    play(story)
+
+
+def test_a_round_with_large_tables_counts_only_once_its_replica_has_settled(monkeypatch):
+    work = Trial.work
+
+    def story(scene):
+        def slowly(trial):
+            if scene.ground.cluster.environment.clock.monotonic() >= begins_s:
+                work(trial)
+
+        begins_s = scene.ground.cluster.environment.clock.monotonic() + 1.0
+        monkeypatch.setattr(Trial, "work", slowly)
+        scene.site.deploy(SHOP, 2, WIDER)
+        first = scene.site.of(SHOP, 2)[0].process
+        assert scene.ground.run(5.0, lambda: first.host.canary.trial.rounds)
+        scene.ground.run(0.3)
+        assert not first.host.canary.report.rounds
+        assert scene.ground.run(3.0, lambda: first.host.canary.report.rounds)
 
     play(story)
 
