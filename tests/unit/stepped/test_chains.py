@@ -15,7 +15,7 @@ from life.application.oracle import AUDIT, SHOP
 from life.application.site import Site, module_of
 from life.application.steps import Setting, Step
 from sequencer._native import Rows
-from sequencer._switch_records import ExportPart, SwitchRecord, read_records
+from sequencer._switch_records import Exported, ExportPart, SwitchRecord, read_records
 from sequencer.backup import _exports
 from sequencer.backup._exports import BaseFinder, export_problem
 from sequencer.canary import Trial
@@ -231,7 +231,9 @@ def test_a_chain_is_restorable_only_with_every_link(place):
     def story(scene):
         scene.start_canary()
         scene.switch("promote")
-        link = scene.links()[place]
+        # The switch may overtake a link that is stored, but not in the log yet. Nothing continues that one.
+        named = {f"{one.hash:016x}" for one in scene.records(SHOP) if isinstance(one, Exported)}
+        link = [one for one in scene.links() if one.stem.partition("-")[2] in named][place]
         data = link.read_bytes()
         link.write_bytes(data[:-1] + bytes([data[-1] ^ 1]))
         assert "is damaged in" in scene.base_problem(reads=True)
