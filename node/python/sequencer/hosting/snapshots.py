@@ -95,27 +95,29 @@ class SnapshotHead(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def build(self) -> int:
-        """Build that has taken the snapshot, if it has passed a check of the log before; otherwise 0.
-
-        Earlier releases copy this entry too, so it counts only at its own position.
-        """
-        build, _, position = self.schemas.get(_BUILD, (0, 0, 0))
-        return build if position == self.position else 0
+        """Build that has taken the snapshot, if it has passed a check of the log before; otherwise 0."""
+        return self._entry(_BUILD)
 
     def built_by(self, build: int) -> "SnapshotHead":
         """Return this head with a build."""
-        return msgspec.structs.replace(self, schemas={**self.schemas, _BUILD: (build, 0, self.position)})
+        return self._with_entry(_BUILD, build)
 
     @property
     def migrations(self) -> int:
-        """Number of methods with `@migrates` that have converted the state for its epoch. It counts as `build` does."""
-        count, _, position = self.schemas.get(_MIGRATIONS, (0, 0, 0))
-        return count if position == self.position else 0
+        """Number of methods with `@migrates` that have converted the state for its epoch."""
+        return self._entry(_MIGRATIONS)
 
     def migrated_by(self, count: int) -> "SnapshotHead":
         """Return this head with a number of migrations."""
-        entry = {_MIGRATIONS: (count, 0, self.position)} if count else {}
-        return msgspec.structs.replace(self, schemas={**self.schemas, **entry})
+        return self._with_entry(_MIGRATIONS, count) if count else self
+
+    def _entry(self, key: int) -> int:
+        """Earlier releases copy these entries into later snapshots, so each counts only at its own position."""
+        value, _, position = self.schemas.get(key, (0, 0, 0))
+        return value if position == self.position else 0
+
+    def _with_entry(self, key: int, value: int) -> "SnapshotHead":
+        return msgspec.structs.replace(self, schemas={**self.schemas, key: (value, 0, self.position)})
 
 
 class Snapshot(NamedTuple):

@@ -63,10 +63,10 @@ _CATCH_UP_S_MAX: Final = 8.0
 """A round waits until the tables are so close to the end of the log, or for this time."""
 _SETTLING: Final = 2
 _SETTLING_S_MAX: Final = 3.0
-"""That takes this multiple of the time from the copy to its result, which grows with the memory; at most this time."""
+"""A standby holds a result back for this multiple of the time that fork and conversion took, up to this limit."""
 _HURRY: Final = 5
 _HURRY_S: Final = 0.4
-"""Meanwhile, and for this time afterwards, requests for changes lie so much closer together, in time and in the log."""
+"""While it holds a result back, and for this time afterwards, it requests changes so many times as often."""
 _HELD_S: Final = 180.0
 """Time for which a version that is no candidate keeps its tables behind a round; longer than the round counts."""
 
