@@ -184,7 +184,17 @@ class ByHand:
 
     def advice(self):
         """Return the ways out that the status prints, each as a list of command lines."""
-        return shell.remedies(self.run("status", NAME).text)
+        text = self.run("status", NAME).text
+        ways = shell.remedies(text)
+        if "If none has a snapshot" in text:
+            # The administrator finds that out by starting those that have answered.
+            runner = self._history.log.runner(self._history.releases)
+            units = [one for one in self.units.values() if one.version == runner.version]
+            if any(not one.process.error for one in units):
+                self.revive(runner)
+                return []
+            return ways[1:]
+        return ways
 
     def follow(self, words):
         """Run an advised command line, with the code that it asks for."""

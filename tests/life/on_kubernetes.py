@@ -153,7 +153,9 @@ class OnKubernetes:
 
     def run(self, *words):
         """Run `kubectl sequencer service ...`, without its tunnel."""
-        if words[0] in ("take-over", "rewind"):
+        # The plugin passes these on only after a failed promotion.
+        reasons = [one["reason"] for one in self._resource.get("status", {}).get("conditions", ())]
+        if words[0] in ("take-over", "rewind") and "PromotionFailed" not in reasons:
             return shell.Result(1, "")
         return self._history.command(["sequencer", "service", *map(str, words)], self._ground.flags)
 
@@ -273,7 +275,10 @@ class OnKubernetes:
         )
         self._wants_correction = "Deploy corrected code as a spec.version above" in text
         self._ground.story.tell(f"the conditions say:\n{text}")
-        ways = [[words] for words in shell.quoted_commands(text) if _ORDERS & set(words)]
+        commands = list(shell.quoted_commands(text))
+        if "If they say that they lack that log" in text and "can no longer be computed" in text:
+            return [[words for words in commands if {"rewind", "take-over"} & set(words)]]
+        ways = [[words] for words in commands if _ORDERS & set(words)]
         # A skip needs nothing else, so it comes first.
         return sorted(ways, key=lambda way: "skip" not in way[0])
 

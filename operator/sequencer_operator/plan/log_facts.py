@@ -82,6 +82,8 @@ class LoggedService:
     """Newest switches, oldest first; empty before `VERSION_WITH_TRANSFERS`."""
     base_epoch: int = 0
     """Epoch of the newest state from which a replica can start without older code; 0 if there is none."""
+    is_trimmed: bool = False
+    """Neither the node nor a store has the log from the registration on."""
     restored_at: int | None = None
     """Start of this cluster's log, if the cluster was restored with this service."""
     image: str = ""
@@ -94,6 +96,13 @@ class LoggedService:
         """Switch that has made the present code active. A forced promotion of the active version changes no code."""
         changes = [one for one in self.history if one.outcome == "converted" and one.version != one.continues]
         return changes[-1] if changes and changes[-1].version == self.version else None
+
+    @property
+    def lacks_source(self) -> bool:
+        """Whether a promoted version has a state of its own that a replica without a snapshot cannot compute."""
+        last = self.last_switch
+        is_own = last is not None and (last.method, last.is_rollback) == ("frame_recomputed", False)
+        return is_own and self.is_trimmed and self.base_epoch < self.epoch and not self.is_switching
 
     @property
     def is_transferring(self) -> bool:

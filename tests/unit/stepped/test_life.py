@@ -236,6 +236,27 @@ def test_replicas_that_restart_during_a_rollback_do_not_delay_it(ambush):
     assert "version 1 answers all messages" in outcome.story, outcome.story
 
 
+@pytest.mark.parametrize(
+    ("fault", "setting"),
+    [
+        ("kill:active", {}),
+        ("lose_disk:active", {}),
+        ("lose_disk:active", {"is_kubernetes": True}),
+        ("lose_disk:active", {"has_store": True}),
+        ("wait, crash:active", {}),
+    ],
+)
+def test_a_recomputed_state_whose_log_is_gone_needs_consent_and_has_a_way_back(fault, setting):
+    has_store = "has_store" in setting
+    # The first trim only ends a segment, which the base of version 2 then releases.
+    words = f"trim, deploy:equal, promote:insist, deploy:fee+recompute, trim, promote:insist, {fault}"
+    outcome = search.play_steps(*history(words, **setting), tells=True)
+    assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
+    assert ("would lose the log from which" in outcome.story) == (not has_store)
+    is_lost = not (has_store or fault.startswith("wait"))
+    assert ("$ sequencer service rewind" in outcome.story) == is_lost, outcome.story
+
+
 def test_the_status_advises_no_take_over_before_the_log_has_reached_the_switch():
     steps = history("deploy:equal, force_promote:later, crash:active, status")
     outcome = search.play_steps(*steps, tells=True)

@@ -236,8 +236,25 @@ def _find_trouble(
         ):
             why = f"no replica has finished its history, which ends at position {start.position}."
             case = "If none runs, start one"
+        if not active and waiting is None and _lacks_source(service):
+            why += " It has computed its own state from log that is trimmed now, and has not exported that state."
+            remedies = {
+                "Start one that has answered, with its state directory": _run(service, runner, "NUMBER"),
+                "If none has a snapshot, return to the previous state": f"rewind {name} --wait 0",
+                "and then": f"take-over {name}",
+            }
+            return _Trouble("down", why, remedies)
         return _Trouble("down", why, {case: _run(service, runner, free)})
     return _Trouble("up", "", {})
+
+
+def _lacks_source(service: ServiceStatus) -> bool:
+    """Return whether a promoted version has a state of its own that a replica without a snapshot cannot compute."""
+    if not isinstance(service, ServiceView) or service.kept_from <= service.registered_at:
+        return False
+    has_base = service.base is not None and service.base.epoch == service.epoch
+    last = [(one.kind, one.method, one.epoch) for one in begun_switches(service)[-1:]]
+    return not has_base and last == [(SwitchKind.PROMOTION, SwitchMethod.FRAME_RECOMPUTED, service.epoch)]
 
 
 def _describe_last_build(service: ServiceStatus) -> str:
@@ -428,7 +445,7 @@ def _needed_code(service: ServiceStatus, runner: int) -> set[int]:
     return needed
 
 
-def _run(service: ServiceStatus, version: int, replica: int) -> str:
+def _run(service: ServiceStatus, version: int, replica: int | str) -> str:
     """Return the command that starts a replica."""
     older = sorted(one for one in _needed_code(service, version) if one < version)
     previous = "".join(f" --previous {one}=DIRECTORY" for one in older)

@@ -180,7 +180,8 @@ class Follower:
             DivergenceError: The next version has ended the epoch of this replica with other outputs.
             FailedError: The code has changed, and the log to compare it with is gone.
         """
-        if (missing := self._reader.find_beginning(now_s, recomputes=self.start.recomputes)) is not None:
+        is_candidate = self.start.recomputes and not self.start.is_due
+        if (missing := self._reader.find_beginning(now_s, recomputes=is_candidate)) is not None:
             self._on_missing_log(missing)
         if (restart := self.takeover.turn(self.kernel, now_s, is_current=is_current)) is not None:
             self.restart(restart)

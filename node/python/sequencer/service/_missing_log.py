@@ -9,13 +9,18 @@ from sequencer.types import Position
 def lost_beginning_error(
     settings: ServiceSettings, start: Position, registered_at: int, *, recomputes: bool
 ) -> SubscriptionEndedError:
-    """Return the error for a new replica whose service was registered before the start of the log."""
+    """Return the error for a new replica whose service was registered before the start of the log.
+
+    Args:
+        recomputes: Whether it computes its own state while another version answers.
+    """
     advice = (
         "Name an object store with that log (--store), or start this version without --recompute, so that it "
         "continues the present state."
         if recomputes
         else "Name an object store with that log or with a snapshot (--store), copy a snapshot of another replica "
-        f"into {settings.state}, or give the service a new name."
+        f"into {settings.state}, or give the service a new name. If another version has answered before, "
+        f"`sequencer service status {settings.name}` names the way back to it."
     )
     return SubscriptionEndedError(
         f"The log begins at {start}, after the start of {settings.name!r} at {registered_at}, so "

@@ -14,6 +14,7 @@ _CORRECT: Final = "Correct the code, or declare intended differences with --expe
 _READERS: Final = "If all services and gateways read the new schema version, pass --readers-know."
 _MESSAGES: Final = " messages of type "
 _SKIPS: Final = "final skips"
+_SOURCE: Final = "the log from which it has computed its state"
 _UNACCEPTABLE: Final = 2**32 - 1
 """Count of an objection that no gate accepts, such as a violated invariant."""
 
@@ -79,6 +80,15 @@ def lost_skips(case: Case) -> list[str]:
     return [_SKIPS] if is_lenient and halt is not None and skipped is not None and skipped >= halt else []
 
 
+def lost_source(case: Case) -> list[str]:
+    """Return a loss if the log is gone from which a version has computed its state.
+
+    Invariant: without consent, no version becomes active whose state would end with its replicas. Such a version takes
+    no snapshot before its promotion.
+    """
+    return [_SOURCE] if case.view.kept_from > case.view.registered_at else []
+
+
 def judge_losses(case: Case, lost: Sequence[str], terms: Terms) -> Iterator[Obstacle]:
     """Yield the losses that the caller has not accepted."""
     if "*" not in terms.may_lose and (names := ", ".join(one for one in lost if one not in terms.may_lose)):
@@ -91,6 +101,12 @@ def judge_losses(case: Case, lost: Sequence[str], terms: Terms) -> Iterator[Obst
             advice = (
                 f"Replicas before release 0.4.0 would run the skipped input at {case.view.last_skipped}. Restart them "
                 "with this release, or accept that with --may-lose."
+            )
+        if _SOURCE in names:
+            advice = (
+                f"That log is trimmed before position {case.view.kept_from}, so only its running replicas have the "
+                "state. If all of them end before their first snapshot behind the promotion, only a rewind to version "
+                f"{case.view.version} is left. Accept that with --may-lose."
             )
         if DISPUTED_ANSWERS in names:
             advice = (

@@ -23,6 +23,7 @@ from sequencer.verdict._findings import (
     judge_schemas,
     judge_successor,
     lost_skips,
+    lost_source,
 )
 from sequencer.verdict._rehearsals import Rehearsed, judge_return, judge_rounds
 from sequencer.verdict._replicas import choose_method, judge_method, judge_replicas
@@ -96,9 +97,8 @@ def _judge_rehearsal(case: Case, method: SwitchMethod, terms: Terms) -> Rehearse
     if method is SwitchMethod.FRAME_RECOMPUTED:
         # Nothing is converted.
         has_skipped = any(one.canary is not None and one.canary.unreadable for one in case.reports)
-        return Rehearsed(
-            pause_s=0.0, lost=["past messages in schema versions that it cannot read"] * has_skipped
-        )
+        skipped = ["past messages in schema versions that it cannot read"] * has_skipped
+        return Rehearsed(pause_s=0.0, lost=[*skipped, *lost_source(case)])
     # Both methods of a replica with the old code convert the state in the same way.
     rehearsed = method if method is SwitchMethod.TRANSFER else SwitchMethod.IN_PROCESS
     return judge_rounds(case.reports, method=rehearsed, epoch=case.view.epoch, since=terms.rehearsed_since)

@@ -242,11 +242,17 @@ def _problem(facts: ServiceFacts) -> tuple[str, str] | None:
         )
     failed = next((one for one in active.reports if one is not None and one.state == "failed"), None)
     running = {one.version for one in facts.others} | ({version} if facts.set is not None else set())
+    rewind = f"`{service_command(facts, 'rewind', '--wait', '0')}`, and then `{service_command(facts, 'take-over')}`"
+    if log.lacks_source and active.pods and all(pod.fails for pod in active.pods):
+        return "PromotionFailed", (
+            f"Version {log.runner} has computed its own state from log that is trimmed now, and its pods do not "
+            f"start. If they say that they lack that log, return to the previous version and its state with {rewind}."
+        )
     if failed is not None and any(one.version in running for one in active.lane.previous):
         return "PromotionFailed", (
             f"Version {log.runner} was promoted, but has stopped: {'; '.join(failed.unmet)[:800]}. The previous "
             "version still has the state from before the promotion. If the new one has answered nothing, return with "
-            f"`{service_command(facts, 'rewind', '--wait', '0')}`, and then `{service_command(facts, 'take-over')}`."
+            f"{rewind}."
         )
     if version in {log.version, log.runner} or requested(facts) is not None:
         return None

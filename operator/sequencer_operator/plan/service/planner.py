@@ -344,7 +344,7 @@ def _claims(
     otherwise = next(filter(None, map(replica_advice, troubles.values())), unknown)
     reason, next_steps = advise_all(troubles.values(), facts.owner.namespace, otherwise)
     said = "; ".join(f"{name}: {trouble}" for name, trouble in troubles.items())
-    rest = f"; {said}. {next_steps}".rstrip(".") if troubles else ""
+    rest = f"; {said.rstrip('.')}. {next_steps}".rstrip(".") if troubles else ""
     if not is_updated and not troubles and len(ready) >= facts.spec.replicas:
         rest = ", but the replicas do not all match the resource yet"
     ref = facts.spec.cluster_ref

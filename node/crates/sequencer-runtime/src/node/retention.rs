@@ -1,6 +1,7 @@
 //! Retention part of a node's status: the hold that keeps the log from being trimmed, and whether the log will outgrow the disk.
 
 use sequencer_core::{Core, Holder, Restore};
+use sequencer_wire::Position;
 use serde_json::{Value, json};
 
 use crate::node::config::Limits;
@@ -34,6 +35,14 @@ pub(crate) fn status(core: &Core) -> Value {
         "closed_at": retention.closed_at(),
         "are_gateways_off": retention.are_gateways_off(),
     })
+}
+
+/// First position of the log that this node has, or that a store has reported.
+pub(crate) fn kept_from(core: &Core) -> Position {
+    let retention = core.ledger().retention();
+    // An archiver without a hold of its own reports only the end of its copy.
+    let unnamed = (retention.stores.is_empty() && retention.archive_end().is_some()).then_some(Position(0));
+    retention.stores.iter().map(|it| it.first).chain(unnamed).fold(core.status().log_start, Position::min)
 }
 
 /// The restores from which the log descends, oldest first.
