@@ -25,6 +25,7 @@ from sequencer.state_machine._attributes import (
     decode_attribute,
     untyped_attribute,
 )
+from sequencer.state_machine._declared_state import declared_types, holder
 from sequencer.state_machine._draft import Draft
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._guard import LeakError
@@ -34,7 +35,7 @@ from sequencer.state_machine._outline import built_in_type, compare_versions, de
 from sequencer.state_machine._post_init import REWRITTEN
 from sequencer.state_machine._round_trip import ATOMS
 from sequencer.state_machine._row_migrations import RowMigration
-from sequencer.state_machine._state import StateCodec, declared_types, holder, is_empty
+from sequencer.state_machine._state import StateCodec, is_empty
 from sequencer.state_machine._table_types import is_table
 
 

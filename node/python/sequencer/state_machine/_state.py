@@ -17,9 +17,8 @@ import typing
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
-from functools import cache
 from types import MappingProxyType
-from typing import Any, ClassVar, NamedTuple, get_origin
+from typing import Any, NamedTuple
 
 import msgspec
 from msgspec.msgpack import Decoder, Encoder
@@ -27,13 +26,13 @@ from msgspec.msgpack import Decoder, Encoder
 from sequencer.state_machine._assignments import assigned_by
 from sequencer.state_machine._attribute_names import attribute_names
 from sequencer.state_machine._containers import content_of, restored
+from sequencer.state_machine._declared_state import SAVED, holder, inspect_declared, inspect_type, slots_of
 from sequencer.state_machine._errors import MisuseError, UnkeptStateError
 from sequencer.state_machine._exact_form import FREE, ExactForm
-from sequencer.state_machine._field_types import Found, find_in_type
 from sequencer.state_machine._float_repair import with_whole_numbers
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._pieces import Encoded, Pieces, joined, map_of
-from sequencer.state_machine._plain_form import UNSAVABLE, UNWRITABLE, decoder_of, encode_plain, readable
+from sequencer.state_machine._plain_form import UNSAVABLE, UNWRITABLE, decoder_of, encode_plain
 from sequencer.state_machine._round_trip import (
     ATOMS,
     UNKNOWN,
@@ -41,14 +40,12 @@ from sequencer.state_machine._round_trip import (
     Reached,
     Shape,
     SharedError,
-    Stored,
-    shape_of,
     shapes_in,
 )
 from sequencer.state_machine._sharing import CONTAINERS, PLAIN, check_reached_once
 from sequencer.state_machine._table_conversion import read_plainly, read_table, table_from
-from sequencer.state_machine._table_types import KeptTable, TableType, is_table, tables_of
-from sequencer.state_machine._unions import blank_type, find_around_unions, is_blank, union_members
+from sequencer.state_machine._table_types import KeptTable, tables_of
+from sequencer.state_machine._unions import blank_type, is_blank, union_members
 from sequencer.state_machine.instances import NoFormError, field_names
 from sequencer.state_machine.tables import BaseTable
 
@@ -92,10 +89,12 @@ class StateCodec:
         self.cls = cls
         self.has_hooks = hasattr(cls, "snapshot")
         self.tables = tables_of(cls)
-        inspected = _inspect_declared(typing.cast(type, cls))
+        inspected = inspect_declared(typing.cast(type, cls))
         if assumed and not self.has_hooks:
             inspected = {
-                name: _inspect(it, self.path(name)) for name, it in assumed.items() if name not in inspected
+                name: inspect_type(it, self.path(name))
+                for name, it in assumed.items()
+                if name not in inspected
             } | inspected
         self.types = {name: one.annotation for name, one in inspected.items()}
         types = {name: one.found for name, one in inspected.items()}
@@ -449,10 +448,6 @@ class StateCodec:
         return vars(machine)
 
 
-SAVED = "snapshot()"
-"""Name under which the result of a state machine's own `snapshot` is saved."""
-
-
 def join_attributes(kept: Mapping[str, Kept], deleted: Collection[str]) -> KeptAttributes:
     """Put the attributes of a state machine together."""
     plain = {name: one.data for name, one in kept.items() if not one.is_exact}
@@ -485,115 +480,8 @@ def _has_floats(shape: Shape) -> bool:
     return any(isinstance(one, Leaf) and float in one.accepted for one in shapes_in(shape))
 
 
-def declared_types(cls: type) -> dict[str, Any]:
-    """Return the annotations of a class's attributes.
-
-    Raises:
-        MisuseError: A name in them cannot be resolved.
-    """
-    try:
-        hints = typing.get_type_hints(cls)
-    except NameError as error:
-        raise MisuseError(
-            f"{error}; annotations are resolved when the state machine starts, so define or import the name at run "
-            "time too",
-            path=cls.__qualname__,
-        ) from error
-    return {
-        name: hint
-        for name, hint in hints.items()
-        if get_origin(hint) is not ClassVar and hint is not ClassVar
-    }
-
-
-@cache
-def holder(name: str, *tables: tuple[str, Any]) -> type[StateMachine]:
-    """Return a class without methods, whose only attributes are tables of these types."""
-    return type(name, (StateMachine,), {"__annotations__": dict(tables)})
-
-
-def _hook_type(cls: type[StateMachine]) -> dict[str, Any]:
-    restore = typing.cast(Any, cls).restore
-    hints = typing.get_type_hints(restore)
-    hints.pop("return", None)
-    if len(hints) != 1:
-        raise MisuseError(
-            "annotate its parameter, as in `def restore(self, saved: Saved) -> None`",
-            path=f"{cls.__qualname__}.restore",
-        )
-    return {SAVED: next(iter(hints.values()))}
-
-
 def _a(name: str) -> str:
     return f"an {name}" if name[0].lower() in "aeiou" else f"a {name}"
-
-
-class _Inspected(NamedTuple):
-    """The type of an attribute, and what follows from it."""
-
-    annotation: Any
-    found: Found
-    shape: Shape
-
-
-@cache
-def _inspect_declared(cls: type[StateMachine]) -> dict[str, _Inspected]:
-    """Inspect the attributes of a class once: each round of a canary, and each switch, starts its machines again."""
-    types = _hook_type(cls) if hasattr(cls, "snapshot") else declared_types(cls)
-    tables = tables_of(cls)
-    return {
-        name: _inspect_table(tables[name]) if name in tables else _inspect(it, f"{cls.__qualname__}.{name}")
-        for name, it in types.items()
-    }
-
-
-def _inspect_table(declared: TableType) -> _Inspected:
-    found = Found(has_sets=False, has_sets_in_classes=False, unreadable=())
-    return _Inspected(declared.annotation, found, declared.shape)
-
-
-def _inspect(annotation: object, path: str) -> _Inspected:
-    """Inspect a declared type, and refuse it if its values cannot be restored."""
-    if _has_tables(annotation):
-        raise MisuseError(
-            "a table must be a direct attribute of a state machine; in place of several, use one with tuples as keys",
-            path=path,
-        )
-    try:
-        found = find_in_type(readable(annotation), path)
-    except MisuseError as error:
-        if not isinstance(error.__cause__, TypeError) or not _has_unions(annotation):
-            raise
-        found = find_around_unions(shape_of(annotation), path)
-    if found.unreadable:
-        raise MisuseError(
-            f"snapshots cannot restore it, because its type contains {', '.join(found.unreadable)}; declare a more "
-            "specific type, or define `snapshot` and `restore`",
-            path=path,
-        )
-    return _Inspected(annotation, found, shape_of(annotation))
-
-
-def _has_tables(annotation: object) -> bool:
-    with suppress(NameError, TypeError):
-        return is_table(annotation) or any(isinstance(one, Stored) for one in shapes_in(shape_of(annotation)))
-    return False
-
-
-def _has_unions(annotation: object) -> bool:
-    try:
-        return bool(union_members(shape_of(annotation)))
-    except (NameError, TypeError):
-        return False
-
-
-def slots_of(cls: type) -> list[str]:
-    """Return the attributes in `__slots__`, outside of `__dict__`; digests of earlier releases do not cover them."""
-    found: list[str] = []
-    for base in cls.__mro__:
-        slots = base.__dict__.get("__slots__", ())
-        found.extend([slots] if isinstance(slots, str) else slots)
-    return sorted(set(found) - {"__dict__", "__weakref__"})
 
 
 def _emptied(found: Any) -> Any:  # noqa: ANN401  # any state
