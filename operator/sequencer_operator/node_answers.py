@@ -143,7 +143,7 @@ def logged_service(found: JsonObject) -> LoggedService:
         is_released=bool(released) if active else None,
         history=tuple(_logged_switch(one) for one in found.get("history") or ()),
         base_epoch=0 if base is None else int(base["epoch"]),
-        is_trimmed=int(found.get("kept_from", 0)) > int(found.get("registered_at", 0)),
+        is_trimmed=int(found.get("log_start", 0)) > int(found.get("registered_at", 0)),
         restored_at=None if restored_at is None else int(restored_at),
         image=str(found.get("image") or ""),
         withdrawn=withdrawn,

@@ -186,7 +186,7 @@ class ByHand:
         """Return the ways out that the status prints, each as a list of command lines."""
         text = self.run("status", NAME).text
         ways = shell.remedies(text)
-        if "If none has a snapshot" in text:
+        if "If none starts, give up" in text:
             # The administrator finds that out by starting those that have answered.
             runner = self._history.log.runner(self._history.releases)
             units = [one for one in self.units.values() if one.version == runner.version]

@@ -83,7 +83,7 @@ class LoggedService:
     base_epoch: int = 0
     """Epoch of the newest state from which a replica can start without older code; 0 if there is none."""
     is_trimmed: bool = False
-    """Neither the node nor a store has the log from the registration on."""
+    """The node lacks the log from the registration on."""
     restored_at: int | None = None
     """Start of this cluster's log, if the cluster was restored with this service."""
     image: str = ""
@@ -99,7 +99,7 @@ class LoggedService:
 
     @property
     def lacks_source(self) -> bool:
-        """Whether a promoted version has a state of its own that a replica without a snapshot cannot compute."""
+        """Whether a promoted version has a state of its own that a replica without a snapshot may fail to compute."""
         last = self.last_switch
         is_own = last is not None and (last.method, last.is_rollback) == ("frame_recomputed", False)
         return is_own and self.is_trimmed and self.base_epoch < self.epoch and not self.is_switching

@@ -255,3 +255,9 @@ def test_a_function_that_fails_stops_the_switch(way, up, said):
 def test_functions_that_cannot_work_are_refused_at_the_start(members, said):
     with pytest.raises(MisuseError, match=said):
         Kernel([books(Table[str, int], **members)], service=1, version=2)
+
+
+@pytest.mark.parametrize("way", [by_export, in_process])
+def test_the_error_for_rows_of_another_type_names_the_functions_for_rows(way):
+    with pytest.raises(HandoverError, match='table="x"'):
+        way(books(Table[str, int], Table), {"ann": 1}, books(Table[str, Account]))

@@ -243,6 +243,7 @@ def test_replicas_that_restart_during_a_rollback_do_not_delay_it(ambush):
         ("lose_disk:active", {}),
         ("lose_disk:active", {"is_kubernetes": True}),
         ("lose_disk:active", {"has_store": True}),
+        ("retire, lose_disk:active", {}),
         ("wait, crash:active", {}),
     ],
 )

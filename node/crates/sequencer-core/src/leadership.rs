@@ -23,8 +23,8 @@ use crate::core::Core;
 use crate::event::Now;
 use crate::ledger::{Group, Hot};
 
-/// Number of outputs beyond the last admitted one for which votes are kept.
-pub(crate) const VOTES_AHEAD_MAX: u64 = 64;
+/// Number of outputs beyond the last admitted one for which votes are kept. A backlog shrinks by so many in each round trip.
+pub(crate) const VOTES_AHEAD_MAX: u64 = 4096;
 /// Largest number of replicas counted for one output.
 const VOTERS_PER_OUTPUT_MAX: usize = 16;
 /// Largest total size of buffered outputs that arrived early, in bytes, for all services together.

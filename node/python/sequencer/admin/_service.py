@@ -389,7 +389,7 @@ class Service:
         on_progress(done := TakeOver(request=request))
         if not wait_s:
             return done
-        advice = "Check that replicas of the promoted version are running. Older releases cannot take over."
+        advice = "Check that replicas of the next version are running. Older releases cannot take over."
         return wait_for_change(self._log, done, wait_s=wait_s, advice=advice, on_progress=on_progress)
 
     def delete(self) -> Appended:

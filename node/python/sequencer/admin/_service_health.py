@@ -236,25 +236,37 @@ def _find_trouble(
         ):
             why = f"no replica has finished its history, which ends at position {start.position}."
             case = "If none runs, start one"
-        if not active and waiting is None and _lacks_source(service):
-            why += " It has computed its own state from log that is trimmed now, and has not exported that state."
-            remedies = {
-                "Start one that has answered, with its state directory": _run(service, runner, "NUMBER"),
-                "If none has a snapshot, return to the previous state": f"rewind {name} --wait 0",
-                "and then": f"take-over {name}",
-            }
+        if not active and waiting is None and (remedies := _remedies_without_source(service)):
+            why += (
+                " It has computed its own state from log that the nodes have trimmed, and has not exported that state."
+                " A replica needs its snapshot, or a store with that log (--store)."
+            )
             return _Trouble("down", why, remedies)
         return _Trouble("down", why, {case: _run(service, runner, free)})
     return _Trouble("up", "", {})
 
 
-def _lacks_source(service: ServiceStatus) -> bool:
-    """Return whether a promoted version has a state of its own that a replica without a snapshot cannot compute."""
-    if not isinstance(service, ServiceView) or service.kept_from <= service.registered_at:
-        return False
+def _remedies_without_source(service: ServiceStatus) -> dict[str, str]:
+    """Return the ways out if a promoted version has a state of its own that a new replica may fail to compute."""
+    if not isinstance(service, ServiceView) or service.log_start <= service.registered_at:
+        return {}
+    begun, name = begun_switches(service), shlex.quote(service.name)
     has_base = service.base is not None and service.base.epoch == service.epoch
-    last = [(one.kind, one.method, one.epoch) for one in begun_switches(service)[-1:]]
-    return not has_base and last == [(SwitchKind.PROMOTION, SwitchMethod.FRAME_RECOMPUTED, service.epoch)]
+    last = [(one.kind, one.method, one.epoch) for one in begun[-1:]]
+    if has_base or last != [(SwitchKind.PROMOTION, SwitchMethod.FRAME_RECOMPUTED, service.epoch)]:
+        return {}
+    remedies = {
+        "Start one that has answered, with its state directory": _run(service, service.version, "NUMBER")
+    }
+    if service.until is not None:
+        return remedies
+    before = begun[-1].continues if len(begun) == 1 else begun[-2].run_by or begun[-2].version
+    remedies[f"If none starts, give up that state for the one of version {before}"] = (
+        f"rewind {name} --wait 0"
+    )
+    if before not in _standbys(service):
+        remedies[f"and start version {before}"] = _run(service, before, free_number(service))
+    return remedies | {"and then": f"take-over {name}"}
 
 
 def _describe_last_build(service: ServiceStatus) -> str:

@@ -106,9 +106,8 @@ class ServiceView(ServiceStatus, frozen=True, kw_only=True):
     time_ns: Annotated[int, Meta(description="Present log time, in ns since 1970.")] = 0
     commit: Annotated[int, Meta(description="End of the log that the view describes.")] = 0
     registered_at: Annotated[int, Meta(description="First position that its state depends on.")] = 0
-    kept_from: Annotated[
-        int, Meta(description="First position of the log that the node has, or a store has reported.")
-    ] = 0
+    log_start: Annotated[int, Meta(description="First position of the log that the node has.")] = 0
+    kept_from: Annotated[int, Meta(description="The same, or an earlier one that a store has reported.")] = 0
     restored_at: Annotated[
         int | None,
         Meta(description="Start of this cluster's log, if it was restored with this service; else null."),

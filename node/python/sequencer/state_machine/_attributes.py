@@ -49,6 +49,9 @@ _SCALARS = frozenset((UNDECLARED, "None", "bool", "int", "float", "str", "bytes"
 class MisfitError(MisuseError):
     """The value of an attribute does not fit the type that another version declares."""
 
+    table = ""
+    """Name of the attribute, if it is a table in both versions."""
+
 
 class SavedAttribute(NamedTuple):
     """Attribute of an export."""
@@ -248,7 +251,7 @@ def decode_attribute(attribute: Attribute, codec: StateCodec, name: str, like: o
         # Enums raise a ValueError for an unknown member, and structs a TypeError for a missing field.
         except (msgspec.MsgspecError, NoFormError, ValueError, TypeError) as error:
             why = str(error)
-    raise _misfit_error(why, codec.path(name))
+    raise _misfit_error(why, codec.path(name), "" if own is None else name)
 
 
 def check_rows(attribute: Attribute, codec: StateCodec, name: str) -> list[str]:
@@ -259,7 +262,7 @@ def check_rows(attribute: Attribute, codec: StateCodec, name: str) -> list[str]:
     """
     why, lost = compare_outlines(_outline_of(attribute), table_outline(codec.tables[name]))
     if why:
-        raise _misfit_error(why, codec.path(name))
+        raise _misfit_error(why, codec.path(name), name)
     return lost
 
 
@@ -268,8 +271,10 @@ def _outline_of(attribute: Attribute) -> tuple[Place, ...]:
     return attribute.facts.outline if table is None or table.own is None else table_outline(table.own, table)
 
 
-def _misfit_error(why: str, path: str) -> MisfitError:
-    return MisfitError(f"its value does not fit the type in this version ({why})", path=path)
+def _misfit_error(why: str, path: str, table: str = "") -> MisfitError:
+    error = MisfitError(f"its value does not fit the type in this version ({why})", path=path)
+    error.table = table
+    return error
 
 
 def summarize(

@@ -273,6 +273,8 @@ def converting(old: int, new: int, position: Position, *, has_guard: bool) -> It
         advice = (
             f"; convert it in a method of version {max(old, new)} that is marked with `@migrates({which})`"
         )
+        if isinstance(error, MisfitError) and error.table:
+            advice += f'; with `table="{error.table}"`, it converts each row before the pause'
         raise HandoverError(
             f"{what}: {error}{advice if isinstance(error, MisfitError) and new != old else ''}",
             position=position,

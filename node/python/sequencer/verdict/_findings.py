@@ -93,6 +93,8 @@ def judge_losses(case: Case, lost: Sequence[str], terms: Terms) -> Iterator[Obst
     """Yield the losses that the caller has not accepted."""
     if "*" not in terms.may_lose and (names := ", ".join(one for one in lost if one not in terms.may_lose)):
         advice = "Convert attributes in a method marked with `@migrates`, or accept the loss with --may-lose."
+        if case.is_rollback:
+            advice += " Of a table, this may be a few rows: the log of the active replicas then counts them."
         if _MESSAGES in names:
             advice = (
                 "Keep the handlers of these messages in a higher version, or accept the loss with --may-lose."
@@ -106,7 +108,7 @@ def judge_losses(case: Case, lost: Sequence[str], terms: Terms) -> Iterator[Obst
             advice = (
                 f"That log is trimmed before position {case.view.kept_from}, so only its running replicas have the "
                 "state. If all of them end before their first snapshot behind the promotion, only a rewind to version "
-                f"{case.view.version} is left. Accept that with --may-lose."
+                f"{case.view.version} is left. Accept that with --may-lose, and run `sequencer service snapshot` then."
             )
         if DISPUTED_ANSWERS in names:
             advice = (

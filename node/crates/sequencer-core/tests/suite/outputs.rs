@@ -75,8 +75,20 @@ fn where_replicas_must_agree_a_different_one_does_not_count_and_early_ones_wait(
     at(desk.get(from(1, 2, b"right")));
     assert_eq!(desk.node.core.ledger().service(7).map(|service| service.last_k), Some(2));
     assert_eq!(desk.get(from(2, 3, b"next")), Ok(Outcome::AlreadyAdmitted { last: 2 }));
-    let far = Refusal::OutputGap { service: 7, epoch: 1, found: 99, expected: 3 };
-    assert_eq!(desk.get(from(99, 1, b"far")), Err(far));
+    let far = Refusal::OutputGap { service: 7, epoch: 1, found: 9999, expected: 3 };
+    assert_eq!(desk.get(from(9999, 1, b"far")), Err(far));
+}
+
+#[test]
+fn a_backlog_of_thousands_of_outputs_needs_no_repeat_once_the_second_replica_sends_it() {
+    let (mut desk, input) = serving(2);
+    let from = |k, replica| Request::Output(Output { replica, ..output(7, 1, k, input) });
+    for k in 1..=4000 {
+        assert_eq!(desk.get(from(k, 1)), Ok(Outcome::Voted { votes: 1, needed: 2 }));
+    }
+    for k in 1..=4000 {
+        at(desk.get(from(k, 2)));
+    }
 }
 
 #[test]

@@ -99,6 +99,7 @@ pub(crate) fn view(core: &Core, id: u32, shares: &Shares, queries: &Queries, now
     view["time_ns"] = core.time_ns().into();
     view["commit"] = json!(core.status().end.position);
     view["registered_at"] = json!(state.verified);
+    view["log_start"] = json!(core.status().log_start);
     view["kept_from"] = json!(super::retention::kept_from(core));
     view["restored_at"] = json!(versions.restored_at);
     view["last_skipped"] = json!(versions.final_skips.iter().map(|(position, _)| position).max());
