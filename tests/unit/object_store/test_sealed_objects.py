@@ -23,7 +23,8 @@ def test_objects_of_any_size_are_read_back_and_nobody_else_can_read_them(tmp_pat
     store = store_in(tmp_path / "store", ONE)
     store.upload("a/large", source)
     store.create("a/small", data)
-    for name in ("a/large", "a/small"):
+    store._write_pieces("a/pieces", [data[:3], b"", data[3 : PART_BYTES - 1], data[PART_BYTES - 1 :]])
+    for name in ("a/large", "a/small", "a/pieces"):
         assert b"".join(store.download(name, size)) == data
         assert store.read(name) == data
         assert size < 9 or b"a secret" not in (tmp_path / "store" / name).read_bytes()

@@ -21,7 +21,7 @@ from sequencer.backup._exports import BaseFinder, export_problem
 from sequencer.canary import Trial
 from sequencer.hosting.exports import ExportReader, ExportStores
 from sequencer.object_store import ObjectStore
-from sequencer.service import _export_chain
+from sequencer.service import _export_chain, _export_files
 from sequencer.service._exporter import Exporter
 from sequencer.state_machine import Kernel, _table_conversion
 from sequencer.state_machine._links import ExportDraft
@@ -111,6 +111,31 @@ def test_a_promotion_and_its_rollback_convert_only_the_rows_that_have_changed(mo
         assert scene.last_switch_is_link()
         assert scene.links(2)
 
+    play(story)
+
+
+def test_parts_of_a_chain_that_are_too_large_for_the_log_reach_the_store_without_a_file(monkeypatch):
+    save, has_files = ExportStores.save, []
+
+    def watched(stores, content, exported, **options):
+        if options["is_chained"]:
+            units = [unit for version in (1, 2) for unit in scenes[0].site.of(SHOP, version)]
+            folders = [unit.process.host.snapshots.directory.path for unit in units]
+            files = [file for folder in folders for file in folder.glob("outgoing-*")]
+            has_files.append(isinstance(content, Path) or exported.size in [f.stat().st_size for f in files])
+        return save(stores, content, exported, **options)
+
+    def story(scene):
+        scenes.append(scene)
+        monkeypatch.setattr(_export_files, "LOG_EXPORT_BYTES_MAX", -1)
+        monkeypatch.setattr(ExportStores, "save", watched)
+        scene.start_canary()
+        scene.switch("promote")
+        assert scene.last_switch_is_link() and not scene.base_problem(reads=True)
+        scene.restart_from_nothing(2)
+        assert has_files and not any(has_files)
+
+    scenes = []
     play(story)
 
 

@@ -148,11 +148,17 @@ class ExportStores:
         return len(self._stores)
 
     def save(
-        self, path: Path, exported: Exported, *, is_lasting: bool, is_chained: bool = False
+        self,
+        path: Path | Iterable[bytes | memoryview],
+        exported: Exported,
+        *,
+        is_lasting: bool,
+        is_chained: bool = False,
     ) -> ExportUpload:
         """Start to upload the file of an export to the stores. Each upload reads its copy back to verify it.
 
         Args:
+            path: The file, or pieces that each upload iterates over, perhaps several times.
             is_lasting: Whether a switch or the base needs the export. If not, it replaces those of older rehearsals,
                 and busy stores get no copy unless all are busy, so that uploads do not pile up at a store that hangs.
             is_chained: Whether it is a lasting export of a rehearsal, which a link may continue.
@@ -216,9 +222,14 @@ class ExportStores:
         return None
 
 
-def _upload(store: ObjectStore, name: str, path: Path, exported: Exported) -> None:
+def _upload(
+    store: ObjectStore, name: str, content: Path | Iterable[bytes | memoryview], exported: Exported
+) -> None:
     try:
-        store.upload(name, path)
+        if isinstance(content, Path):
+            store.upload(name, content)
+        else:
+            store._write_pieces(name, content)
         if hash_of(_download(store, name, exported.size)) != exported.hash:
             raise StorageError(f"{store.location} returned other data for {name} than it had received.")
     except SequencerError as error:

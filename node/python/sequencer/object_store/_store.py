@@ -163,6 +163,15 @@ class ObjectStore:
 
         self._put(name, content, may_replace=True)
 
+    def _write_pieces(self, name: str, pieces: Iterable[bytes | memoryview]) -> None:
+        """Store pieces of any size as one object. Each attempt iterates over them from the start."""
+
+        def content() -> Iterator[bytes]:
+            parts = _as_parts(pieces)
+            return self.sealing.seal(name, parts) if self.sealing.is_on else parts
+
+        self._put(name, content, may_replace=True)
+
     def read_parts(self, name: str) -> Iterator[bytes]:
         """Yield the content of an object of any size, without reading ahead.
 
@@ -385,3 +394,15 @@ class ObjectStore:
             if explained is None:
                 raise
             raise explained from None
+
+
+def _as_parts(pieces: Iterable[bytes | memoryview]) -> Iterator[bytes]:
+    """Yield the same bytes in parts of `PART_BYTES`; only the last one may be shorter."""
+    rest = bytearray()
+    for piece in pieces:
+        rest += piece
+        while len(rest) >= PART_BYTES:
+            yield bytes(memoryview(rest)[:PART_BYTES])
+            del rest[:PART_BYTES]
+    if rest:
+        yield bytes(rest)

@@ -10,6 +10,7 @@
 import contextlib
 import logging
 import math
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
@@ -22,6 +23,7 @@ from sequencer.hosting.exports import ExportStores, ExportUpload
 from sequencer.service._file_chores import FileChores
 from sequencer.service._record_sender import VOTE_AGAIN_S, busy_pause_s, read_answer, send_record
 from sequencer.service._settings import ServiceSettings
+from sequencer.state_machine._pieces import Piece
 
 _LOG = logging.getLogger(__name__)
 _WINDOW_PARTS: Final = 20
@@ -45,6 +47,7 @@ class ExportDelivery:
         path: File with the export. It need not exist if the export has no place.
         is_lasting: Whether a switch or the base needs the export.
         is_chained: Whether it is that of a rehearsal with tables, which such an export may continue.
+        unfiled: Its pieces, if it is too large for the log and has no file.
 
     Attributes:
         path: As above.
@@ -65,6 +68,7 @@ class ExportDelivery:
         stores: ExportStores,
         is_lasting: bool,
         is_chained: bool = False,
+        unfiled: Iterable[Piece] | None = None,
         environment: Environment,
     ) -> None:
         self._native = native
@@ -85,7 +89,9 @@ class ExportDelivery:
         self.exported = exported
         self.due_s = 0.0
         if exported.place is ExportPlace.STORE:
-            self._upload = stores.save(path, exported, is_lasting=self._is_lasting, is_chained=is_chained)
+            self._upload = stores.save(
+                unfiled or path, exported, is_lasting=self._is_lasting, is_chained=is_chained
+            )
             self.due_s = math.inf
         self.is_uploading = self._upload is not None
 

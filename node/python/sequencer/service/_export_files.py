@@ -1,4 +1,8 @@
-"""Encodes one export, and writes it to a file. Any failure becomes the `problem` of its record."""
+"""Encodes one export, and writes it to a file. Any failure becomes the `problem` of its record.
+
+A part of a chain that is too large for the log gets no file: its upload encodes the clones again. The system would
+write such a file to the disk in one burst, and a node on that disk could sync nothing meanwhile.
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Executor
@@ -8,7 +12,7 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
-from sequencer._switch_records import Exported, ExportPlace
+from sequencer._switch_records import LOG_EXPORT_BYTES_MAX, Exported, ExportPlace
 from sequencer.backup import hash_of
 from sequencer.environment import Clock
 from sequencer.errors import FailedError, SequencerError
@@ -17,13 +21,14 @@ from sequencer.service._export_delivery import failed
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._process_figures import let_others_run
 from sequencer.state_machine import Kernel
+from sequencer.state_machine._links import EncodedExport
 from sequencer.state_machine._pieces import Piece
 from sequencer.state_machine._row_migrations import Lowered
 from sequencer.state_machine.exports import Query, read_export
 
 Amend: TypeAlias = Callable[[bytes], bytes]
 """Completes the export of a state that was computed again after a divergence."""
-Encode: TypeAlias = Callable[[Callable[[], object]], Iterable[Piece]]
+Encode: TypeAlias = Callable[[Callable[[], object]], EncodedExport]
 """Encodes an export, given a function to call now and then."""
 _PIECE_BYTES_MIN: Final = 512 << 10
 
@@ -64,6 +69,37 @@ def reason_of(error: Exception) -> str:
     return str(error) if isinstance(error, SequencerError) else f"{type(error).__name__}: {error}"
 
 
+class _Paced:
+    """The pieces of an export, for a thread that shares the interpreter with the replica."""
+
+    def __init__(self, encoded: EncodedExport, pause: Callable[[], None]) -> None:
+        self._encoded, self._pause = encoded, pause
+        self.needs_file = encoded.rows_bytes <= LOG_EXPORT_BYTES_MAX
+
+    def __iter__(self) -> Iterator[Piece]:
+        # Each write gives the interpreter away, and getting it back takes longer than the work for a small piece.
+        small = bytearray()
+        for piece in self._encoded:
+            small += piece
+            if len(small) >= _PIECE_BYTES_MIN:
+                self._pause()
+                yield bytes(small)
+                small.clear()
+        yield bytes(small)
+
+
+def _describe(pieces: Iterable[Piece], write: Callable[[Piece], int]) -> tuple[int, int]:
+    """Pass pieces on, and return their size and hash."""
+    sizes: list[int] = []
+
+    def written(piece: Piece) -> Piece:
+        sizes.append(write(piece))
+        return piece
+
+    found = hash_of(map(written, pieces))
+    return sum(sizes), found
+
+
 class ExportWriter:
     """Writes the exports of one replica. Any thread may use it."""
 
@@ -76,12 +112,14 @@ class ExportWriter:
         """Make an export, write it to a file, and return its record. The first piece must have the header."""
         began_s = self._clock.monotonic()
         try:
-            pieces = iter(make())
+            pieces = iter(made := make())
             export = read_export(first := next(pieces))
             try:
-                with path.open("wb") as file:
-                    found = hash_of(one for one in chain([first], pieces) if file.write(one))
-                    size = file.tell()
+                if isinstance(made, _Paced) and not made.needs_file:
+                    size, found = _describe(chain([first], pieces), len)
+                else:
+                    with path.open("wb") as file:
+                        size, found = _describe(chain([first], pieces), file.write)
             except OSError as error:
                 return failed(
                     place, f"{path} cannot be written: {error.strerror}. Make room there, and try again"
@@ -100,6 +138,7 @@ class ExportInThread:
 
     Attributes:
         future: Its record.
+        unfiled: Its pieces if it has no file, once the record is there.
     """
 
     def __init__(
@@ -111,6 +150,7 @@ class ExportInThread:
         encode: Encode,
     ) -> None:
         self.path, self._encode, self._is_cancelled = path, encode, False
+        self.unfiled: Iterable[Piece] | None = None
         self.future = executor.submit(writer.write, place, path, self._pieces, is_chained=True)
 
     def cancel(self) -> None:
@@ -118,16 +158,12 @@ class ExportInThread:
         self._is_cancelled = True
         self.future.add_done_callback(lambda _: self.path.unlink(missing_ok=True))
 
-    def _pieces(self) -> Iterator[Piece]:
-        # Each write gives the interpreter away, and getting it back takes longer than the work for a small piece.
-        small = bytearray()
-        for piece in self._encode(self._pause):
-            small += piece
-            if len(small) >= _PIECE_BYTES_MIN:
-                self._pause()
-                yield bytes(small)
-                small.clear()
-        yield bytes(small)
+    def _pieces(self) -> _Paced:
+        encoded = self._encode(self._pause)
+        paced = _Paced(encoded, self._pause)
+        # That one does not refer to this object, so the clones go as soon as the upload has ended.
+        self.unfiled = None if paced.needs_file else _Paced(encoded, let_others_run)
+        return paced
 
     def _pause(self) -> None:
         let_others_run()

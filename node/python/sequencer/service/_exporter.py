@@ -275,7 +275,9 @@ class Exporter:
             self._on_outcome(outcome)
         for request in [request for request, one in self._threads.items() if one.future.done()]:
             done = self._threads.pop(request)
-            self._deliver(done.future.result(), done.path, is_lasting=False, is_chained=True)
+            self._deliver(
+                done.future.result(), done.path, is_lasting=False, is_chained=True, unfiled=done.unfiled
+            )
         for request, delivery in list(self._deliveries.items()):
             if delivery.is_refused or (request != self._switch and delivery.votes > _VOTES_MAX):
                 self._drop(request)
@@ -425,7 +427,15 @@ class Exporter:
             exported = failed(place, outcome.error.strip().rpartition("\n")[2] or "the export has failed")
         self._deliver(exported, path, is_lasting=is_base, is_chained=is_chained)
 
-    def _deliver(self, exported: Exported, path: Path, *, is_lasting: bool, is_chained: bool = False) -> None:
+    def _deliver(
+        self,
+        exported: Exported,
+        path: Path,
+        *,
+        is_lasting: bool,
+        is_chained: bool = False,
+        unfiled: Iterable[Piece] | None = None,
+    ) -> None:
         facts: dict[str, object] = {"request": exported.request, "position": exported.position}
         if exported.problem:
             _LOG.error("the state cannot be exported", extra={"facts": facts | {"why": exported.problem}})
@@ -443,6 +453,7 @@ class Exporter:
             stores=self.stores,
             is_lasting=is_lasting,
             is_chained=is_chained,
+            unfiled=unfiled,
             environment=self._environment,
         )
 

@@ -9,6 +9,7 @@ Invariant: a link has the digest of each whole table. So a reader gets exactly t
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from itertools import chain
 from typing import NamedTuple, TypeAlias
 
@@ -33,6 +34,26 @@ Outlines: TypeAlias = Mapping[tuple[TableType, bytes], tuple[Place, ...]]
 """Outlines of tables, by their type and the digest of their rows."""
 
 
+@dataclass(frozen=True)
+class EncodedExport:
+    """The pieces of an export; the first is all that `read_export` needs. Each iteration encodes the same bytes."""
+
+    export: Export
+    body: ExactBody
+    tables: Sequence[TableEntry]
+    parent: Parent | None
+
+    def __iter__(self) -> Iterator[Piece]:
+        head = write_export(_with_outlines(self.export, self.body, self.tables), self.parent)
+        # Unlike a snapshot, an export does not depend on whether an observer has made it.
+        return chain([head], pack(self.body, self.tables))
+
+    @property
+    def rows_bytes(self) -> int:
+        """Size of its rows."""
+        return sum(one.table.rows.size for one in self.tables)
+
+
 class ExportDraft(NamedTuple):
     """An export whose tables are still clones. Any thread may encode it.
 
@@ -51,9 +72,9 @@ class ExportDraft(NamedTuple):
         tables = [_outlined(one, known, tuple) for one in self.tables]
         return _with_outlines(self.export, self.body, tables)
 
-    def pieces(self) -> Iterator[Piece]:
-        """Encode a complete export; the first piece is all that `read_export` needs."""
-        return _encode(self.export, self.body, [_outlined(one, {}, tuple) for one in self.tables], None)
+    def pieces(self) -> EncodedExport:
+        """Encode a complete export."""
+        return EncodedExport(self.export, self.body, [_outlined(one, {}, tuple) for one in self.tables], None)
 
     def chained(
         self,
@@ -62,7 +83,7 @@ class ExportDraft(NamedTuple):
         pause: Callable[[], object],
         *,
         outlines_all: bool = False,
-    ) -> Iterator[Piece]:
+    ) -> EncodedExport:
         """Encode a link, or without a parent the first export of a chain.
 
         Args:
@@ -88,7 +109,7 @@ class ExportDraft(NamedTuple):
             else:
                 tables.append(_outlined(entry, {}, pause))
         tables += [_outlined(one._replace(is_running=False), {}, pause) for one in attributes.values()]
-        return _encode(self.export, self.body, tables, parent)
+        return EncodedExport(self.export, self.body, tables, parent)
 
 
 def _is_same(one: KeptTable, other: KeptTable) -> bool:
@@ -108,13 +129,6 @@ def _with_outlines(export: Export, body: ExactBody, tables: Sequence[TableEntry]
     }
     changed = {name: replace(export.attributes[name], outline=found) for name, found in outlines.items()}
     return replace(export, attributes=export.attributes | changed)
-
-
-def _encode(
-    export: Export, body: ExactBody, tables: Sequence[TableEntry], parent: Parent | None
-) -> Iterator[Piece]:
-    # Unlike a snapshot, an export does not depend on whether an observer has made it.
-    return chain([write_export(_with_outlines(export, body, tables), parent)], pack(body, tables))
 
 
 class LoadedExport(Export, frozen=True, kw_only=True):
@@ -151,7 +165,7 @@ class LoadedExport(Export, frozen=True, kw_only=True):
     def complete(self) -> bytes:
         """Encode it as an export that needs no other."""
         tables = [one._replace(is_running=True) for one in self.tables if one.is_attribute]
-        return b"".join(_encode(self.header, self.body, tables, None))
+        return b"".join(EncodedExport(self.header, self.body, tables, None))
 
     def read_ahead(self, classes: Sequence[type[StateMachine]], before: Tables) -> "LoadedExport":
         """Return it with its tables converted for these classes, as far as that goes row by row.
