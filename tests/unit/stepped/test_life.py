@@ -244,6 +244,8 @@ def test_replicas_that_restart_during_a_rollback_do_not_delay_it(ambush):
         ("lose_disk:active", {"is_kubernetes": True}),
         ("lose_disk:active", {"has_store": True}),
         ("retire, lose_disk:active", {}),
+        ("lose_disk:active, wait, rewind", {}),
+        ("retire, lose_disk:active, wait, rewind", {}),
         ("wait, crash:active", {}),
     ],
 )
@@ -256,6 +258,7 @@ def test_a_recomputed_state_whose_log_is_gone_needs_consent_and_has_a_way_back(f
     assert ("would lose the log from which" in outcome.story) == (not has_store)
     is_lost = not (has_store or fault.startswith("wait"))
     assert ("$ sequencer service rewind" in outcome.story) == is_lost, outcome.story
+    assert ("inish the rewind" in outcome.story) == fault.endswith("rewind"), outcome.story
 
 
 def test_the_status_advises_no_take_over_before_the_log_has_reached_the_switch():

@@ -128,7 +128,7 @@ def judge_service(service: ServiceStatus, options: str = "") -> ServiceHealth:
     elif remedies and not is_up and _is_followed(service) and not (service.is_taken_over or is_ahead):
         if _is_rewound(service):
             remedies = {"Let the previous version answer": take_over}
-        else:
+        elif take_over not in remedies.values():
             remedies["Or let the promoted version answer"] = take_over
     facts = {"service": service.name, "position": halt_of(service), "diverged": list(service.diverged)}
     steps = tuple(step(service, case, words) for case, words in remedies.items())
@@ -251,22 +251,26 @@ def _remedies_without_source(service: ServiceStatus) -> dict[str, str]:
     if not isinstance(service, ServiceView) or service.log_start <= service.registered_at:
         return {}
     begun, name = begun_switches(service), shlex.quote(service.name)
+    past = [one for one in begun if one.epoch <= service.epoch]
     has_base = service.base is not None and service.base.epoch == service.epoch
-    last = [(one.kind, one.method, one.epoch) for one in begun[-1:]]
+    last = [(one.kind, one.method, one.epoch) for one in past[-1:]]
     if has_base or last != [(SwitchKind.PROMOTION, SwitchMethod.FRAME_RECOMPUTED, service.epoch)]:
         return {}
-    remedies = {
+    before = past[-1].continues if len(past) == 1 else past[-2].run_by or past[-2].version
+    start = [] if before in _standbys(service) else [_run(service, before, free_number(service))]
+    restart = {
         "Start one that has answered, with its state directory": _run(service, service.version, "NUMBER")
     }
-    if service.until is not None:
-        return remedies
-    before = begun[-1].continues if len(begun) == 1 else begun[-2].run_by or begun[-2].version
-    remedies[f"If none starts, give up that state for the one of version {before}"] = (
-        f"rewind {name} --wait 0"
-    )
-    if before not in _standbys(service):
-        remedies[f"and start version {before}"] = _run(service, before, free_number(service))
-    return remedies | {"and then": f"take-over {name}"}
+    if service.until is None:
+        rewind = {
+            f"If none starts, give up that state for the one of version {before}": f"rewind {name} --wait 0"
+        }
+        steps = {f"and start version {before}": words for words in start}
+        return restart | rewind | steps | {"and then": f"take-over {name}"}
+    if service.next_run_by != before or service.until > service.commit:
+        return restart
+    steps = {f"To finish the rewind, start version {before}": words for words in start}
+    return steps | {"and then" if steps else "Finish the rewind": f"take-over {name}"}
 
 
 def _describe_last_build(service: ServiceStatus) -> str:
