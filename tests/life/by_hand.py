@@ -201,6 +201,8 @@ class ByHand:
         words = shell.without(words, *self._ground.flags[::2])[2:]
         if "MODULE:CLASS" not in words:
             return self.run(*words, *(WAIT if {"promote", "rollback", "take-over"} & set(words) else ()))
+        if "NUMBER" in words:
+            return self.revive(self._history.release_of(int(shell.option(words, "--version"))))
         version, number = int(shell.option(words, "--version")), int(shell.option(words, "--replica"))
         if (
             number in self.units
