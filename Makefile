@@ -32,7 +32,7 @@ SIMULATOR_AS_SHIPPED := --locked --profile sim -p sequencer-sim --bin sequencer-
 # The known bugs are compiled in, but off unless a run activates one, so that all suites share one build.
 SIMULATOR := --features mutations $(SIMULATOR_AS_SHIPPED)
 # Crates that the Python module links: all except the simulator.
-NATIVE_CRATES := wire protocol names sockets core storage runtime client load analysis fix service stepped python
+NATIVE_CRATES := $(filter-out sim,$(patsubst node/crates/sequencer-%,%,$(wildcard node/crates/sequencer-*)))
 NATIVE_SOURCES := $(foreach crate,$(NATIVE_CRATES),$(wildcard $(addprefix node/crates/sequencer-$(crate)/,\
 	Cargo.toml src/*.rs src/*/*.rs src/*/*/*.rs)))
 
