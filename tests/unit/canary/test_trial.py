@@ -52,6 +52,12 @@ class Crashing(Till, name="Till"):
         super().deposit(deposit, ctx)
 
 
+class Refusing(Crashing, name="Till", atomic=True, on_error="refuse"):
+    """Undoes the deposit at which it fails."""
+
+    cents: int
+
+
 class Silent(Till, name="Till"):
     """Does not reply to large deposits."""
 
@@ -170,6 +176,14 @@ def test_code_that_fails_is_a_difference_and_the_trial_goes_on_behind_it(tmp_pat
     trial, _ = run(answered(tmp_path), Crashing)
     assert [(one.what, one.detail) for one in trial.differences] == [(What.STOP, "ZeroDivisionError: ")] * 2
     assert counts(trial)[0] > 4
+
+
+def test_a_message_that_an_exception_refuses_is_a_difference_that_names_the_exception(tmp_path: Path) -> None:
+    trial, _ = run(answered(tmp_path), Refusing)
+    detail = "Crashing.deposit has raised ZeroDivisionError, so the message is refused."
+    assert [(one.what, one.computed, one.detail) for one in trial.differences] == [
+        (What.OUTPUT, None, detail)
+    ] * 2
 
 
 def test_declared_differences_are_counted_apart(tmp_path: Path) -> None:

@@ -349,5 +349,5 @@ class RoundRunner(Comparison):
         self._spoil(cause)
         if self._changed_at is not None:
             detail = f"It may follow from the expected difference for the input at {self._changed_at}."
-            difference = msgspec.structs.replace(difference, detail=detail)
+            difference = msgspec.structs.replace(difference, detail=f"{difference.detail} {detail}".lstrip())
         self._note(count, difference)

@@ -22,7 +22,7 @@ from sequencer.state_machine.inputs import (
     SEQUENCE,
     SOURCE_ID,
 )
-from sequencer.state_machine.notices import read_notice
+from sequencer.state_machine.notices import FailureNotice, Notice, TimerNotice, read_notice
 from sequencer.types import FrameKind
 
 _JUDGING = (FrameKind.OUTPUT, FrameKind.OUTPUT_END, FrameKind.PROGRESS)
@@ -39,6 +39,8 @@ class Judged(NamedTuple):
     """The input; None if a timer ran at a frame that is no input."""
     computed: Sequence[Record]
     logged: Sequence[Input]
+    failure: str = ""
+    """The exception for which the kernel has refused the input, as a sentence; empty for none."""
 
     @property
     def is_equal(self) -> bool:
@@ -60,6 +62,7 @@ class Matching:
         self._service = service
         self._own_epochs = own_epochs
         self._computed: dict[int, list[Record]] = {}
+        self._failures: dict[int, str] = {}
         self._logged: dict[int, list[Input]] = {}
         self._inputs: dict[int, Input] = {}
         """Inputs that were not judged yet, by position and in order."""
@@ -87,9 +90,13 @@ class Matching:
     def take(self, inputs: Sequence[Input], computed: Sequence[Record]) -> Iterator[Judged]:
         """Process a part of the log and the outputs that were computed for it; return what can be judged now."""
         for record in computed:
-            if _is_notice(record):
-                continue
-            self._computed.setdefault(record[2], []).append(record)
+            if (notice := _notice_of(record)) is None:
+                self._computed.setdefault(record[2], []).append(record)
+            elif isinstance(notice, FailureNotice):
+                self._computed.setdefault(record[2], [])
+                self._failures[record[2]] = (
+                    f"{notice.method} has raised {notice.error}, so the message is refused."
+                )
         for item in inputs:
             self._inputs[item[AT]] = item
             if (
@@ -108,7 +115,7 @@ class Matching:
             if (
                 item[KIND] == FrameKind.OUTPUT
                 and item[CAUSE] not in self._early
-                and not _is_notice(item[SCHEMA_ID:])
+                and _notice_of(item[SCHEMA_ID:]) is None
             ):
                 logged = self._logged.setdefault(item[CAUSE], [])
                 logged.append(item)
@@ -139,8 +146,9 @@ class Matching:
             if cause >= self.upto and cause not in self._early:
                 continue
             computed, logged = self._computed.pop(cause, []), self._logged.pop(cause, [])
+            failure = self._failures.pop(cause, "")
             if cause not in self._done:
-                yield Judged(cause, self._inputs.get(cause), computed, logged)
+                yield Judged(cause, self._inputs.get(cause), computed, logged, failure)
             if cause in self._early:
                 self._done.add(cause)
         self._early = {cause for cause in self._early if cause >= self.upto}
@@ -149,9 +157,9 @@ class Matching:
             del self._inputs[first]
 
 
-def _is_notice(record: Record) -> bool:
-    """Return whether an output is a notice. Only strict epochs have them, so they say nothing about the code."""
-    return record[0] == 0 and read_notice(record[0], record[1], record[3]) is not None
+def _notice_of(record: Record) -> Notice | TimerNotice | None:
+    """Decode an output if it is a notice. Only strict epochs have them, so they are not compared."""
+    return read_notice(record[0], record[1], record[3]) if record[0] == 0 else None
 
 
 def difference_of(judged: Judged, read: Read) -> Difference:
@@ -173,6 +181,7 @@ def difference_of(judged: Judged, read: Read) -> Difference:
         input=None if item is None else read_input(item, read),
         computed=None if own is None else read(own[0], own[1], own[3]),
         logged=None if other is None else read_input(other, read),
+        detail=judged.failure,
     )
 
 
