@@ -30,6 +30,7 @@ from sequencer.verdict.service_facts import (
     command,
     continued_version,
     read_replicas,
+    runner_before,
     runner_of,
     start_words,
     step,
@@ -173,8 +174,7 @@ def find_rewind_obstacle(view: ServiceView, own: OwnState, *, discard_state: boo
             )
     if not begun:
         return None
-    last, earlier = begun[-1], begun[-2] if len(begun) > 1 else None
-    runner = last.continues if earlier is None else earlier.run_by or earlier.version
+    last, runner = begun[-1], runner_before(begun)
     is_running = any(one.version == runner for one in read_replicas(view))
     rollback = step(view, "To return to older code, and keep the present state", "canary rollback NAME")
     if not _has_converted(last):

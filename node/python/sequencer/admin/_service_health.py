@@ -27,6 +27,7 @@ from sequencer.verdict.service_facts import (
     id_option,
     next_version,
     read_replicas,
+    runner_before,
     runner_of,
     start_words,
     step,
@@ -256,7 +257,7 @@ def _remedies_without_source(service: ServiceStatus) -> dict[str, str]:
     last = [(one.kind, one.method, one.epoch) for one in past[-1:]]
     if has_base or last != [(SwitchKind.PROMOTION, SwitchMethod.FRAME_RECOMPUTED, service.epoch)]:
         return {}
-    before = past[-1].continues if len(past) == 1 else past[-2].run_by or past[-2].version
+    before = runner_before(past)
     start = [] if before in _standbys(service) else [_run(service, before, free_number(service))]
     restart = {
         "Start one that has answered, with its state directory": _run(service, service.version, "NUMBER")

@@ -158,19 +158,16 @@ class ObjectStore:
             if size <= PART_BYTES:
                 # Parts need three requests at least.
                 return self._sealed(name, file.read())
-            parts = iter(lambda: file.read(PART_BYTES), b"")
-            return self.sealing.seal(name, parts) if self.sealing.is_on else parts
+            return self._sealed_parts(name, iter(lambda: file.read(PART_BYTES), b""))
 
         self._put(name, content, may_replace=True)
 
     def _write_pieces(self, name: str, pieces: Iterable[bytes | memoryview]) -> None:
         """Store pieces of any size as one object. Each attempt iterates over them from the start."""
+        self._put(name, lambda: self._sealed_parts(name, _as_parts(pieces)), may_replace=True)
 
-        def content() -> Iterator[bytes]:
-            parts = _as_parts(pieces)
-            return self.sealing.seal(name, parts) if self.sealing.is_on else parts
-
-        self._put(name, content, may_replace=True)
+    def _sealed_parts(self, name: str, parts: Iterator[bytes]) -> Iterator[bytes]:
+        return self.sealing.seal(name, parts) if self.sealing.is_on else parts
 
     def read_parts(self, name: str) -> Iterator[bytes]:
         """Yield the content of an object of any size, without reading ahead.

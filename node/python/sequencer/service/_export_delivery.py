@@ -47,7 +47,7 @@ class ExportDelivery:
         path: File with the export. It need not exist if the export has no place.
         is_lasting: Whether a switch or the base needs the export.
         is_chained: Whether it is that of a rehearsal with tables, which such an export may continue.
-        unfiled: Its pieces, if it is too large for the log and has no file.
+        unfiled: Pieces that the upload reads in place of `path`, if the exporter has written no file.
 
     Attributes:
         path: As above.

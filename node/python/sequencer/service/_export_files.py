@@ -138,7 +138,7 @@ class ExportInThread:
 
     Attributes:
         future: Its record.
-        unfiled: Its pieces if it has no file, once the record is there.
+        unfiled: Pieces for the upload, if the thread writes no file. The thread sets this before `future` is done.
     """
 
     def __init__(

@@ -1,6 +1,7 @@
 """Derives facts from the leader's view of a service: its replicas, its halt, and the target of a rollback."""
 
 import shlex
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 import msgspec
@@ -93,6 +94,11 @@ def begun_switches(service: ServiceStatus) -> list[SwitchEntry]:
         if one.outcome is SwitchOutcome.CONVERTED
         or (one.outcome is SwitchOutcome.PENDING and one.method not in RECORD_METHODS)
     ]
+
+
+def runner_before(begun: Sequence[SwitchEntry]) -> int:
+    """Return the version whose replicas answered before the last of these switches."""
+    return begun[-1].continues if len(begun) == 1 else begun[-2].run_by or begun[-2].version
 
 
 def last_change(view: ServiceView) -> SwitchEntry | None:
