@@ -22,10 +22,10 @@ from sequencer.archiving._process import ArchiverProcess, ArchiverSettings
 from sequencer.errors import SequencerError
 from sequencer.hosting import exports
 from sequencer.service import (
-    _canary_rounds,
     _export_chain,
     _export_delivery,
     _identity,
+    _table_upkeep,
     _unread_parts,
     open_replica,
 )
@@ -57,7 +57,7 @@ def chaining_small_tables():
     """Return patches with which small tables take the way of large ones."""
     return (
         mock.patch.object(_export_chain, "CHAINED_BYTES_MIN", 0),
-        mock.patch.object(_canary_rounds, "_CATCH_UP_BYTES", 500),
+        mock.patch.object(_table_upkeep, "_BEHIND_BYTES", 500),
     )
 
 

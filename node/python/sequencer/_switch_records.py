@@ -134,13 +134,19 @@ class SwitchRecord(Struct, frozen=True, kw_only=True):
         return self.method in (SwitchMethod.FRAME_CONTINUED, SwitchMethod.FRAME_RECOMPUTED)
 
 
+BEFORE_SWITCH: Final = 0
+"""Version in a request for a rehearsal that announces a switch. The active version exports in its own shape."""
+PREPARATION_S_MAX: Final = 4.0
+"""Time behind that request for which the leader waits until the standbys with tables have prepared."""
+
+
 class ExportWanted(Struct, frozen=True, kw_only=True):
     """Request to the active replicas to export their state.
 
     While an equal request is unanswered and younger than 10 s, the leader answers with the position of that one.
 
     Attributes:
-        version: Version of the code whose shape of the state is wanted.
+        version: Version of the code whose shape of the state is wanted, or `BEFORE_SWITCH`.
     """
 
     purpose: ExportPurpose

@@ -113,7 +113,7 @@ class Cluster:
 
     @cached_property
     def _admin(self):
-        surface = admin_endpoint.make_surface(self.node)
+        surface = admin_endpoint.make_surface(self.node, self._system.sleep)
         return surface, admin_endpoint.make_application(surface, None)
 
     def _serve_admin(self, *request):

@@ -15,7 +15,7 @@ from sequencer.node.saved_state import find_saved_state
 from starlette.applications import Starlette
 
 
-def make_surface(stepped: _native.SteppedNode) -> Surface:
+def make_surface(stepped: _native.SteppedNode, sleep: Callable[[float], object]) -> Surface:
     """Return what the admin routes need of a node. A stepped node exports no counters."""
     node = cast(NativeNode, stepped)
     return Surface(
@@ -23,6 +23,7 @@ def make_surface(stepped: _native.SteppedNode) -> Surface:
         watch=Watch(node, clock=lambda: stepped.monotonic_ns / 1e9),
         registry=make_registry(NodeCollector(status=lambda: read_status(node), counters=dict)),
         saved_state=lambda: find_saved_state(stepped.file_names(), lambda name: stepped.file(name) or b""),
+        sleep=sleep,
     )
 
 

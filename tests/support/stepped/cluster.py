@@ -205,7 +205,7 @@ class SteppedCluster:
     @cached_property
     def surface(self) -> Surface:
         """The node, as the admin routes see it."""
-        return admin_endpoint.make_surface(self.node)
+        return admin_endpoint.make_surface(self.node, self.scheduler.wait)
 
     @cached_property
     def application(self) -> Starlette:

@@ -18,11 +18,12 @@ from sequencer._native import Rows
 from sequencer._switch_records import Exported, ExportPart, SwitchRecord, read_records
 from sequencer.backup import _exports
 from sequencer.backup._exports import BaseFinder, export_problem
-from sequencer.canary import Trial
 from sequencer.hosting.exports import ExportReader, ExportStores
+from sequencer.node import admin_switch_routes
 from sequencer.object_store import ObjectStore
 from sequencer.service import _export_chain, _export_files
 from sequencer.service._exporter import Exporter
+from sequencer.service._table_upkeep import TableUpkeep
 from sequencer.state_machine import Kernel, _table_conversion
 from sequencer.state_machine._links import ExportDraft
 from sequencer.state_machine.exports import parent_of, read_export
@@ -139,22 +140,53 @@ def test_parts_of_a_chain_that_are_too_large_for_the_log_reach_the_store_without
     play(story)
 
 
-def test_a_round_with_large_tables_counts_only_once_its_replica_has_settled(monkeypatch):
-    work = Trial.work
+def test_a_switch_begins_only_once_the_standbys_have_ended_their_rounds_and_prepared(monkeypatch):
+    on_switch, seen = TableUpkeep.on_switch, []
+
+    def watched(upkeep):
+        seen.append((bool(upkeep.prepared_for), bool(upkeep._host.canary.trial._running)))
+        on_switch(upkeep)
 
     def story(scene):
-        def slowly(trial):
-            if scene.ground.cluster.environment.clock.monotonic() >= begins_s:
-                work(trial)
+        scene.start_canary()
+        monkeypatch.setattr(TableUpkeep, "on_switch", watched)
+        scene.switch("promote")
+        scene.switch("rollback")
 
-        begins_s = scene.ground.cluster.environment.clock.monotonic() + 1.0
-        monkeypatch.setattr(Trial, "work", slowly)
-        scene.site.deploy(SHOP, 2, WIDER)
-        first = scene.site.of(SHOP, 2)[0].process
-        assert scene.ground.run(5.0, lambda: first.host.canary.trial.rounds)
-        scene.ground.run(0.3)
-        assert not first.host.canary.report.rounds
-        assert scene.ground.run(3.0, lambda: first.host.canary.report.rounds)
+    play(story)
+    assert seen == [(True, False)] * 4
+
+
+def test_a_standby_that_does_not_prepare_only_delays_the_switch(monkeypatch):
+    def story(scene):
+        scene.start_canary()
+        monkeypatch.setattr(TableUpkeep, "_prepare", lambda *_, **__: None)
+        scene.switch("promote")
+        assert scene.last_switch_is_link()
+
+    play(story)
+
+
+def test_a_switch_is_judged_again_behind_the_preparation_and_the_rounds_go_on_without_it(monkeypatch):
+    prepare = admin_switch_routes._prepare_standbys
+
+    def story(scene):
+        def losing_a_standby(*arguments):
+            prepare(*arguments)
+            lost.process.kill()
+            scene.ground.run(0.5)
+
+        scene.start_canary()
+        kept, lost = scene.site.of(SHOP, 2)
+        with monkeypatch.context() as patch:
+            patch.setattr(admin_switch_routes, "_prepare_standbys", losing_a_standby)
+            result = scene.site.run("service", "canary", "promote", SHOP, "--min-messages", 1)
+        assert result.code == 1 and not any(isinstance(one, SwitchRecord) for one in scene.records(SHOP))
+        compared = kept.process.host.canary.report.compared
+        scene.site.start(lost)
+        scene.trade(15)
+        assert kept.process.host.canary.report.compared > compared
+        scene.switch("promote")
 
     play(story)
 

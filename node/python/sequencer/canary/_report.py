@@ -177,6 +177,8 @@ class CanaryReport(msgspec.Struct, frozen=True, kw_only=True):
         violations: Invariants that the state of this version has violated, as sentences without a full stop.
         overdue_at: Position behind which its code takes unusually long, so that it may hang; None if it does not.
         unreadable: Past messages that a version which recomputes its state has skipped for their schema version.
+        prepared_for: Position at which the leader has announced a switch, once the standby has prepared its tables for
+            it; otherwise 0. None if it holds no tables.
     """
 
     service: str
@@ -211,6 +213,7 @@ class CanaryReport(msgspec.Struct, frozen=True, kw_only=True):
     violations: list[str] = []
     overdue_at: int | None = None
     unreadable: int = 0
+    prepared_for: int | None = None
 
     @property
     def compared(self) -> int:

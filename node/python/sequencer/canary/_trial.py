@@ -212,12 +212,16 @@ class Trial(Findings):
 
     def restart(self) -> None:
         """End all workers, because the log does not continue for them. The findings stay."""
-        while self._running:
-            self._abandon(self._running[0])
+        self._end_rounds()
         self._listed.clear()
         self._requests.clear()
         self._backlog.restart(0)
         self.pace.next_s = -math.inf
+
+    def _end_rounds(self) -> None:
+        """End all workers. The listed rounds stay, and another one is due."""
+        while self._running:
+            self._abandon(self._running[0])
 
     def take(self, frames: bytes, at: Position) -> None:
         """Take the next part of the log; `work` compares it."""

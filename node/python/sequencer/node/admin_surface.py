@@ -1,5 +1,6 @@
 """What all routes of the admin endpoint share: their description, access to the native node, and refusals."""
 
+import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
@@ -40,6 +41,7 @@ class Surface:
     """Returns the part of the status that the native node does not know."""
     admin_endpoint_of: Callable[[int, str | None], str | None] = lambda *_: None
     """Returns the admin endpoint of a member, given its id and its address."""
+    sleep: Callable[[float], object] = time.sleep
 
 
 @dataclass(frozen=True)

@@ -9,6 +9,8 @@ from typing import Final
 import msgspec
 
 from sequencer._switch_records import (
+    BEFORE_SWITCH,
+    PREPARATION_S_MAX,
     ActiveImage,
     ExportPurpose,
     ExportWanted,
@@ -53,6 +55,8 @@ from sequencer.verdict.service_facts import read_report
 from sequencer.verdict.switch_record import plan_switch
 from sequencer.verdict.unhandled import check_skip
 
+_LOOK_EVERY_S: Final = 0.02
+
 
 def get_service(surface: Surface, service_id: ServiceId) -> ServiceView:
     """Return the node's view of a service. The reports lack their comparisons, because these contain user data."""
@@ -78,8 +82,8 @@ def rehearse_switch(surface: Surface, service_id: ServiceId, data: ServiceRehear
     return Done(outcome=done.outcome, facts={"position": done.facts.get("last")} | done.facts)
 
 
-def switch_service(surface: Surface, service_id: ServiceId, data: ServiceSwitch) -> Done:
-    """Judge the switch again, and begin it; returns when its record is committed, and before it is decided."""
+def _approve(surface: Surface, service_id: ServiceId, data: ServiceSwitch) -> tuple[ServiceView, Verdict]:
+    """Judge a switch now, and refuse it unless the verdict allows what the caller has approved."""
     view = _leaders_view(surface, service_id)
     if view.newest_epoch != data.epoch:
         text = (
@@ -95,6 +99,32 @@ def switch_service(surface: Surface, service_id: ServiceId, data: ServiceSwitch)
         raise _refusal(
             "not_ready_to_switch", text, unmet=verdict.unmet, lost=verdict.lost, is_stale=verdict.is_stale
         )
+    return view, verdict
+
+
+def _prepared_for(verdict: Verdict) -> list[int]:
+    """Return `prepared_for` of each standby that holds tables."""
+    found = (one.canary.prepared_for for one in verdict.reports if one.canary is not None)
+    return [one for one in found if one is not None]
+
+
+def _prepare_standbys(surface: Surface, service_id: ServiceId, data: ServiceSwitch) -> None:
+    """Announce a switch, and wait for a limited time until its pause would be short."""
+    request = ExportWanted(purpose=ExportPurpose.REHEARSAL, version=BEFORE_SWITCH)
+    facts = _append(surface, service_id, request, data.lease).facts
+    at = facts.get("position") or facts["last"]
+    for _ in range(round(PREPARATION_S_MAX / _LOOK_EVERY_S)):
+        if all(one >= at for one in _prepared_for(get_verdict(surface, service_id, data, data.gates))):
+            return
+        surface.sleep(_LOOK_EVERY_S)
+
+
+def switch_service(surface: Surface, service_id: ServiceId, data: ServiceSwitch) -> Done:
+    """Judge the switch again, and begin it; returns when its record is committed, and before it is decided."""
+    view, verdict = _approve(surface, service_id, data)
+    if _prepared_for(verdict):
+        _prepare_standbys(surface, service_id, data)
+        view, verdict = _approve(surface, service_id, data)
     record = plan_switch(
         verdict,
         data,

@@ -116,7 +116,7 @@ class Canary:
             declared=self._declared,
         )
         self._timing.recent = self.trial.timings
-        self._rounds = RoundDriver(host, self.trial)
+        self._rounds = RoundDriver(host, self.trial, self._workers.has_copies)
         self._recount: Recount | None = None
         self._invariants = InvariantChecks(host.environment)
         self._objections = Objections(settings.version, host.identity.code)
@@ -262,7 +262,7 @@ class Canary:
             host.epoch,
             self._logged,
             self.trial.revision,
-            self._rounds.is_settling,
+            self._rounds.upkeep.prepared_for,
             self.trial.overdue_at,
             self._digests.epoch,
             self.way_back.newest,
@@ -388,7 +388,8 @@ class Canary:
             overdue_at=trial.overdue_at,
             unreadable=0 if recount is None else sum(kernel.bad_input_counts[one] for one in _OTHER_VERSION),
             rehearsal=found.rehearsal,
-            rounds=self._rounds.settled,
+            rounds=trial.rounds,
+            prepared_for=self._rounds.upkeep.prepared_for,
             round_every_s=trial.pace.every_s if recount is None else 0.0,
             control=_control(kernel) if isinstance(kernel, Kernel) else "",
             awaits_digest=observer is not None and self._digests.epoch != observer.epoch,

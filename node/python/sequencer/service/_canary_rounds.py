@@ -6,10 +6,8 @@
 | `export_wanted` for samples | observers of that version | their own copy; the export supplies the queries |
 | snapshot marker | all observers | their own copy, with the last queries |
 
-Between two rounds, a standby keeps large tables current: it requests exports for the active version itself, at which
-nobody begins a round. So the export of a switch has only the rows of the last moments. An export may be
-stale once it is loaded; the standby then catches up, and requests its round again. A switch may follow a round at once,
-so a round with large tables is reported only after the replica has recovered from copying its process.
+Between two rounds, a standby keeps large tables current: see `_table_upkeep`. An export may be stale once it is loaded;
+the standby then catches up, and requests its round again.
 
 Observers request snapshot markers only if the cluster or the active version does not know the records.
 
@@ -17,24 +15,23 @@ Invariant: only a candidate for a promotion requests rounds. So a version that w
 until somebody asks whether it could return.
 """
 
-import contextlib
 import math
+from collections.abc import Callable
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
 from sequencer._bodies import is_wanted
-from sequencer._switch_records import ExportPart, ExportPurpose, ExportWanted, Record
+from sequencer._switch_records import ExportPart, ExportPurpose, ExportWanted, Record, SwitchRecord
 from sequencer.canary import Round, Trial
-from sequencer.errors import SequencerError
 from sequencer.hosting.exports import LoggedExport
 from sequencer.hosting.service_frames import frames_of_service
+from sequencer.service._table_upkeep import TableUpkeep
 from sequencer.state_machine import Kernel
 from sequencer.state_machine._links import LoadedExport
 from sequencer.state_machine.exports import Query, read_export, write_export
 from sequencer.state_machine.inputs import AT, END, PAYLOAD
-from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind, Position
 
 if TYPE_CHECKING:
@@ -51,24 +48,6 @@ _KNOWN_SAMPLES_S: Final = 60.0
 _AGAIN_S_MIN: Final = 5.0
 _AGAIN_S_MAX: Final = 600.0
 """Times after which an unanswered request is repeated. They grow, because an export may take long."""
-_CATCH_UP_BYTES: Final = 64 << 10
-"""Log behind the tables of a standby from which on it requests their changes."""
-_CATCH_UP_S_MIN: Final = 0.25
-_CATCH_UP_SHARE: Final = 3
-"""Such requests lie apart by that time, or by this multiple of the last export's duration; by a second at most."""
-_CATCH_UP_TURN_S: Final = 0.1
-"""Each further standby waits so much longer, because one request serves all."""
-_CURRENT_BYTES: Final = 3 * _CATCH_UP_BYTES
-_CATCH_UP_S_MAX: Final = 8.0
-"""A round waits until the tables are so close to the end of the log, or for this time."""
-_SETTLING: Final = 2
-_SETTLING_S_MAX: Final = 3.0
-"""A standby holds a result back for this multiple of the time that fork and conversion took, up to this limit."""
-_HURRY: Final = 5
-_HURRY_S: Final = 0.4
-"""While it holds a result back, and for this time afterwards, it requests changes so many times as often."""
-_HELD_S: Final = 180.0
-"""Time for which a version that is no candidate keeps its tables behind a round; longer than the round counts."""
 
 
 class _Loading(NamedTuple):
@@ -80,18 +59,18 @@ class _Loading(NamedTuple):
     future: Future[tuple[bytes | LoadedExport, float]]
 
 
-class _Settling(NamedTuple):
-    """The round that is not reported yet. Its end is unknown until its conversion has a result."""
-
-    request: int
-    began_s: float
-    ends_s: float = math.inf
-
-
 class RoundDriver:
-    """Rounds of one replica. Times are in seconds of a monotonic clock."""
+    """Rounds of one replica. Times are in seconds of a monotonic clock.
 
-    def __init__(self, host: "Host", trial: Trial) -> None:
+    Args:
+        has_copies: As for `TableUpkeep`.
+
+    Attributes:
+        upkeep: Keeps the held tables current.
+    """
+
+    def __init__(self, host: "Host", trial: Trial, has_copies: Callable[[], bool]) -> None:
+        self.upkeep = TableUpkeep(host, has_copies)
         self._host, self._trial = host, trial
         self._version = host.settings.version
         self._clock = host.environment.clock.monotonic
@@ -112,12 +91,8 @@ class RoundDriver:
         self._unsampled: dict[int, float] = {}
         """Time until which each round waits for its queries."""
         self._marker_s, self._samples_s = math.inf, _SAMPLES_S
-        self._catching_up: Future[object] | None = None
         self._is_round_owed = False
-        self._round_s = self._requested_s = self._catch_up_s = self._hurried_s = -math.inf
-        self._loaded_s = math.inf
-        self._settling: _Settling | None = None
-        self._host.tables.clear()
+        self.upkeep.restart()
         self._answered()
 
     def close(self) -> None:
@@ -128,18 +103,9 @@ class RoundDriver:
     @property
     def is_busy(self) -> bool:
         """Whether background work is about to finish."""
-        return self._trial.is_busy or (bool(self._loading) and self._trial.has_room)
-
-    @property
-    def settled(self) -> list[Round]:
-        """The rounds to report. A failure does not wait."""
-        hidden = None if self._settling is None else self._settling.request
-        return [one for one in self._trial.rounds if one.problem or one.request != hidden]
-
-    @property
-    def is_settling(self) -> bool:
-        """Whether `settled` is about to get another round."""
-        return self._settling is not None
+        return (
+            self.upkeep.is_preparing or self._trial.is_busy or (bool(self._loading) and self._trial.has_room)
+        )
 
     def read(
         self,
@@ -158,7 +124,9 @@ class RoundDriver:
             if isinstance(request, ExportPart) and request.offset == 0:
                 self._first_parts = dict([*self._first_parts.items(), (request.request, self._clock())][-8:])
             if isinstance(request, ExportWanted) and request.purpose is ExportPurpose.REHEARSAL:
-                self._requested_s, self._catch_up_s = self._clock(), self._clock() + _AGAIN_S_MIN
+                self.upkeep.on_request(start, request)
+            elif isinstance(request, SwitchRecord):
+                self.upkeep.on_switch()
             if not isinstance(request, ExportWanted) or request.version != self._version:
                 continue
             if request.purpose is ExportPurpose.REHEARSAL and self._trial.expect(start):
@@ -184,15 +152,7 @@ class RoundDriver:
         """Begin to load an export, if it is meant for this replica."""
         request, record = export.request, export.record
         if isinstance(request, ExportWanted) and request.purpose is ExportPurpose.REHEARSAL:
-            settings, busy_s = self._host.settings, _CATCH_UP_SHARE * min(record.seconds_ns / 1e9, 0.3)
-            turn_s = settings.replica % max(settings.replicas, 1) * _CATCH_UP_TURN_S
-            self._catch_up_s = self._requested_s + (max(_CATCH_UP_S_MIN, busy_s) + turn_s) / self._hurry
-            if (
-                request.version == self._active
-                and self._host.tables.position is not None
-                and not record.problem
-            ):
-                self._catching_up = self._executor.submit(self._catch_up, export)
+            self.upkeep.on_export(export, request)
         if not isinstance(request, ExportWanted) or request.version != self._version:
             return
         if request.purpose is ExportPurpose.SAMPLES and not is_observer:
@@ -206,26 +166,17 @@ class RoundDriver:
         began_s = self._clock()
         return self._host.tables.load(export), self._clock() - began_s
 
-    def _catch_up(self, export: LoggedExport) -> None:
-        # The next round fetches what is missing, and reports any failure.
-        with contextlib.suppress(SequencerError):
-            self._host.tables.load(export)
-
-    @property
-    def _active(self) -> int:
-        """The active version, unless it is the own one."""
-        version = LogVersion.read(self._host.active_version).version
-        return -1 if version == self._version else version
-
     def turn(self, now_s: float, *, is_observer: bool, is_candidate: bool) -> None:
         """Begin the rounds whose exports have arrived, let the workers go on, and request what is missing."""
-        trial, held = self._trial, self._host.tables.position
+        trial, upkeep, held = self._trial, self.upkeep, self._host.tables.position
+        if upkeep.is_preparing:
+            trial._end_rounds()
         for purpose, loading in list(self._loading.items()):
             if not loading.future.done() or purpose not in self._loading:
                 continue
             if purpose is ExportPurpose.SAMPLES:
                 self._take_samples(self._loading.pop(purpose))
-            elif held is not None and self._is_behind(loading.export.record.position, now_s):
+            elif held is not None and upkeep.delays_round(loading.export.record.position, now_s):
                 # If this state were kept, each further link would copy pages of it.
                 del self._loading[purpose]
                 self._is_round_owed = True
@@ -235,7 +186,6 @@ class RoundDriver:
         for request in [one for one, due_s in self._unsampled.items() if now_s >= due_s or not is_observer]:
             self._sample(request)
         trial.work()
-        self._settle(self._clock())
         if (missing := trial.take_missing()) is not None:
             if is_observer:
                 # The workers cannot keep up, and an observer must not fall behind for their sake.
@@ -243,48 +193,20 @@ class RoundDriver:
             else:
                 self._host.read_again(missing)
         if self._is_round_owed:
-            if not self._loading and not self._is_behind(held, now_s):
+            if not self._loading and not upkeep.delays_round(held, now_s):
                 self._is_round_owed = False
                 self._host.records.send(ExportWanted(purpose=ExportPurpose.REHEARSAL, version=self._version))
-        elif is_candidate and not self._loading:
+        elif is_candidate and not (self._loading or upkeep.is_preparing):
             self._request(now_s, is_observer=is_observer)
         is_loading = not all(one.future.done() for one in self._loading.values())
-        if (position := self._host.tables.position) is not None and not is_loading:
-            self._keep_current(now_s, position, is_candidate=is_candidate)
-
-    def _settle(self, now_s: float) -> None:
-        if (found := self._settling) is None:
-            return
-        if found.ends_s == math.inf and any(one.request == found.request for one in self._trial.rounds):
-            found = found._replace(ends_s=now_s + min(_SETTLING * (now_s - found.began_s), _SETTLING_S_MAX))
-            self._hurried_s = found.ends_s + _HURRY_S
-        self._settling = found if now_s < found.ends_s else None
-
-    def _is_behind(self, position: int | None, now_s: float) -> bool:
-        """Return whether held tables of this position are too old for a round, which a switch may follow at once."""
-        self._round_s, self._loaded_s = now_s, min(self._loaded_s, now_s)
-        is_old = position is not None and self._host.reader.commit - position > _CURRENT_BYTES
-        return is_old and now_s - self._loaded_s < _CATCH_UP_S_MAX
-
-    @property
-    def _hurry(self) -> int:
-        return _HURRY if self._clock() < self._hurried_s else 1
-
-    def _keep_current(self, now_s: float, position: int, *, is_candidate: bool) -> None:
-        behind = self._host.reader.commit - position
-        is_due = now_s >= self._catch_up_s and behind >= _CATCH_UP_BYTES // self._hurry
-        if not is_candidate and now_s - self._round_s > _HELD_S:
-            self._host.tables.clear()
-        elif is_due and self._active > 0 and (self._catching_up is None or self._catching_up.done()):
-            self._catch_up_s = now_s + _AGAIN_S_MIN
-            self._host.records.send(ExportWanted(purpose=ExportPurpose.REHEARSAL, version=self._active))
+        upkeep.turn(now_s, is_candidate=is_candidate, is_loading=is_loading)
 
     def _begin(self, loading: _Loading) -> None:
         record = loading.export.record
         export_s = record.seconds_ns / 1e9
         begun = Round(request=record.request, epoch=record.epoch, position=record.position, export_s=export_s)
         self._answered()
-        self._round_s, self._loaded_s = self._clock(), math.inf
+        self.upkeep.on_round()
         try:
             data, load_s = loading.future.result()
         except Exception as error:  # noqa: BLE001  # no rehearsal may end the replica
@@ -300,8 +222,6 @@ class RoundDriver:
         if isinstance(data, bytes):
             self._trial.begin_transfer(begun, data, continue_from)
         else:
-            if self._host.tables.position is not None:
-                self._settling = _Settling(record.request, self._clock())
             # Changed rows cross once, however many rounds there are.
             self._trial.begin_transfer(
                 begun, write_export(data.header), lambda _: continue_from(data), data.plain_bytes

@@ -46,8 +46,12 @@ class WorkerProcesses:
         ]
         return self._started[-1]
 
+    def has_copies(self) -> bool:
+        """Return whether a worker runs, or has not freed its memory yet."""
+        return bool(self._ending) or any(one.is_alive for one in self._started)
+
     def hold(self, now_s: float) -> None:
-        """Stop the workers for a moment. Despite their low priority, each may take a core that a switch needs."""
+        """Stop the workers for a moment, because each may take a core that a switch needs."""
         self._held_until_s = now_s + _HOLD_S
         for one in self._started:
             one.signal(signal.SIGSTOP)

@@ -26,6 +26,7 @@ import msgspec
 
 from sequencer import _native
 from sequencer._switch_records import (
+    BEFORE_SWITCH,
     Exported,
     ExportPart,
     ExportPurpose,
@@ -337,6 +338,8 @@ class Exporter:
         """Begin an export; return False if rows must be converted first."""
         place, is_base = self._describe(at, kernel, amend), request.purpose is ExportPurpose.BASE
         path, version = next(self._paths), request.version
+        if version == BEFORE_SWITCH:
+            version = LogVersion.read(kernel.epoch_version).version
         tables = {} if is_base else self._chained_tables(kernel, version, amend)
         chained: Callable[[], Encode] | None = None
         if tables and isinstance(kernel, Kernel):

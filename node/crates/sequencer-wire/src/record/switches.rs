@@ -121,7 +121,7 @@ body! {
     ExportWanted {
         /// Reason for the export.
         purpose: ExportPurpose [7 reserved],
-        /// Version of the code whose shape of the state is wanted.
+        /// Version of the code whose shape of the state is wanted. 0 means the active one, and announces a switch.
         version: u64,
     }
 }
