@@ -70,7 +70,7 @@ SOAK_READER_SEEDS ?= 5000
 APPLICATION_SEEDS := $(if $(filter file,$(origin SEEDS)),200,$(SEEDS))
 # Histories of the application that `make life` plays. Each commit tests new ones.
 LIFE_APPLICATION_SEEDS ?= 100
-SOAK_APPLICATION_SEEDS ?= 2000
+SOAK_APPLICATION_SEEDS ?= 5000
 SOAK_LIFE_SEEDS ?= 5000
 SOAK_BACKUP_SEEDS ?= 2000
 SOAK_SEEDS ?= 50000

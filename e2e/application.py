@@ -25,8 +25,9 @@ from sequencer.types import FrameKind
 from e2e.cluster import ClusterError, Provider, until
 from e2e.faulty_nodes import released_packages
 from e2e.images.variants import load_variant
+from e2e.object_store import ObjectStorage
 from e2e.operated_cluster import OperatedCluster, Resource
-from e2e.plugin import run_plugin
+from e2e.plugin import run_line, run_plugin
 
 SERVICES = ("ledger", "fees", "audit")
 PROGRAMS = (*SERVICES, "desk", "report")
@@ -267,6 +268,13 @@ class Application:
         if not done.stdout:
             raise ClusterError(f"sequencer plan: {done.stderr}")
         return dict(json.loads(done.stdout))
+
+    def refusals(self, release: Release, storage: ObjectStorage) -> list[str]:
+        """Return the codes of the breaks that `sequencer plan` finds with the live cluster and its backup."""
+        storage.wait_for_log(self._namespace, "main", self._cluster.wait_until_all_agree())
+        line = f"kubectl sequencer connect -- {sys.executable} -B -m sequencer.cli plan -o json || test $? = 1"
+        said = run_line(self._namespace, line, release.write(self._folder))
+        return [one["code"] for one in json.loads(said)["breaks"]]
 
     def apply(self, release: Release) -> dict[str, str]:
         """Apply all manifests, and wait until each resource is ready or stalled; return the reasons of the latter."""

@@ -26,7 +26,7 @@ def test_a_new_application_is_released_and_reverted(namespace, storage, provider
     application = Application(new_cluster(namespace, replicas=1, backup=storage.backup), provider, tmp_path)
     application.build(FIRST)
     assert not application.apply(FIRST)
-    release_all(application)
+    release_all(application, storage)
 
 
 def test_an_application_of_the_last_release_is_released_and_reverted(
@@ -43,10 +43,10 @@ def test_an_application_of_the_last_release_is_released_and_reverted(
         namespace.run("wait", "--for=condition=Ready", "sms", "--all", "--timeout=240s")
     run_plugin(namespace, "upgrade", "main", "--image", SMALL["image"])
     run_plugin(namespace, "finalize", "main")
-    release_all(application)
+    release_all(application, storage)
 
 
-def release_all(application):
+def release_all(application, storage):
     def apply(release, name=""):
         began_s, application.longest_wait_s = time.monotonic(), 0.0
         stalled = application.apply(release)
@@ -70,6 +70,7 @@ def release_all(application):
 
         before = application.pods("ledger")
         assert "no_backup" in [one["code"] for one in application.plan(RULE, HARMLESS)["skipped"]]
+        assert application.refusals(RULE, storage) == ["needs_version"]
         assert apply(RULE) == {"ledger": "CodeDiffers"}
         assert application.pods("ledger") == before and not application.is_ready("ledger")
 
