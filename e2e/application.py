@@ -272,7 +272,9 @@ class Application:
     def refusals(self, release: Release, storage: ObjectStorage) -> list[str]:
         """Return the codes of the breaks that `sequencer plan` finds with the live cluster and its backup."""
         storage.wait_for_log(self._namespace, "main", self._cluster.wait_until_all_agree())
-        line = f"kubectl sequencer connect -- {sys.executable} -B -m sequencer.cli plan -o json || test $? = 1"
+        line = (
+            f"kubectl sequencer connect -- {sys.executable} -B -m sequencer.cli plan -o json || test $? = 1"
+        )
         said = run_line(self._namespace, line, release.write(self._folder))
         return [one["code"] for one in json.loads(said)["breaks"]]
 
