@@ -182,8 +182,26 @@ def test_a_message_that_an_exception_refuses_is_a_difference_that_names_the_exce
     trial, _ = run(answered(tmp_path), Refusing)
     detail = "Crashing.deposit has raised ZeroDivisionError, so the message is refused."
     assert [(one.what, one.computed, one.detail) for one in trial.differences] == [
-        (What.OUTPUT, None, detail)
+        (What.STOP, None, detail)
     ] * 2
+
+
+def test_a_new_exception_differs_without_any_output_and_an_old_one_does_not(tmp_path: Path) -> None:
+    class Mute(StateMachine, name="Till", atomic=True, on_error="refuse"):
+        @handles(Deposit)
+        def deposit(self, deposit: Deposit, ctx: Context) -> None:
+            pass
+
+    class Failing(Mute, name="Till"):
+        @handles(Deposit)
+        def deposit(self, deposit: Deposit, ctx: Context) -> None:
+            if deposit.cents == 77:
+                raise LookupError
+
+    trial, _ = run(answered(tmp_path / "mute", Mute), Failing, copy=Mute)
+    assert "has raised LookupError" in trial.differences[0].detail
+    trial, _ = run(answered(tmp_path / "failing", Failing), Failing, copy=Failing)
+    assert counts(trial)[0] > 0 and not trial.differences
 
 
 def test_declared_differences_are_counted_apart(tmp_path: Path) -> None:

@@ -78,7 +78,7 @@ class Comparison:
                 self.newer[one.schema_id] = NewerSchema(
                     schema_id=one.schema_id, name=name, version=one.schema_version
                 )
-        if not self._expectations:
+        if judged.failure or not self._expectations:
             return difference_of(judged, read)
         logged = [read_input(one, read) for one in judged.logged]
         found = first_unexpected(self._expectations, self._decoding, computed, logged)

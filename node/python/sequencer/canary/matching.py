@@ -40,12 +40,12 @@ class Judged(NamedTuple):
     computed: Sequence[Record]
     logged: Sequence[Input]
     failure: str = ""
-    """The exception for which the kernel has refused the input, as a sentence; empty for none."""
+    """The exception for which only the kernel has refused the input, as a sentence; empty for none."""
 
     @property
     def is_equal(self) -> bool:
         """Whether both sides have the same outputs in the same order."""
-        return self.computed == [one[SCHEMA_ID:] for one in self.logged]
+        return not self.failure and self.computed == [one[SCHEMA_ID:] for one in self.logged]
 
 
 class Matching:
@@ -63,6 +63,7 @@ class Matching:
         self._own_epochs = own_epochs
         self._computed: dict[int, list[Record]] = {}
         self._failures: dict[int, str] = {}
+        """Exceptions of the kernel by cause, unless the log has a notice for that input too."""
         self._logged: dict[int, list[Input]] = {}
         self._inputs: dict[int, Input] = {}
         """Inputs that were not judged yet, by position and in order."""
@@ -112,11 +113,9 @@ class Matching:
                 self._see_progress()
                 continue
             self._newest = max(self._newest, (item[EPOCH], item[SEQUENCE]))
-            if (
-                item[KIND] == FrameKind.OUTPUT
-                and item[CAUSE] not in self._early
-                and _notice_of(item[SCHEMA_ID:]) is None
-            ):
+            if item[KIND] == FrameKind.OUTPUT and _notice_of(item[SCHEMA_ID:]) is not None:
+                self._failures.pop(item[CAUSE], None)
+            elif item[KIND] == FrameKind.OUTPUT and item[CAUSE] not in self._early:
                 logged = self._logged.setdefault(item[CAUSE], [])
                 logged.append(item)
                 computed = self._computed.get(item[CAUSE], ())
@@ -163,7 +162,13 @@ def _notice_of(record: Record) -> Notice | TimerNotice | None:
 
 
 def difference_of(judged: Judged, read: Read) -> Difference:
-    """Describe the first difference between the outputs of an input."""
+    """Describe the exception for an input, or the first difference between its outputs."""
+    if judged.failure:
+        at, message = judged.cause, None if judged.item is None else read_input(judged.item, read)
+        epoch = judged.logged[0][EPOCH] if judged.logged else 0
+        return Difference(
+            what=What.STOP, position=at, cause=at, epoch=epoch, k=0, input=message, detail=judged.failure
+        )
     pairs = enumerate(zip_longest(judged.computed, judged.logged))
     ordinal, (own, other) = next(
         (index, (own, other))
@@ -181,7 +186,6 @@ def difference_of(judged: Judged, read: Read) -> Difference:
         input=None if item is None else read_input(item, read),
         computed=None if own is None else read(own[0], own[1], own[3]),
         logged=None if other is None else read_input(other, read),
-        detail=judged.failure,
     )
 
 

@@ -47,7 +47,7 @@ class Shadow:
     def take(self, inputs: Sequence[Input], computed: Sequence[Record]) -> None:
         """Process a part of the log and the outputs that were computed for it."""
         for judged in self._matching.take(inputs, computed):
-            if judged.cause < self._begin or not (judged.computed or judged.logged):
+            if judged.cause < self._begin or not (judged.computed or judged.logged or judged.failure):
                 continue
             self._causes += 1
             if not judged.is_equal:

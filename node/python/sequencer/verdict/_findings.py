@@ -6,6 +6,7 @@ from typing import Final
 import msgspec
 
 from sequencer.canary._report import CanaryReport, CanaryState, Gates, unmet
+from sequencer.canary.differences import What
 from sequencer.verdict._case import Case
 from sequencer.verdict._values import Obstacle, Terms
 from sequencer.verdict.service_facts import DISPUTED_ANSWERS, halt_of
@@ -162,6 +163,10 @@ def advise(canary: CanaryReport, gates: Gates, differing: int) -> str:
         differing: Highest number of differences among all replicas.
     """
     steps, rehearsal = [], canary.rehearsal
+    if canary.differing > gates.max_differences and any(one.what is What.STOP for one in canary.differences):
+        steps.append(
+            f"Its code fails at a message: `sequencer service canary diff {canary.service}` says how."
+        )
     if _has_failed(canary) or canary.differing > gates.max_differences:
         steps.append(_CORRECT)
     if canary.differing > gates.max_differences and canary.rounds:
