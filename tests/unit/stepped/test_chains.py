@@ -15,7 +15,15 @@ from life.application.oracle import AUDIT, SHOP
 from life.application.site import Site, module_of
 from life.application.steps import Setting, Step
 from sequencer._native import Rows
-from sequencer._switch_records import Exported, ExportPart, SwitchRecord, read_records
+from sequencer._switch_records import (
+    BEFORE_SWITCH,
+    Exported,
+    ExportPart,
+    ExportPurpose,
+    ExportWanted,
+    SwitchRecord,
+    read_records,
+)
 from sequencer.backup import _exports
 from sequencer.backup._exports import BaseFinder, export_problem
 from sequencer.hosting.exports import ExportReader, ExportStores
@@ -186,6 +194,23 @@ def test_a_switch_is_judged_again_behind_the_preparation_and_the_rounds_go_on_wi
         scene.site.start(lost)
         scene.trade(15)
         assert kept.process.host.canary.report.compared > compared
+        scene.switch("promote")
+
+    play(story)
+
+
+def test_messages_behind_an_announcement_are_compared_if_no_switch_follows():
+    def story(scene):
+        scene.start_canary()
+        surface, canary = scene.ground.cluster.surface, scene.site.of(SHOP, 2)[0].process.host.canary
+        request = ExportWanted(purpose=ExportPurpose.REHEARSAL, version=BEFORE_SWITCH)
+        at = admin_switch_routes._append(surface, service_id(SHOP), request, None).facts["position"]
+        assert scene.ground.run(2, lambda: canary.report.prepared_for == at)
+        before = canary.report.compared
+        scene.trade(3)
+        assert canary.report.compared == before
+        scene.ground.run(10)
+        assert canary.report.compared == before + 10
         scene.switch("promote")
 
     play(story)

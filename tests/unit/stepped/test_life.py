@@ -70,6 +70,9 @@ ONCE_FAILED = {
     "a version on Kubernetes has no way back": history(
         "deploy:points, promote:insist, traffic, deploy:points, promote:insist", is_kubernetes=True
     ),
+    "the operator promotes a version whose standbys prepare their tables": history(
+        "traffic, deploy:enum, promote:insist", is_kubernetes=True, has_store=True, has_tables=True
+    ),
     "a version with a state of its own takes over": history(
         "traffic, deploy:fee+recompute, promote:insist, crash:active, traffic, rewind, take_over"
     ),

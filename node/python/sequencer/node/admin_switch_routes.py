@@ -111,7 +111,8 @@ def _prepared_for(verdict: Verdict) -> list[int]:
 def _prepare_standbys(surface: Surface, service_id: ServiceId, data: ServiceSwitch) -> None:
     """Announce a switch, and wait for a limited time until its pause would be short."""
     request = ExportWanted(purpose=ExportPurpose.REHEARSAL, version=BEFORE_SWITCH)
-    facts = _append(surface, service_id, request, data.lease).facts
+    # The number in the caller's lease belongs to the switch, which would otherwise count as a repeat.
+    facts = _append(surface, service_id, request, None).facts
     at = facts.get("position") or facts["last"]
     for _ in range(round(PREPARATION_S_MAX / _LOOK_EVERY_S)):
         if all(one >= at for one in _prepared_for(get_verdict(surface, service_id, data, data.gates))):

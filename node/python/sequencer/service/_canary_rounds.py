@@ -9,6 +9,9 @@
 Between two rounds, a standby keeps large tables current: see `_table_upkeep`. An export may be stale once it is loaded;
 the standby then catches up, and requests its round again.
 
+Before a switch, such a standby ends its rounds, and keeps the export that has announced it. If the switch does not
+happen, the next round begins there, so that the messages in between are compared too.
+
 Observers request snapshot markers only if the cluster or the active version does not know the records.
 
 Invariant: only a candidate for a promotion requests rounds. So a version that was replaced costs the active one nothing
@@ -23,7 +26,14 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from sequencer._bodies import is_wanted
-from sequencer._switch_records import ExportPart, ExportPurpose, ExportWanted, Record, SwitchRecord
+from sequencer._switch_records import (
+    BEFORE_SWITCH,
+    ExportPart,
+    ExportPurpose,
+    ExportWanted,
+    Record,
+    SwitchRecord,
+)
 from sequencer.canary import Round, Trial
 from sequencer.hosting.exports import LoggedExport
 from sequencer.hosting.service_frames import frames_of_service
@@ -32,6 +42,7 @@ from sequencer.state_machine import Kernel
 from sequencer.state_machine._links import LoadedExport
 from sequencer.state_machine.exports import Query, read_export, write_export
 from sequencer.state_machine.inputs import AT, END, PAYLOAD
+from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind, Position
 
 if TYPE_CHECKING:
@@ -91,6 +102,7 @@ class RoundDriver:
         self._unsampled: dict[int, float] = {}
         """Time until which each round waits for its queries."""
         self._marker_s, self._samples_s = math.inf, _SAMPLES_S
+        self._announced: _Loading | None = None
         self._is_round_owed = False
         self.upkeep.restart()
         self._answered()
@@ -152,7 +164,10 @@ class RoundDriver:
         """Begin to load an export, if it is meant for this replica."""
         request, record = export.request, export.record
         if isinstance(request, ExportWanted) and request.purpose is ExportPurpose.REHEARSAL:
-            self.upkeep.on_export(export, request)
+            is_kept = request.version == BEFORE_SWITCH and self._would_compare and not record.problem
+            if is_kept:
+                self._announced = _Loading(export, 0.0, self._executor.submit(self._load, export))
+            self.upkeep.on_export(export, request, is_loaded=is_kept)
         if not isinstance(request, ExportWanted) or request.version != self._version:
             return
         if request.purpose is ExportPurpose.SAMPLES and not is_observer:
@@ -161,6 +176,20 @@ class RoundDriver:
             replaced.future.cancel()
         waited_s = self._clock() - self._first_parts.pop(record.request, self._clock())
         self._loading[request.purpose] = _Loading(export, waited_s, self._executor.submit(self._load, export))
+
+    @property
+    def _would_compare(self) -> bool:
+        """Whether a round should begin at the announcement of a switch, in case that does not happen."""
+        is_higher = self._version > LogVersion.read(self._host.active_version).version
+        return is_higher and self.upkeep.is_preparing and self._announced is None
+
+    def _resume(self, announced: _Loading) -> None:
+        """Begin the round at an announcement, unless its rows are lost, or converted for a lower version."""
+        self._announced = None
+        if announced.future.exception() is None:
+            data = announced.future.result()[0]
+            if isinstance(data, LoadedExport) and all(one.is_attribute for one in data.tables):
+                self._begin(announced)
 
     def _load(self, export: LoggedExport) -> tuple[bytes | LoadedExport, float]:
         began_s = self._clock()
@@ -171,6 +200,8 @@ class RoundDriver:
         trial, upkeep, held = self._trial, self.upkeep, self._host.tables.position
         if upkeep.is_preparing:
             trial._end_rounds()
+        elif self._announced is not None and self._announced.future.done():
+            self._resume(self._announced)
         for purpose, loading in list(self._loading.items()):
             if not loading.future.done() or purpose not in self._loading:
                 continue

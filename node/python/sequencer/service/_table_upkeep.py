@@ -73,7 +73,7 @@ class TableUpkeep:
         self._catching_up: Future[None] | None = None
         self._preparation: _Preparation | None = None
         self._round_s = self._requested_s = self._due_s = -math.inf
-        self._stale_s = math.inf
+        self._stale_s, self._newest_request = math.inf, 0
         self._tables.clear()
 
     @property
@@ -97,7 +97,10 @@ class TableUpkeep:
         return LogVersion.read(self._host.active_version).version
 
     def on_request(self, at: int, request: ExportWanted) -> None:
-        """Note anybody's request for a rehearsal."""
+        """Note anybody's request for a rehearsal. A round may make the standby read it again."""
+        if at <= self._newest_request:
+            return
+        self._newest_request = at
         self._requested_s, self._due_s = self._clock(), self._clock() + _AGAIN_S
         if request.version == BEFORE_SWITCH and self._tables.position is not None:
             self._preparation = _Preparation(at, self._clock() + 1.5 * PREPARATION_S_MAX)
@@ -106,13 +109,13 @@ class TableUpkeep:
         """End the preparation, because the switch has begun."""
         self._preparation = None
 
-    def on_export(self, export: LoggedExport, request: ExportWanted) -> None:
-        """Note the answer to such a request, and load it unless it begins a round."""
+    def on_export(self, export: LoggedExport, request: ExportWanted, *, is_loaded: bool) -> None:
+        """Note the answer to such a request, and load it unless the caller does that for a round."""
         settings, busy_s = self._host.settings, _EXPORT_SHARE * min(export.record.seconds_ns / 1e9, 0.3)
         turn_s = settings.replica % max(settings.replicas, 1) * _TURN_S
         self._due_s = self._requested_s + (max(_EVERY_S_MIN, busy_s) + turn_s) / self._hurry
         is_link = request.version in (self._active, BEFORE_SWITCH) and request.version != settings.version
-        if is_link and self._tables.position is not None and not export.record.problem:
+        if is_link and not is_loaded and self._tables.position is not None and not export.record.problem:
             self._catching_up = self._tables.executor.submit(self._catch_up, export)
 
     def _catch_up(self, export: LoggedExport) -> None:
