@@ -99,20 +99,17 @@ impl Page {
     /// Replaces no row or one by another one or none.
     pub(crate) fn splice(&mut self, rows: Range<usize>, row: Option<&[u8]>) {
         let (start, end, new) = (self.start(rows.start), self.start(rows.end), row.unwrap_or_default());
-        // Behind a fork, each write to another part of the memory costs a page fault.
-        if row.is_some() && rows.len() == 1 && new.len() == end - start {
-            self.bytes[start..end].copy_from_slice(new);
-            return;
-        }
         let (before, after) = (self.size(), self.size() - (end - start) + new.len());
         // Doubling would leave a third of the memory unused.
         if after > self.bytes.capacity() {
             self.bytes.reserve_exact(after.next_multiple_of(128) - before);
         }
-        self.bytes.resize(after.max(before), 0);
-        self.bytes.copy_within(end..before, start + new.len());
-        self.bytes.truncate(after);
-        self.ends[rows.end..].iter_mut().for_each(|it| *it = (*it as usize + after - before) as u32);
+        if after != before {
+            self.bytes.resize(after.max(before), 0);
+            self.bytes.copy_within(end..before, start + new.len());
+            self.bytes.truncate(after);
+            self.ends[rows.end..].iter_mut().for_each(|it| *it = (*it as usize + after - before) as u32);
+        }
         self.bytes[start..start + new.len()].copy_from_slice(new);
         self.ends.splice(rows, row.map(|_| (start + new.len()) as u32));
         if after + 512 < self.bytes.capacity() {
