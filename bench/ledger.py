@@ -34,6 +34,11 @@ def main() -> None:
     add("--seconds", type=float, default=10.0, help="duration of each steady window")
     add("--rounds", type=int, default=1, help="number of times that all sides run")
     add("--no-switches", dest="switches", action="store_false", help="end before the canary")
+    add(
+        "--own-disk",
+        action="store_true",
+        help="keep the replicas' snapshots in memory, off the disk of the log",
+    )
     add("--keep", type=Path, help="directory in which clusters and logs stay")
     wishes = parser.parse_args()
     load = {"accounts": wishes.accounts, "rate": wishes.rate, "seconds": wishes.seconds}
@@ -43,7 +48,13 @@ def main() -> None:
         else:
             home = wishes.keep and wishes.keep / f"{side}-{time.time_ns()}"
             figures = phases.measure(
-                side, home, callers=wishes.callers, cpu=wishes.cpu, switches=wishes.switches, **load
+                side,
+                home,
+                callers=wishes.callers,
+                cpu=wishes.cpu,
+                switches=wishes.switches,
+                own_disk=wishes.own_disk,
+                **load,
             )
         print(json.dumps({"side": side, "accounts": wishes.accounts} | figures), flush=True)
 

@@ -56,17 +56,19 @@ def measure(
     seconds: float,
     cpu: float,
     switches: bool,
+    own_disk: bool,
 ) -> _Figures:
     """Run the phases on a new cluster with default settings, and return their figures."""
     # A real store is another host, whose writes do not stall the disk of the log.
     with (
         tempfile.TemporaryDirectory(dir="/dev/shm") as store,
+        tempfile.TemporaryDirectory(dir="/dev/shm") as states,
         cpu_limits(cpu) as limit,
         run_cluster(home, ClusterSettings()) as cluster,
     ):
         cluster.wait_for_leader()
         ledger = Ledger(cluster, side, store)
-        ledger.on_started = limit
+        ledger.on_started, ledger.states = limit, Path(states) if own_disk else None
         ledger.start(1)
         open_accounts(cluster.description, accounts)
         figures = {"memory_mib": float(rss_kib(ledger.running[1][0].pid) >> 10)}

@@ -68,6 +68,7 @@ class Deployment:
 
     Attributes:
         store: URL of the object store.
+        states: Directory for the snapshots of the replicas; None puts them beside the logs.
         running: Replicas, by version.
         on_started: Called with each new replica.
     """
@@ -76,6 +77,7 @@ class Deployment:
         self.cluster = cluster
         self.service = cluster.admin.service(NAME)
         self.store = (cluster.directory / "store").absolute().as_uri()
+        self.states: Path | None = None
         self.running: dict[int, list[Process]] = {}
         self.on_started: Callable[[Process], None] = lambda _: None
         self._first: dict[int, Callable[[], Process]] = {}
@@ -103,8 +105,9 @@ class Deployment:
             (self.cluster.directory / f"{NAME}-{number}.log").unlink(missing_ok=True)
 
         def start(number: int) -> Process:
+            own = options if self.states is None else [*options, f"--state={self.states / str(number)}"]
             replica = self.cluster.start_replica(
-                ["bank:Bank"], service=NAME, replica=number, options=options, variables={"PYTHONPATH": paths}
+                ["bank:Bank"], service=NAME, replica=number, options=own, variables={"PYTHONPATH": paths}
             )
             self.on_started(replica)
             return replica

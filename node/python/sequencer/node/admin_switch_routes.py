@@ -77,7 +77,15 @@ def rehearse_switch(surface: Surface, service_id: ServiceId, data: ServiceRehear
     # Replicas with the old code have the state themselves, and need only the answers to queries.
     has_state = verdict.method in (SwitchMethod.IN_PROCESS, SwitchMethod.FRAME_CONTINUED)
     purpose = ExportPurpose.SAMPLES if has_state else ExportPurpose.REHEARSAL
-    done = _append(surface, service_id, ExportWanted(purpose=purpose, version=data.version), data.lease)
+    return _request_export(
+        surface, service_id, ExportWanted(purpose=purpose, version=data.version), data.lease
+    )
+
+
+def _request_export(
+    surface: Surface, service_id: ServiceId, request: ExportWanted, lease: Lease | None
+) -> Done:
+    done = _append(surface, service_id, request, lease)
     # An equal request that is still unanswered takes the place of this one.
     return Done(outcome=done.outcome, facts={"position": done.facts.get("last")} | done.facts)
 
@@ -112,8 +120,7 @@ def _prepare_standbys(surface: Surface, service_id: ServiceId, data: ServiceSwit
     """Announce a switch, and wait for a limited time until its pause would be short."""
     request = ExportWanted(purpose=ExportPurpose.REHEARSAL, version=BEFORE_SWITCH)
     # The number in the caller's lease belongs to the switch, which would otherwise count as a repeat.
-    facts = _append(surface, service_id, request, None).facts
-    at = facts.get("position") or facts["last"]
+    at = _request_export(surface, service_id, request, None).facts["position"]
     for _ in range(round(PREPARATION_S_MAX / _LOOK_EVERY_S)):
         if all(one >= at for one in _prepared_for(get_verdict(surface, service_id, data, data.gates))):
             return

@@ -2,7 +2,8 @@
 
 The *head* is the newest export of a rehearsal that the log names and a store has. The replica keeps a clone of its
 tables from there, and the next export is a link behind it. Without that clone, it exports all rows, which begins a new
-chain. So does the first rehearsal in each quarter of an hour of log time, which bounds the length of a chain.
+chain. So does the first rehearsal in each quarter of an hour of log time, unless the chain is young. That bounds the
+length of a chain, and replicas that have joined it at different times still end it together.
 
 Invariants:
 1. The head is always the newest such export in the log, or there is none. An export becomes the head only if its
@@ -21,7 +22,9 @@ from sequencer.state_machine.exports import Parent
 CHAINED_BYTES_MIN: Final = 1 << 20
 """Smaller tables cross whole, and in the log."""
 PERIOD_S: Final = 900
-"""Longest life of a chain, and of an unused head. Its clone holds the old form of each page that was written since."""
+"""Period at which chains end, and life of an unused head. Its clone holds the old form of each page written since."""
+_YOUNG_S: Final = 300
+"""A younger chain lives for one more period, so that one promotion or rollback moves all rows only once."""
 _OUTLINED_BYTES_PER_S: Final = 4 << 20
 """Average rate at which rounds read all rows; less than a hundredth of a core."""
 _OPEN_MAX: Final = 4
@@ -31,7 +34,7 @@ class _Clone(NamedTuple):
     position: int
     tables: Tables
     form: int
-    period: int
+    last_period: int
     is_first: bool
 
 
@@ -75,10 +78,11 @@ class ExportChain:
 
     def begin(self, place: Exported, form: int, time_ns: int, tables: Tables) -> tuple[Parent | None, Tables]:
         """Note the tables of a rehearsal at a log time, and return what it continues, as `parent` does."""
-        period = time_ns // (PERIOD_S * 10**9)
-        is_young = self._head is not None and self._head.clone.period == period
-        parent, before = self.parent(place.epoch, form) if is_young else (None, {})
-        clone = _Clone(place.position, tables, form, period, is_first=parent is None)
+        time_s, last_period = time_ns // 10**9, -1 if self._head is None else self._head.clone.last_period
+        parent, before = self.parent(place.epoch, form) if time_s // PERIOD_S <= last_period else (None, {})
+        if parent is None:
+            last_period = (time_s + _YOUNG_S) // PERIOD_S
+        clone = _Clone(place.position, tables, form, last_period, is_first=parent is None)
         self._open = dict([*self._open.items(), (place.request, clone)][-_OPEN_MAX:])
         return parent, before
 
