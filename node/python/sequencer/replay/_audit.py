@@ -38,7 +38,7 @@ class _Start(NamedTuple):
     """State from which a chain is replayed; None is the empty state."""
 
     chain: Chain
-    snapshot: bytes | None
+    snapshot: bytes | memoryview | None
     is_export: bool = False
 
 
@@ -57,7 +57,7 @@ class Audit:
         code: Code,
         log: LogHistory,
         survey: Survey,
-        snapshot: bytes | None,
+        snapshot: bytes | memoryview | None,
         *,
         compare_from: Position,
         digests: bool,

@@ -56,7 +56,7 @@ class Code:
         """Return the state machines of a version, if the replay has them, and they are in Python."""
         return python_machines(self.machines.get(version, ()))
 
-    def origin(self, snapshot: bytes | None) -> Origin:
+    def origin(self, snapshot: bytes | memoryview | None) -> Origin:
         """Return position and epochs of a snapshot."""
         if snapshot is None:
             return Origin()
@@ -73,7 +73,12 @@ class Code:
         return Origin(kernel.position, [epoch] if kernel.epoch else [])
 
     def kernel(
-        self, chain: Chain, snapshot: bytes | None, skips: Collection[int] = (), *, has_shadow: bool = False
+        self,
+        chain: Chain,
+        snapshot: bytes | memoryview | None,
+        skips: Collection[int] = (),
+        *,
+        has_shadow: bool = False,
     ) -> AnyKernel:
         """Return a kernel for a chain, with the state of a snapshot or with empty state.
 
@@ -86,7 +91,8 @@ class Code:
             )
         else:
             options = self._options(chain.version, is_native=True)
-            kernel = NativeReplayKernel([native], skips=skips, snapshot=snapshot, **options)
+            state = None if snapshot is None else bytes(snapshot)
+            kernel = NativeReplayKernel([native], skips=skips, snapshot=state, **options)
             if has_shadow:
                 kernel.keep_outputs_of(None)
         if self.start is not None and not kernel.begin_at(self.start):
@@ -95,7 +101,11 @@ class Code:
         return kernel
 
     def _python_kernel(
-        self, chain: Chain, snapshot: bytes | None, skips: Collection[int] = (), kind: type[Kernel] = Kernel
+        self,
+        chain: Chain,
+        snapshot: bytes | memoryview | None,
+        skips: Collection[int] = (),
+        kind: type[Kernel] = Kernel,
     ) -> Kernel:
         machines, options = self.classes(chain.version), self._options(chain.version)
         options |= {"skips": skips, "previous": {number: self.classes(number) for number in chain.previous}}

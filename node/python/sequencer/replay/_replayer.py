@@ -76,7 +76,7 @@ class Replayer:
         self,
         log: LogHistory,
         *,
-        snapshot: bytes | None = None,
+        snapshot: bytes | memoryview | None = None,
         since: Position | None = None,
         until: Position | None = None,
         compare_from: Position | None = None,

@@ -61,7 +61,7 @@ class Run:
         self,
         scope: Scope,
         chain: Chain,
-        snapshot: bytes | None,
+        snapshot: bytes | memoryview | None,
         *,
         goes_on: bool = True,
         has_shadow: bool = False,

@@ -113,7 +113,7 @@ def replay_service(
         kernels: list[AnyKernel] = []
         report = replayer.run(
             log,
-            snapshot=None if snapshot is None else bytes(snapshot.kernel),
+            snapshot=None if snapshot is None else snapshot.kernel,
             since=None if since is None else Position(since),
             until=end,
             compare_from=None if begin is None else Position(begin),
