@@ -10,8 +10,18 @@ from sequencer.performance._window import Window
 from sequencer.performance.samples import Arrival, Look, ReplicaSample, ServiceLook
 from sequencer.service._process_figures import memory_limit_bytes
 from sequencer.service._sampler import Sampler
-from sequencer.state_machine import Context, Kernel, StateMachine, handles, message, on_timer, validates
+from sequencer.state_machine import (
+    Context,
+    Kernel,
+    StateMachine,
+    Table,
+    handles,
+    message,
+    on_timer,
+    validates,
+)
 from sequencer.state_machine.onlooker import collection_sizes, handler_names
+from support.machines.tables import books, kernel_with
 
 
 @message(schema=1)
@@ -96,6 +106,19 @@ def test_a_slow_query_is_named_by_its_outermost_function_and_its_innermost_line(
     assert (first.inside, second.inside) == ("", peek.__qualname__)
     assert second.where == f"test_onlooker.py:{search.__code__.co_firstlineno + 2}"
     assert "peek` has kept it" in explain_stall(window_of(second), 1).why
+
+
+def test_the_sample_of_a_replica_with_tables_counts_the_rows_of_a_switch():
+    kernel = kernel_with(cls := books(Table[int, bytes]), Table((key, bytes(1 << 20)) for key in range(40)))
+    replica = SimpleNamespace(
+        gauged=(kernel, kernel.gauge()),
+        is_standby=False,
+        history_end=0,
+        answering_machines=[cls],
+        snapshots=SimpleNamespace(copy_share=0.0),
+    )
+    sample = Sampler(replica, SimpleNamespace(version=1, replica=1)).take()
+    assert abs(sample.copy_share - (80 << 20) / sample.memory_bytes) < 0.01 < sample.copy_share
 
 
 def test_a_stall_names_the_one_state_machine_that_runs():

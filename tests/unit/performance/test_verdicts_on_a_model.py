@@ -372,7 +372,7 @@ def test_the_forecast_of_a_growing_state_counts_the_copy_of_the_process():
     for replica in model.replicas.values():
         replica.copy_share = 1.0
     text = only(model.run(200, grow(model, 2**20))).text
-    assert "limit of 4.0 GiB in about 30 min, in a snapshot or digest, which needs 49" in text
+    assert "limit of 4.0 GiB in about 30 min, in a snapshot or a switch, which needs 49" in text
 
 
 def test_slow_growth_and_one_step_are_no_verdict():

@@ -31,7 +31,7 @@ def judge_state(window: Window) -> PerformanceVerdict | None:
         text += f", so it will reach its limit of {size_text(last.memory_limit_bytes)} in about {span_text(left_s)}"
         if last.copy_share:
             peak = size_text(round(last.memory_bytes * (1 + last.copy_share)))
-            text += f", in a snapshot or digest, which needs {peak} now"
+            text += f", in a snapshot or a switch, which needs {peak} now"
     first = next(one for one in arrivals if one.at_s >= arrivals[-1].at_s - growth.span_s - 1e-3).sample
     gains = {name: count - first.entries.get(name, 0) for name, count in last.entries.items()}
     advice = "Remove the entries that the service no longer needs, or give its replicas more memory."

@@ -44,7 +44,7 @@ class ReplicaSample(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
         probes_s: Their CPU time.
         memory_bytes: Memory of the process without files; 0 if it is unknown.
         memory_limit_bytes: Limit of its container or host.
-        copy_share: Memory that a copy of the process needs for a digest or a snapshot, as a share of `memory_bytes`.
+        copy_share: Further memory that a digest, a snapshot or a switch needs, as a share of `memory_bytes`.
         history_end: End of the history of its service, while it builds its state from that; otherwise 0.
         entries: Sizes of the largest collections in the state, such as `Auctions.bids`.
     """

@@ -27,10 +27,12 @@ from sequencer.service._replica_view import ReplicaView
 from sequencer.service._settings import ServiceSettings, connect_replica
 from sequencer.service.machine_loader import handled_schemas
 from sequencer.state_machine import Kernel
-from sequencer.state_machine.onlooker import collection_sizes, handler_names
+from sequencer.state_machine.onlooker import collection_sizes, handler_names, table_bytes
 
 _LOG = logging.getLogger(__name__)
 _EVERY_S: Final = 1.0
+_FORMS_OF_ROWS: Final = 2
+"""Further copies of its rows that a replica holds at a switch that changes their type."""
 _STACK_AFTER: Final = 3
 """Number of samples without progress after which the stack is logged."""
 _STANDARD_LIBRARY: Final = sysconfig.get_path("stdlib")
@@ -83,6 +85,11 @@ class Sampler:
         }
         costliest = sorted(figures.items(), key=lambda one: one[1], reverse=True)[:HANDLERS_MAX]
         self._probes, self._probes_s = self._probes + 1, self._probes_s + min(_probe(), _probe())
+        memory_bytes = self._process.memory_bytes()
+        rows_bytes = table_bytes(kernel) if isinstance(kernel, Kernel) else 0
+        copy_share = max(
+            self._replica.snapshots.copy_share, _FORMS_OF_ROWS * rows_bytes / max(memory_bytes, 1)
+        )
         sample = ReplicaSample(
             version=self._settings.version,
             replica=self._settings.replica,
@@ -99,9 +106,9 @@ class Sampler:
             waited_s=self._process.waited_s(),
             probes=self._probes,
             probes_s=self._probes_s,
-            memory_bytes=self._process.memory_bytes(),
+            memory_bytes=memory_bytes,
             memory_limit_bytes=self._process.memory_limit_bytes,
-            copy_share=round(min(self._replica.snapshots.copy_share, 1000), 2),
+            copy_share=round(min(copy_share, 1000), 2),
             history_end=end if position < (end := self._replica.history_end) else 0,
             entries=_largest(kernel) if isinstance(kernel, Kernel) else {},
         )

@@ -38,6 +38,14 @@ def failed_messages(kernel: object) -> dict[str, int]:
     return dict(kernel._runner.failures) if isinstance(kernel, Kernel) else {}
 
 
+def table_bytes(kernel: Kernel) -> int:
+    """Return the size of the rows in all tables."""
+    values = (
+        it for one in kernel.machines for it in object.__getattribute__(one, "__dict__").copy().values()
+    )
+    return sum(it._rows().size for it in values if issubclass(type(it), BaseTable) and it._type is not None)
+
+
 def collection_sizes(kernel: Kernel) -> dict[str, int]:
     """Return the number of entries in each attribute that is a collection, as `Machine.attribute`."""
     sizes = {}
