@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from life import search
+from life.application import images
 from life.application.history import History
 from life.application.images import Image
 from life.application.oracle import AUDIT, SHOP
@@ -406,5 +407,21 @@ def test_replicas_of_either_version_may_restart_during_a_chain(version, count):
         scene.switch("promote")
         assert scene.last_switch_is_link()
         scene.restart_from_nothing(2)
+
+    play(story)
+
+
+@pytest.mark.parametrize(
+    ("rows", "is_named"), [("self.rows.items()", True), ("self.rows.range(10**9)", False)]
+)
+def test_the_status_names_a_migration_that_reads_a_whole_table(monkeypatch, rows, is_named):
+    looping = images._MIGRATION.replace("before):\n", f"before):\n        list({rows})\n")
+    monkeypatch.setattr(images, "_MIGRATION", looping)
+
+    def story(scene):
+        scene.start_canary(replace(WIDER, build=70 + is_named))
+        text = " ".join(scene.site.run("service", "canary", "status", SHOP).text.split())
+        assert "would pause the service" in text
+        assert (".up reads all rows of " in text) == is_named
 
     play(story)

@@ -63,6 +63,7 @@ class Round(msgspec.Struct, frozen=True, kw_only=True):
         convert_s: Duration of the conversion.
         problem: Why the version cannot continue from that state; empty if it can.
         lost: What the switch would drop: attributes as `Machine.attribute`, and pending timers.
+        scans: Table that a method with `@migrates` reads whole, by the name of the method; also on the way back.
     """
 
     request: int
@@ -76,6 +77,7 @@ class Round(msgspec.Struct, frozen=True, kw_only=True):
     convert_s: float = 0.0
     problem: str = ""
     lost: list[str] = []
+    scans: dict[str, str] = {}
 
     @property
     def pause_s(self) -> float:

@@ -24,6 +24,7 @@ from sequencer.canary.decoding import Decoding
 from sequencer.canary.differences import Difference, Mismatch, What
 from sequencer.canary.matching import Judged, Matching, read_input
 from sequencer.state_machine import HandoverError, Input, Kernel, Record, StoppedError
+from sequencer.state_machine._scans import noting_scans
 from sequencer.state_machine.exports import Export, Query
 from sequencer.state_machine.inputs import (
     AT,
@@ -71,6 +72,7 @@ class Begun(msgspec.Struct, kw_only=True):
     Attributes:
         cost_s: Duration of the whole command.
         violations: Invariants that the converted state violates.
+        scans: See `Round`.
     """
 
     export: Export
@@ -82,6 +84,7 @@ class Begun(msgspec.Struct, kw_only=True):
     lost_back: list[str]
     way_back: str
     violations: list[str]
+    scans: dict[str, str] = {}
 
 
 class Result(msgspec.Struct, kw_only=True):
@@ -188,7 +191,8 @@ class RoundRunner(Comparison):
         rehearse, self._rehearse = self._rehearse, None
         assert rehearse is not None  # noqa: S101  # a round begins once
         began_s = self._settings.clock()
-        found = rehearse(queries)
+        with noting_scans() as scans:
+            found = rehearse(queries)
         export = self._export = msgspec.structs.replace(found.export, state=memoryview(b""))
         self._schemas = frozenset(export.schemas) | frozenset(self._settings.reads)
         # Whether declared differences explain everything shows only with all outputs.
@@ -216,6 +220,7 @@ class RoundRunner(Comparison):
             lost_back=list(found.lost_back),
             way_back=found.way_back,
             violations=violations,
+            scans=scans,
         )
 
     def _mismatches(self, kernel: TrialKernel, export: Export) -> list[Mismatch]:

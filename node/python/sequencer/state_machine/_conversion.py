@@ -35,6 +35,7 @@ from sequencer.state_machine._outline import built_in_type, compare_versions, de
 from sequencer.state_machine._post_init import REWRITTEN
 from sequencer.state_machine._round_trip import ATOMS
 from sequencer.state_machine._row_migrations import RowMigration
+from sequencer.state_machine._scans import in_migration
 from sequencer.state_machine._state import StateCodec, is_empty
 from sequencer.state_machine._table_types import is_table
 
@@ -138,7 +139,7 @@ def _for_class(codec: StateCodec, attributes: Mapping[str, Attribute]) -> dict[s
 
 
 def _run(migration: Migration, own: Draft, before: Draft) -> None:
-    with own.watched() as machine, before.watched() as other:
+    with own.watched() as machine, before.watched() as other, in_migration(migration.method.__qualname__):
         try:
             migration.method(machine, before=other)
         except (MisfitError, AttributeError) as error:

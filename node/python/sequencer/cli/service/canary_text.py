@@ -41,6 +41,9 @@ def _describe_switch(verdict: "Verdict") -> Iterator[str]:
     if verdict.pause_s is not None:
         how = _METHODS.get(verdict.method or "", "")
         yield f"The switch would pause the service for about {_duration(verdict.pause_s)}{how}."
+    rounds = (one.canary.rounds[-1] for one in verdict.reports if one.canary and one.canary.rounds)
+    for method, table in dict(scan for one in rounds for scan in one.scans.items()).items():
+        yield f"{method} reads all rows of {table} inside the pause; `@migrates(table=...)` would run before it."
     if verdict.lost:
         yield f"It would drop {', '.join(verdict.lost)}."
 
