@@ -19,6 +19,7 @@ from sequencer.state_machine import (
     handles,
     message,
     on_timer,
+    upcast,
     validates,
 )
 from sequencer.state_machine.onlooker import failed_messages
@@ -167,6 +168,31 @@ def test_a_bug_costs_one_request(key, end, said, caplog):
     assert any(one.exc_info and "is refused" in one.message for one in caplog.records)
     assert log.call(service, Work("next"), Done) == Done("next")
     log.check()
+
+
+def test_a_bug_in_an_upcaster_costs_one_request():
+    @message(schema=923)
+    class Old(msgspec.Struct, frozen=True):
+        cents: int
+
+    @message(schema=923, version=2)
+    class New(msgspec.Struct, frozen=True):
+        share: int
+
+    @upcast(New, from_version=1)
+    def shared(old: Old) -> New:
+        return New(100 // old.cents)
+
+    class Shares(StateMachine, atomic=True, on_error="refuse"):
+        @handles(New)
+        def take(self, new: New, ctx):
+            ctx.emit(Done(f"{new.share}"))
+
+    log = MemoryLog()
+    service = log.start(Shares)
+    with pytest.raises(NotHandledError, match="an upcaster has raised ZeroDivisionError"):
+        log.call(service, Old(0), Done)
+    assert log.call(service, Old(4), Done) == Done("25")
 
 
 @pytest.mark.parametrize(

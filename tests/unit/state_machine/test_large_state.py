@@ -85,9 +85,11 @@ def test_a_snapshot_needs_the_memory_of_its_bytes_once():
     assert peak < 1.6 * sum(map(len, pieces))
 
 
-def test_a_restore_runs_no_collection_and_leaves_none_due():
+@pytest.mark.parametrize("way", ["restore", "switch"])
+def test_a_restore_runs_no_collection_and_leaves_none_due(way):
     kernel = kernel_with(dict[int, Order], orders={key: Order([key]) for key in range(100_000)})
     snapshot, classes, scanned = kernel.snapshot(), [type(kernel.machines[0])], []
+    export = kernel.export(2)
 
     def note(phase, facts):
         if phase == "start" and facts["generation"] < 2:
@@ -96,9 +98,13 @@ def test_a_restore_runs_no_collection_and_leaves_none_due():
     gc.collect()
     gc.callbacks.append(note)
     try:
-        restored = Kernel.restore(snapshot, classes, service=1, version=1)
+        if way == "restore":
+            restored = Kernel.restore(snapshot, classes, service=1, version=1)
+        else:
+            restored = Kernel.continue_from(export, classes, epoch=2, service=1, version=2).kernel
         gc.collect(1)
     finally:
         gc.callbacks.remove(note)
     assert sum(scanned) < 20_000
-    assert gc.isenabled() and restored.snapshot() == snapshot
+    assert gc.isenabled() and restored.machines[0].orders == kernel.machines[0].orders
+    assert way == "switch" or restored.snapshot() == snapshot
