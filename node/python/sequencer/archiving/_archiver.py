@@ -21,6 +21,7 @@ from datetime import datetime
 from typing import Final
 
 from sequencer import _native
+from sequencer._backoff import Backoff
 from sequencer.archiving._followed_state import FollowedState
 from sequencer.archiving._node_log import NodeLog
 from sequencer.archiving._restore_check import RestoreCheck
@@ -108,7 +109,7 @@ class Archiver:
         self._worker = environment.executor("store", 1)
         self._task: Future[None] | None = None
         self._retry_at_s = -math.inf
-        self._pause_s = _RETRY_S_MIN
+        self._pause = Backoff(_RETRY_S_MIN, _RETRY_S_MAX)
         self._has_end = False
         """Whether the end of the stored log is known."""
         self._is_reading = False
@@ -341,10 +342,10 @@ class Archiver:
                 "a store cannot be read" if self._pending is None else "a part of the log could not be stored"
             )
             _LOG.warning(text, extra={"facts": {"store": self.store, "why": self._failure}})
-            self._retry_at_s = self._clock() + self._pause_s
-            self._pause_s = min(_RETRY_S_MAX, 2 * self._pause_s)
+            self._retry_at_s = self._clock() + self._pause.take()
             return False
-        self._pending, self._pause_s, self._failure, self.refusal = None, _RETRY_S_MIN, "", None
+        self._pending, self._failure, self.refusal = None, "", None
+        self._pause.reset()
         return True
 
     # Tasks of the executor.

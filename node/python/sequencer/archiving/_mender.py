@@ -4,6 +4,7 @@ import logging
 from collections.abc import Sequence
 from typing import Final
 
+from sequencer._backoff import Backoff
 from sequencer.archiving._archiver import Archiver
 from sequencer.archiving._node_log import NodeLog
 from sequencer.archiving._share import Share
@@ -43,7 +44,7 @@ class Mender:
         self._checked: Span | None = None
         self._checked_for: Position | None = None
         """Start of the archiver's own log when that span was checked."""
-        self._pause_s = _PAUSE_S_MIN
+        self._pause = Backoff(_PAUSE_S_MIN, _PAUSE_S_MAX)
         self._suspect: Span | None = None
         self._task = RecurringTask("repair", self._work, environment)
 
@@ -93,7 +94,7 @@ class Mender:
         try:
             has_moved = self._check_step()
             if self._repair_suspects() or has_moved:
-                self._pause_s = _PAUSE_S_MIN
+                self._pause.reset()
                 return 0.0
             if (unproven := self._archiver.unproven) is not None:
                 # What retention has deleted is no gap, even if the nodes still have it.
@@ -104,8 +105,7 @@ class Mender:
         except SequencerError as error:
             facts = {"store": self.name, "why": str(error)}
             _LOG.warning("the stored log could not be repaired", extra={"facts": facts})
-        pause_s, self._pause_s = self._pause_s, min(_PAUSE_S_MAX, 2 * self._pause_s)
-        return pause_s
+        return self._pause.take()
 
     def _repair_suspects(self) -> bool:
         """Repair what the archiver has noticed, and keep the rest for later; return whether all of it is repaired."""

@@ -24,6 +24,7 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from sequencer._backoff import Backoff
 from sequencer.errors import StartError
 from sequencer.gateway import _relay_wire as wire
 from sequencer.gateway._listening import ChosenConnections, Port, open_port
@@ -289,7 +290,7 @@ class Relay:
         return is_current and self._clock() < self._until_s
 
     async def _keep_asking(self) -> None:
-        wait_s = _AGAIN_S
+        backoff = Backoff(_AGAIN_S, _AGAIN_S_MAX)
         while True:
             self._changed.clear()
             found = self._found
@@ -298,10 +299,9 @@ class Relay:
                 continue
             try:
                 await self._ask(found)
-                wait_s = _AGAIN_S
+                backoff.reset()
             except OSError:
-                await self._wait(wait_s)
-                wait_s = min(2 * wait_s, _AGAIN_S_MAX)
+                await self._wait(backoff.take())
 
     async def _wait(self, seconds: float) -> None:
         """Wait, but not after another gateway has become active."""

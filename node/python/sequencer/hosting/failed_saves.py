@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from sequencer._backoff import Backoff
 from sequencer._file_replacement import replace_file
 from sequencer.environment import Clock
 from sequencer.errors import SequencerError, StorageError
@@ -23,7 +24,7 @@ PAUSE_S_MAX: Final = 300.0
 
 class _Failure(NamedTuple):
     why: str
-    pause_s: float
+    pause: Backoff
     due_s: float
     write: Callable[[], object] | None
 
@@ -52,8 +53,9 @@ class FailedSaves:
     def note(self, what: str, why: str, write: Callable[[], object] | None = None) -> None:
         """Note a failed attempt. With `write`, `turn` repeats it; otherwise the caller does, when it `is_due`."""
         before = self._failures.get(what)
-        pause_s = PAUSE_S_MIN if before is None else min(PAUSE_S_MAX, 2 * before.pause_s)
-        failure = _Failure(f"{why.rstrip('.')}.", pause_s, self._clock.monotonic() + pause_s, write)
+        pause = Backoff(PAUSE_S_MIN, PAUSE_S_MAX) if before is None else before.pause
+        pause_s = pause.take()
+        failure = _Failure(f"{why.rstrip('.')}.", pause, self._clock.monotonic() + pause_s, write)
         self._failures = {**self._failures, what: failure}
         if before is None or before.why != failure.why:
             _LOG.error("the %s cannot be saved", what, extra={"facts": {"why": why, "again_s": pause_s}})

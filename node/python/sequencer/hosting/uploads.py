@@ -20,6 +20,7 @@ from typing import Final
 
 import msgspec
 
+from sequencer._backoff import Backoff
 from sequencer.backup import SnapshotFacts, SnapshotStore, StoredSnapshot
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import RetryableError, SequencerError
@@ -41,7 +42,7 @@ class _Transfer:
 
     store: SnapshotStore
     due_s: float
-    pause_s: float = _RETRY_S_MIN
+    pause: Backoff = field(default_factory=lambda: Backoff(_RETRY_S_MIN, RETRY_S_MAX))
     attempt: Future[Position] | None = None
 
 
@@ -224,8 +225,7 @@ class Uploads:
         unexpected = None if isinstance(error, SequencerError) else error
         _LOG.warning("a snapshot could not be stored", extra={"facts": facts}, exc_info=unexpected)
         asked_s = error.retry_after_s if isinstance(error, RetryableError) else 0.0
-        transfer.due_s = self._clock.monotonic() + max(transfer.pause_s, asked_s)
-        transfer.pause_s = min(RETRY_S_MAX, 2 * transfer.pause_s)
+        transfer.due_s = self._clock.monotonic() + max(transfer.pause.take(), asked_s)
 
     def _store(self, store: SnapshotStore, upload: _Upload) -> Position:
         """Make one attempt, on the executor; return the position of the snapshot that the store has for it."""

@@ -18,6 +18,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from sequencer._backoff import Backoff
 from sequencer.client import Client, Session
 from sequencer.client._facts import ReaderFacts
 from sequencer.client.refusals import PartialLogError
@@ -89,7 +90,7 @@ class Turn:
         self._confirmed_s = self._stored_s = float("-inf")
         self._stored: Progress | None = None
         self._storing = asyncio.Lock()
-        self._backoff_s = _BACKOFF_S[0]
+        self._backoff = Backoff(*_BACKOFF_S)
         self.token = Position(0)
         self.cursor = facts.cursor if facts.is_known else facts.end
         if start == "beginning" and not facts.data and not facts.rewind:
@@ -116,7 +117,8 @@ class Turn:
         if self.state != "running":
             _LOG.info("running again", extra={"facts": {"position": self.cursor}})
             self.state, self.problem, self.problem_at = "running", "", Position(0)
-        self._backoff_s, self._obeyed, self._logged = _BACKOFF_S[0], self.facts.ordered, ""
+        self._backoff.reset()
+        self._obeyed, self._logged = self.facts.ordered, ""
 
     async def store(self) -> Position:
         """Write the progress to the log, and return the position of the committed record."""
@@ -206,19 +208,18 @@ class Turn:
             failures: Number of times that this message has failed; 0 for an outage.
         """
         if failures:
-            self._backoff_s = min(_BACKOFF_S[0] * 2 ** min(failures - 1, 16), _BACKOFF_S[1])
+            self._backoff.reset(failures - 1)
         else:
             self._obeyed = max(self._obeying, self._obeyed)
         self.counts["failures"] += 1
         problem = _cut(describe(error))
         trace = None if problem == self._logged or is_outage(error) else error
-        facts = {"why": f"{type(error).__name__}: {error}", "position": at, "wait_s": self._backoff_s}
+        facts = {"why": f"{type(error).__name__}: {error}", "position": at, "wait_s": self._backoff.next_s}
         _LOG.warning("failed, and will try again", extra={"facts": facts}, exc_info=trace)
         self._logged = problem
         if not failures or (self.state, self.problem_at) != ("stopped", at):
             self.state, self.problem, self.problem_at = "retrying", problem, Position(at or self.problem_at)
-        ordered, until_s = self.facts.ordered, self._now() + self._backoff_s
-        self._backoff_s = min(self._backoff_s * 2, _BACKOFF_S[1])
+        ordered, until_s = self.facts.ordered, self._now() + self._backoff.take()
         while self.facts.ordered == ordered and (left_s := until_s - self._now()) > 0:  # noqa: ASYNC110  # as in `stop`
             await asyncio.sleep(min(POLL_S, max(left_s, 0.001)))
 
@@ -238,7 +239,7 @@ class Turn:
             and self._progress()._replace(problem=self._stored.problem) == self._stored
         ):
             # The text of an outage may differ at each attempt. Its interval grows with the pause between them.
-            return age_s >= IDLE_REPORT_S * self._backoff_s / _BACKOFF_S[1]
+            return age_s >= IDLE_REPORT_S * self._backoff.next_s / _BACKOFF_S[1]
         return age_s >= self.store_every_s
 
     def _progress(self) -> Progress:

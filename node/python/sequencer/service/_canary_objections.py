@@ -6,6 +6,7 @@ Invariant: an objection contains names and positions, but no data of users.
 import math
 from typing import Final
 
+from sequencer._backoff import Backoff
 from sequencer._switch_records import Objection
 from sequencer.canary import CanaryReport
 from sequencer.canary._findings import BROKEN, invariant_of
@@ -43,7 +44,7 @@ class Objections:
         self._version, self._code = version, code
         self._logged = self._sent = (0, 0)
         """Epoch and count of the newest objection to this code: in the log, and sent by this replica."""
-        self._next_s, self._again_s = -math.inf, _AGAIN_S
+        self._next_s, self._again = -math.inf, Backoff(_AGAIN_S, _AGAIN_S_MAX)
 
     def read(self, logged: Objection) -> None:
         """Note an objection in the log."""
@@ -56,9 +57,8 @@ class Objections:
         if found is None or (news := (found.epoch, found.count)) <= self._logged:
             return None
         if news > self._sent:
-            self._again_s = _AGAIN_S
+            self._again.reset()
         elif now_s < self._next_s:
             return None
-        self._sent, self._next_s = news, now_s + self._again_s
-        self._again_s = min(2 * self._again_s, _AGAIN_S_MAX)
+        self._sent, self._next_s = news, now_s + self._again.take()
         return found

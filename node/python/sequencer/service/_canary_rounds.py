@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
+from sequencer._backoff import Backoff
 from sequencer._bodies import is_wanted
 from sequencer._switch_records import (
     BEFORE_SWITCH,
@@ -86,7 +87,7 @@ class RoundDriver:
         self._version = host.settings.version
         self._clock = host.environment.clock.monotonic
         self._executor = host.tables.executor
-        self._ask_s, self._again_s = -math.inf, _AGAIN_S_MIN
+        self._ask_s, self._again = -math.inf, Backoff(_AGAIN_S_MIN, _AGAIN_S_MAX)
         self._queries: list[Query] = []
         self._loading: dict[ExportPurpose, _Loading] = {}
         trial.pace.every_s_min = trial.pace.every_s = _EVERY_S_MIN
@@ -143,7 +144,7 @@ class RoundDriver:
                 continue
             if request.purpose is ExportPurpose.REHEARSAL and self._trial.expect(start):
                 self._is_round_owed = False
-                self._marker_s, self._ask_s = math.inf, self._clock() + self._again_s
+                self._marker_s, self._ask_s = math.inf, self._clock() + self._again.next_s
             elif request.purpose is ExportPurpose.SAMPLES:
                 markers.append((start, end, True))
         self._trial.take(frames, at)
@@ -288,7 +289,8 @@ class RoundDriver:
         self._trial.sample(request, self._queries)
 
     def _answered(self) -> None:
-        self._ask_s, self._again_s = -math.inf, _AGAIN_S_MIN
+        self._ask_s = -math.inf
+        self._again.reset()
 
     def _request(self, now_s: float, *, is_observer: bool) -> None:
         if now_s >= self._marker_s:
@@ -298,4 +300,4 @@ class RoundDriver:
             purpose = ExportPurpose.SAMPLES if is_observer else ExportPurpose.REHEARSAL
             self._host.records.send(ExportWanted(purpose=purpose, version=self._version))
             self._marker_s = now_s + _APPEAR_S if is_observer else math.inf
-            self._ask_s, self._again_s = now_s + self._again_s, min(2 * self._again_s, _AGAIN_S_MAX)
+            self._ask_s = now_s + self._again.take()

@@ -11,6 +11,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
+from sequencer._backoff import Backoff
 from sequencer._native import decode_body
 from sequencer.hosting.service_frames import frames_of_service
 from sequencer.state_machine import Progress
@@ -37,7 +38,7 @@ class DigestCheck:
         self._logged: deque[Progress] = deque(maxlen=_LOGGED_MAX)
         self._next_s = 0.0
         self._marking_since_s = math.inf
-        self._pause_s = _PAUSE_S_MIN
+        self._pause = Backoff(_PAUSE_S_MIN, _PAUSE_S_MAX)
         self.epoch = 0
 
     def read(self, frames: bytes, at: Position) -> None:
@@ -56,11 +57,11 @@ class DigestCheck:
         """
         self._marking_since_s = min(self._marking_since_s, now_s) if is_marking else math.inf
         if marked is not None and marked.epoch == epoch and marked in self._logged:
-            self.epoch, self._pause_s = epoch, _PAUSE_S_MIN
+            self.epoch = epoch
+            self._pause.reset()
         elif is_marking:
             # Each marker copies all replicas, and so delays this one. The others get as much time again.
             self._next_s = max(self._next_s, now_s + max(_PAUSE_S_MIN, now_s - self._marking_since_s))
         elif now_s >= self._next_s:
             self._request_marker()
-            self._next_s = now_s + self._pause_s
-            self._pause_s = min(2 * self._pause_s, _PAUSE_S_MAX)
+            self._next_s = now_s + self._pause.take()

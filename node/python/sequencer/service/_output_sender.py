@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 import msgspec
 
+from sequencer._backoff import Backoff
 from sequencer._native import Client as NativeClient
 from sequencer.client.refusals import refusal_error
 from sequencer.errors import RejectedError, RetryableError, SequencerError
@@ -43,7 +44,7 @@ class OutputSender:
         self._resend_s = resend_s
         self._admitted = kernel.admitted
         self._moved_s = 0.0
-        self._retry_s = RETRY_S_MIN
+        self._retry = Backoff(RETRY_S_MIN, RETRY_S_MAX)
         self._rewind_at_s: float | None = None
         self.resends = 0
         self.refusals: dict[str, int] = {}
@@ -64,7 +65,7 @@ class OutputSender:
         self._kernel.rewind()
         self._moved_s = now_s
         self._rewind_at_s = None
-        self._retry_s = RETRY_S_MIN
+        self._retry.reset()
 
     def on_refused(self, why: "Why", now_s: float) -> SequencerError | None:
         """Process the refusal of an output; return the error if the output can never be admitted."""
@@ -83,8 +84,7 @@ class OutputSender:
 
     def retry_later(self, now_s: float) -> None:
         """Send all pending outputs again after the current retry delay."""
-        self._rewind_at_s = now_s + self._retry_s
-        self._retry_s = min(2 * self._retry_s, RETRY_S_MAX)
+        self._rewind_at_s = now_s + self._retry.take()
 
     def turn(self, now_s: float) -> int:
         """Send the outputs that are due, and return their number."""
@@ -92,7 +92,7 @@ class OutputSender:
         if kernel.admitted != self._admitted:
             self._admitted = kernel.admitted
             self._moved_s = now_s
-            self._retry_s = RETRY_S_MIN
+            self._retry.reset()
             if self._rewind_at_s is not None:
                 self._rewind_at_s = now_s
         elif kernel.outbox_len == kernel.unsent_len:

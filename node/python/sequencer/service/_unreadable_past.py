@@ -14,6 +14,7 @@ import logging
 import math
 from typing import Final
 
+from sequencer._backoff import Backoff
 from sequencer._switch_records import ExportPurpose, ExportWanted
 from sequencer.service._contract_checks import ContractChecks
 from sequencer.service._epoch_takeover import Restart
@@ -51,7 +52,7 @@ class UnreadablePast:
         self._asked: tuple[int, int] | None = None
         """Positions of the catalogue and of the log's end when the contract has first permitted this code."""
         self._look_s = self._ask_s = -math.inf
-        self._again_s = _AGAIN_S_MIN
+        self._again = Backoff(_AGAIN_S_MIN, _AGAIN_S_MAX)
 
     def turn(self, now_s: float, end: int) -> None:
         """Take the next step, if the check has met such an output. `end` is the end of the committed log."""
@@ -98,7 +99,7 @@ class UnreadablePast:
         if now_s >= self._ask_s:
             _LOG.warning("%s", self.trouble)
             self._records.send(ExportWanted(purpose=ExportPurpose.BASE, version=version))
-            self._ask_s, self._again_s = now_s + self._again_s, min(2 * self._again_s, _AGAIN_S_MAX)
+            self._ask_s = now_s + self._again.take()
         if now_s >= self._look_s:
             # The replica starts again as soon as the leader names another base.
             self._look_s = now_s + _LOOK_S
