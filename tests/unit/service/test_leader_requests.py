@@ -4,10 +4,12 @@ from pathlib import Path
 
 import pytest
 from sequencer._bodies import OwnerKind, read_schema, schema_body, service_body
+from sequencer._switch_records import find_base_request
 from sequencer.backup import ArchivedLog
 from sequencer.errors import RejectedError
 from sequencer.service._divergence import NOWHERE
 from sequencer.service._history_request import HistoryRequest
+from sequencer.service._leader import LOST, Leader, Request
 from sequencer.service._leader_requests import LeaderRequests
 from sequencer.state_machine import Diverged, Divergence, Progress
 from sequencer.types import FrameKind, Position
@@ -22,8 +24,9 @@ class Replica(Bank):
         self.client = self.cluster.connect(role)
         self.client.open_outputs(SERVICE)
         settings = self.settings(2, version=3, client_schemas=(17,), role=role)
-        history = HistoryRequest(self.client, settings, ArchivedLog([]))
-        self.requests = LeaderRequests(self.client, settings, history=history, handled={17: 2}, schemas={})
+        self.leader = Leader(self.client)
+        history = HistoryRequest(self.leader, settings, ArchivedLog([]))
+        self.requests = LeaderRequests(self.leader, settings, history=history, handled={17: 2}, schemas={})
         self.hear()
 
     def hear(self, now_s=0.0):
@@ -33,9 +36,9 @@ class Replica(Bank):
             for kind, *facts in events:
                 if kind == "answer":
                     answers += 1
-                    self.requests.on_answer(*facts, now_s)
+                    self.leader.on_answer(*facts, now_s)
                 elif kind == "answer_lost":
-                    self.requests.on_lost(*facts, now_s)
+                    self.leader.on_answer(*facts, None, now_s)
         for frame in self.log.frames(kind=FrameKind.SCHEMA_REGISTRATION):
             self.requests.read_schema(frame.payload)
         return answers
@@ -84,7 +87,7 @@ def test_a_request_is_repeated_at_once_after_a_lost_answer_and_later_after_a_tem
     replica.requests.register(0.0, is_registered=False)
     ((_, tag, _),) = replica.client.poll(0.1)
     # One voter admits every registration, so the test replaces the answer to this one.
-    replica.requests.on_answer(tag, b'{"refusal": "not_leader", "message": "", "is_retryable": true}', 0.0)
+    replica.leader.on_answer(tag, b'{"refusal": "not_leader", "message": "", "is_retryable": true}', 0.0)
     for now_s, answers in ((0.1, 0), (2.0, 1)):
         replica.requests.register(now_s, is_registered=False)
         assert replica.hear(now_s) == answers
@@ -164,3 +167,18 @@ def test_a_divergence_is_reported_until_the_leader_answers():
     assert (replica.hear(0.2), replica.requests.is_reported) == (1, True)
     replica.requests.tell_divergence(report, 9.0)
     assert (replica.hear(9.0), replica.cluster.status().services[0].diverged) == (0, (2,))
+
+
+def test_only_the_newest_attempt_of_a_request_gets_a_reply_and_a_lost_one_may_be_retried():
+    replica, replies = Replica(), []
+    request = Request(replica.leader, lambda reply, _: replies.append(reply))
+    for service in (SERVICE, 77):
+        request.send(find_base_request(), source_id=service)
+    assert (request.is_open, replica.hear(), request.is_open) == (True, 2, False)
+    request.send(find_base_request(), source_id=SERVICE)
+    request.cancel()
+    assert replica.hear() == 1
+    request.send(find_base_request(), source_id=SERVICE)
+    replica.lose_requests()
+    assert [one["refusal"] for one in replies] == ["unknown_service", LOST["refusal"]]
+    assert replies[1]["is_retryable"] and not request.is_open

@@ -8,13 +8,11 @@ import logging
 import math
 from typing import Final
 
-from sequencer import _native
 from sequencer.catalogue.values import Part, build_body, is_outdated_check
 from sequencer.service._check_extent import CheckExtent
 from sequencer.service._declaration import Declaration
-from sequencer.service._record_sender import read_answer
+from sequencer.service._leader import Leader, Reply, Request
 from sequencer.service._settings import ServiceSettings
-from sequencer.types import FrameKind
 
 _LOG = logging.getLogger(__name__)
 _AGAIN_S: Final = 0.05
@@ -26,10 +24,10 @@ class BuildRecord:
     """The record of one replica. Times are in seconds of a monotonic clock."""
 
     def __init__(
-        self, native: _native.Client, settings: ServiceSettings, build: int, declaration: Declaration
+        self, leader: Leader, settings: ServiceSettings, build: int, declaration: Declaration
     ) -> None:
-        self._native, self._settings, self._build, self._declaration = native, settings, build, declaration
-        self._tag: int | None = None
+        self._settings, self._build, self._declaration = settings, build, declaration
+        self._request = Request(leader, self._on_reply)
         self._asked = self._ruled = 0
         """Epochs of the last request, and of the last one on which the leader has ruled."""
         self._due_s = -math.inf
@@ -40,7 +38,7 @@ class BuildRecord:
         Args:
             checked: Version of the code that has just passed its check; None if the replica answers already.
         """
-        if self._tag is None and (epoch != self._asked or now_s >= self._due_s):
+        if not self._request.is_open and (epoch != self._asked or now_s >= self._due_s):
             part, catalogue_at = Part("service", self._settings.name), 0
             if checked is not None and (check := self._declaration.contract.of(checked)) is not None:
                 part = self._declaration.parts[checked]
@@ -54,20 +52,15 @@ class BuildRecord:
                 catalogue_at=catalogue_at,
             )
             self._asked, self._due_s = epoch, math.inf
-            self._tag = self._native.command(
-                FrameKind.CLUSTER_VERSION, body, source_id=self._settings.service
-            )
+            self._request.send(body, source_id=self._settings.service)
         return self._ruled == epoch
 
     def renew(self) -> None:
         """Name the build again, so that the one that has begun since then is checked if it returns."""
         self._due_s = -math.inf
 
-    def on_answer(self, tag: int, answer: bytes | None, now_s: float) -> None:
-        """Process an answer; None if it was lost. A cluster that takes no such record stops no replica."""
-        if tag != self._tag:
-            return
-        self._tag, reply = None, {"is_retryable": True} if answer is None else read_answer(answer)
+    def _on_reply(self, reply: Reply, now_s: float) -> None:
+        """A cluster that takes no such record stops no replica."""
         if reply.get("refusal") == "not_finalized":
             self._ruled, self._due_s = self._asked, now_s + _FINALIZED_S
         elif is_outdated_check(reply):

@@ -10,12 +10,10 @@ import math
 from collections.abc import Collection, Mapping
 from typing import Any, Final
 
-from sequencer import _native
 from sequencer.catalogue.contract import conflicts, is_unchanged, lost_handlers, unread_outputs
 from sequencer.catalogue.values import CATALOGUE_CLUSTER_VERSION, Catalogue, Part, read_pages
 from sequencer.client._facts import lookup_request
-from sequencer.service._record_sender import read_answer
-from sequencer.types import FrameKind
+from sequencer.service._leader import Leader, Reply, Request
 from sequencer.verdict._values import ContractCheck
 
 _LOG = logging.getLogger(__name__)
@@ -38,8 +36,8 @@ class ContractChecks:
         declared: The service's declaration in its present epoch, and its position; None if there is none.
     """
 
-    def __init__(self, native: _native.Client, service: int, parts: Mapping[int, Part]) -> None:
-        self._native, self._service, self._parts = native, service, parts
+    def __init__(self, leader: Leader, service: int, parts: Mapping[int, Part]) -> None:
+        self._service, self._parts = service, parts
         self._active: int | None = None
         self.found: tuple[ContractCheck, ...] | None = () if parts else None
         self.trouble = ""
@@ -47,9 +45,9 @@ class ContractChecks:
         self.unread: Collection[int] | None = None if parts else ()
         self._versions: Collection[int] = ()
         self._head: dict[str, Any] | None = None
-        self._pages: list[dict[str, Any]] | None = None
+        self._pages: list[Reply] | None = None
         """The pages so far; None while only the head is asked for."""
-        self._tag: int | None = None
+        self._request = Request(leader, self._on_page)
         self._due_s = self._whole_s = -math.inf
 
     def turn(self, now_s: float, *, active: int | None, is_new: bool) -> None:
@@ -58,12 +56,12 @@ class ContractChecks:
         if (versions, active) != (self._versions, self._active):
             self._versions, self._active, self._head, self._due_s = versions, active, None, -math.inf
             self.found = () if self._parts else None
-        if versions and self._tag is None and now_s >= self._due_s:
+        if versions and not self._request.is_open and now_s >= self._due_s:
             if now_s >= self._whole_s and any(one.conflicts for one in self.found or ()):
                 # The head does not show that a program was removed from the catalogue.
                 self._head, self._whole_s = None, now_s + _WHOLE_EVERY_S
             self._pages = [] if self._head is None else None
-            self._ask(0 if self._head is None else _BEHIND_ALL_PARTS)
+            ask_catalogue(self._request, 0 if self._head is None else _BEHIND_ALL_PARTS)
 
     def of(self, version: int) -> ContractCheck | None:
         """Return the newest check of a version; None without one."""
@@ -87,12 +85,8 @@ class ContractChecks:
         self.trouble = trouble
         return check is not None and not trouble
 
-    def on_answer(self, tag: int, answer: bytes | None, now_s: float) -> None:
-        """Process an answer; None if it was lost."""
-        if tag != self._tag:
-            return
-        page = {"is_retryable": True} if answer is None else read_answer(answer)
-        self._tag, self._due_s = None, now_s + (_AGAIN_S if page.get("is_retryable") else _EVERY_S)
+    def _on_page(self, page: Reply, now_s: float) -> None:
+        self._due_s = now_s + (_AGAIN_S if page.get("is_retryable") else _EVERY_S)
         if page.get("is_retryable"):
             self._head = None
         elif page.get("outcome") != "found" or page["cluster_version"] < CATALOGUE_CLUSTER_VERSION:
@@ -100,18 +94,15 @@ class ContractChecks:
         elif self._pages is None:
             if _head_of(page) != self._head:
                 self._pages = []
-                self._ask(0)
+                ask_catalogue(self._request, 0)
         else:
             self._pages.append(page)
             if page["next"] is not None:
-                self._ask(page["next"])
+                ask_catalogue(self._request, page["next"])
             else:
                 self._head = _head_of(self._pages[0])
                 is_confirmed = self._service in self._head.get("confirmed", ())
                 self._check(read_pages(self._pages), is_confirmed=is_confirmed)
-
-    def _ask(self, start: int) -> None:
-        self._tag = ask_catalogue(self._native, start)
 
     def _check(self, catalogue: Catalogue, *, is_confirmed: bool) -> None:
         def check(version: int) -> ContractCheck:
@@ -134,10 +125,10 @@ class ContractChecks:
         self.unread = {one for part in self._parts.values() for one in unread_outputs(part, catalogue)}
 
 
-def ask_catalogue(native: _native.Client, start: int = _BEHIND_ALL_PARTS) -> int:
-    """Ask for a page of the catalogue, by default one without declarations; return the tag of the answer."""
-    return native.command(FrameKind.CLUSTER_VERSION, lookup_request("catalogue", str(start)))
+def ask_catalogue(request: Request, start: int = _BEHIND_ALL_PARTS) -> None:
+    """Ask for a page of the catalogue, by default one without declarations."""
+    request.send(lookup_request("catalogue", str(start)))
 
 
-def _head_of(page: Mapping[str, Any]) -> dict[str, Any]:
+def _head_of(page: Reply) -> dict[str, Any]:
     return {key: value for key, value in page.items() if key not in ("parts", "next")}

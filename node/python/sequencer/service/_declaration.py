@@ -16,12 +16,12 @@ from sequencer.catalogue.declaring import entries_of, service_part
 from sequencer.catalogue.values import Use, declaration_body, declaration_digest, read_declaration
 from sequencer.service._contract_checks import ContractChecks, ask_catalogue
 from sequencer.service._handler_check import HandlerCheck
+from sequencer.service._leader import Leader, Reply, Request, busy_backoff
 from sequencer.service._other_build import OtherBuild
-from sequencer.service._record_sender import busy_pause_s, read_answer
 from sequencer.service._settings import ServiceSettings
 from sequencer.service.machine_loader import Machines, Previous, python_machines
 from sequencer.state_machine import Kernel
-from sequencer.types import FrameKind, Position
+from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
 _FINALIZED_S: Final = 10.0
@@ -42,12 +42,12 @@ class Declaration:
 
     def __init__(
         self,
-        native: _native.Client,
+        leader: Leader,
         settings: ServiceSettings,
         machines: Machines,
         previous: Previous,
     ) -> None:
-        self._native, self._settings = native, settings
+        self._settings = settings
         codes = {**previous, settings.version: python_machines(machines)}
         # Code in Rust has no classes. An empty declaration would claim that it handles and emits nothing.
         self.parts = {
@@ -57,18 +57,18 @@ class Declaration:
         }
         self.digests = {version: declaration_digest(part) for version, part in self.parts.items()}
         self._sent: tuple[int, int, int] | None = None
-        self._tag: int | None = None
+        self._request, self._look = Request(leader, self._on_reply), Request(leader, self._on_look)
+        leader.at_change.append(self._on_new_leader)
         self._again_s = self._look_s = math.inf
         self._orphaned_s = math.inf
         """Time from which the declaration of another build counts as left behind; infinite while none is in force."""
-        self._look_tag: int | None = None
         self._declared_at = 0
         """Position of the newest declaration that this replica has read."""
-        self._repeats = 0
-        self._is_refused = False
+        self._pause = busy_backoff()
+        self._has_declared = self._is_refused = False
         self._check = HandlerCheck(settings, self.parts)
         self.other = OtherBuild(settings)
-        self.contract = ContractChecks(native, settings.service, self.parts)
+        self.contract = ContractChecks(leader, settings.service, self.parts)
 
     def check(self, frames: bytes, at: Position, found: Whereabouts | None, now_s: float) -> None:
         """Compare the code with the declarations in a part of the log, before the kernel gets it.
@@ -81,13 +81,13 @@ class Declaration:
             if name == "declared" and fields["part"] == "service":
                 self._read(frames[begin - at : start - at], begin)
                 begin = start
-                if self._tag is None:
+                if not self._has_declared:
                     self._check.note(fields, found)
                 self._on_declared(fields, start, now_s)
         self._read(frames[begin - at :], begin)
 
     def _read(self, frames: bytes, at: int) -> None:
-        if self._tag is None:
+        if not self._has_declared:
             self._check.read(frames, at)
         self.other.read(frames, at)
 
@@ -129,7 +129,7 @@ class Declaration:
 
         A replica that has paused asks the leader first.
         """
-        return self._orphaned_s <= now_s < self._look_s and self._look_tag is None
+        return self._orphaned_s <= now_s < self._look_s and not self._look.is_open
 
     def turn(self, kernel: Kernel, now_s: float) -> None:
         """Declare, if there is news. The kernel must be that of the active version, whose epoch is open."""
@@ -139,40 +139,36 @@ class Declaration:
         if is_new_epoch or self.is_orphaned(now_s):
             self._sent, self._orphaned_s = None, math.inf
         elif self._orphaned_s < math.inf:
-            if self._look_tag is None and now_s >= self._look_s:
-                self._look_tag = ask_catalogue(self._native)
+            if not self._look.is_open and now_s >= self._look_s:
+                ask_catalogue(self._look)
             return
         if (state == self._sent and now_s < self._again_s) or kernel.acting.version not in self.parts:
             return
-        self._repeats = self._repeats if state == self._sent else 0
+        if state != self._sent:
+            self._pause.reset()
         part = self.parts[kernel.acting.version]
         known = {(one.schema, one.version) for one in part.current(Use.EMITS | Use.REPLIES)}
         additions = [one for key in emitted.keys() - known for one in entries_of(emitted[key], Use.EMITS)]
         body = declaration_body(part, epoch=kernel.epoch, additions=additions)
         self._sent, self._again_s = state, math.inf
-        self._tag = self._native.command(FrameKind.CLUSTER_VERSION, body, source_id=self._settings.service)
+        self._has_declared = True
+        self._request.send(body, source_id=self._settings.service)
 
-    def on_leader(self) -> None:
-        """Try again at a new leader, which may be of a newer release."""
+    def _on_new_leader(self) -> None:
         if self._is_refused:
             self._sent, self._is_refused = None, False
 
-    def on_answer(self, tag: int, answer: bytes | None, now_s: float) -> None:
-        """Process an answer; None if it was lost. No refusal stops the service."""
-        self.contract.on_answer(tag, answer, now_s)
-        if tag == self._look_tag:
-            self._look_tag, self._look_s = None, now_s + _LOOK_S
-            confirmed = () if answer is None else read_answer(answer).get("confirmed", ())
-            if self._settings.service in confirmed:
-                self._orphaned_s = max(self._orphaned_s, now_s + _ORPHANED_S)
-        if tag != self._tag:
-            return
-        reply = {"is_retryable": True} if answer is None else read_answer(answer)
+    def _on_look(self, reply: Reply, now_s: float) -> None:
+        self._look_s = now_s + _LOOK_S
+        if self._settings.service in reply.get("confirmed", ()):
+            self._orphaned_s = max(self._orphaned_s, now_s + _ORPHANED_S)
+
+    def _on_reply(self, reply: Reply, now_s: float) -> None:
+        """No refusal stops the service."""
         if reply.get("refusal") == "not_finalized":
             self._again_s = now_s + _FINALIZED_S
         elif reply.get("is_retryable"):
-            self._again_s = now_s + busy_pause_s(self._repeats)
-            self._repeats += 1
+            self._again_s = now_s + self._pause.take()
         elif "refusal" in reply:
             self._is_refused = True
             level = logging.DEBUG if reply["refusal"] in _OF_OLD_LEADERS else logging.WARNING

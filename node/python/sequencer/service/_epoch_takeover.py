@@ -18,9 +18,8 @@ well.
 
 import logging
 from collections.abc import Iterable
-from typing import Any, Final, NamedTuple
-
-import msgspec
+from functools import partial
+from typing import Final, NamedTuple
 
 from sequencer import _native
 from sequencer._bodies import is_take_over, take_over_sequence
@@ -29,6 +28,7 @@ from sequencer.hosting.service_frames import frames_of_service
 from sequencer.service._answer_differences import write_differences
 from sequencer.service._divergence import NOWHERE, first_doubt, read_report
 from sequencer.service._epoch_remainder import EpochRemainder
+from sequencer.service._leader import LOST, Leader, Reply
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshots import ReplicaSnapshots
@@ -69,9 +69,9 @@ class EpochTakeover:
     """
 
     def __init__(
-        self, native: _native.Client, settings: ServiceSettings, snapshots: ReplicaSnapshots
+        self, native: _native.Client, leader: Leader, settings: ServiceSettings, snapshots: ReplicaSnapshots
     ) -> None:
-        self._native = native
+        self._native, self._leader = native, leader
         self._settings = settings
         self._snapshots = snapshots
         self.remainder: EpochRemainder | None = None
@@ -85,8 +85,6 @@ class EpochTakeover:
         """Epoch whose inputs are no longer in the log."""
         self._quiet: tuple[tuple[int, int], float] | None = None
         """Newest output in the log, and the time since when it has been the newest."""
-        self._asked: tuple[int, int] | None = None
-        """Tag of the request to abandon an epoch, and number of the epoch."""
         self._is_told = False
         self._admitted = (0, 0)
         """Epoch and output sequence of the newest output in front of the next part of the log."""
@@ -163,7 +161,8 @@ class EpochTakeover:
             self._quiet = kernel.admitted, now_s
         elif now_s - self._quiet[1] >= QUIET_S:
             self._quiet = kernel.admitted, now_s
-            tag = self._native.command(
+            self._leader.send(
+                partial(self._on_reply, awaited.epoch),
                 FrameKind.OUTPUT_END,
                 b"",
                 source_id=self._settings.service,
@@ -172,19 +171,14 @@ class EpochTakeover:
                 cause=awaited.end,
                 replica=self._settings.replica,
             )
-            self._asked = tag, awaited.epoch
         return None
 
-    def on_answer(self, tag: int, answer: bytes) -> None:
-        """Process the leader's answer to the request to abandon an epoch."""
-        if self._asked is None or self._asked[0] != tag:
-            return
-        (_, epoch), self._asked = self._asked, None
-        reply: dict[str, Any] = msgspec.json.decode(answer, type=dict[str, Any])
+    def _on_reply(self, epoch: int, reply: Reply, _now_s: float) -> None:
+        """Process the reply to the request to abandon an epoch. `turn` repeats the request while it is needed."""
         if reply.get("refusal") is None:
             # The frame that abandons the epoch may be before the snapshot of this replica.
             self._abandoned = epoch
-        elif not self._is_told:
+        elif reply is not LOST and not self._is_told:
             self._is_told = True
             _LOG.warning(
                 "the previous version has not ended its epoch, so this version cannot send outputs yet: start "

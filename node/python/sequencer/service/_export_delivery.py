@@ -11,17 +11,18 @@ import contextlib
 import logging
 import math
 from collections.abc import Iterable
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from msgspec.structs import replace
 
-from sequencer import _native
 from sequencer._switch_records import LOG_EXPORT_BYTES_MAX, PART_BYTES_MAX, Exported, ExportPart, ExportPlace
 from sequencer.environment import Environment
 from sequencer.hosting.exports import ExportStores, ExportUpload
 from sequencer.service._file_chores import FileChores
-from sequencer.service._record_sender import VOTE_AGAIN_S, busy_pause_s, read_answer, send_record
+from sequencer.service._leader import Leader, Reply, Request, busy_backoff
+from sequencer.service._record_sender import VOTE_AGAIN_S, send_record
 from sequencer.service._settings import ServiceSettings
 from sequencer.state_machine._pieces import Piece
 
@@ -60,7 +61,7 @@ class ExportDelivery:
 
     def __init__(
         self,
-        native: _native.Client,
+        leader: Leader,
         settings: ServiceSettings,
         exported: Exported,
         path: Path,
@@ -71,19 +72,19 @@ class ExportDelivery:
         unfiled: Iterable[Piece] | None = None,
         environment: Environment,
     ) -> None:
-        self._native = native
+        self._leader = leader
         self._settings = settings
         self.path = path
         self._clock = environment.clock
         self._began_s = self._clock.monotonic()
         self._is_lasting, self.is_chained = is_lasting or is_chained, is_chained
         self._upload: ExportUpload | None = None
-        self._asked: dict[int, int | None] = {}
-        """End of the part that each tag belongs to; None for the `exported` record."""
+        self._asked: dict[int | None, Request] = {}
+        """Open requests, by the end of their part; None for the `exported` record."""
         self._sent = self._admitted = 0
         self._is_second = False
         """Whether another replica sends the parts."""
-        self._refusals = 0
+        self._pause = busy_backoff()
         self.votes = 0
         self.is_refused = False
         self.exported = exported
@@ -108,8 +109,8 @@ class ExportDelivery:
                     return
             except OSError as error:
                 self.exported = failed(self.exported, f"{self.path} cannot be read: {error.strerror}")
-        if None not in self._asked.values():
-            self._asked[send_record(self._native, self._settings, self.exported)] = None
+        if None not in self._asked:
+            self._send(self.exported, None)
 
     def _follow(self, upload: ExportUpload, wait_s: float) -> None:
         """Choose the place of an export that is meant for the stores."""
@@ -151,7 +152,7 @@ class ExportDelivery:
                     data=data,
                 )
                 self._sent += len(data)
-                self._asked[send_record(self._native, self._settings, part)] = self._sent
+                self._send(part, self._sent)
         return self._sent >= exported.size
 
     def on_part(self, part: ExportPart) -> None:
@@ -167,11 +168,12 @@ class ExportDelivery:
         if self.due_s < math.inf:
             self.due_s = 0.0
 
-    def on_answer(self, tag: int, answer: bytes | None, now_s: float) -> None:
-        """Process an answer; None if it was lost."""
-        if tag not in self._asked:
-            return
-        end, reply = self._asked.pop(tag), {} if answer is None else read_answer(answer)
+    def _send(self, record: ExportPart | Exported, end: int | None) -> None:
+        request = self._asked[end] = Request(self._leader, partial(self._on_reply, end))
+        send_record(request, self._settings, record)
+
+    def _on_reply(self, end: int | None, reply: Reply, now_s: float) -> None:
+        del self._asked[end]
         refusal = reply.get("refusal")
         if refusal == "export_taken" and end is not None:
             # The record still counts as a vote, if the service needs several.
@@ -183,17 +185,16 @@ class ExportDelivery:
             self._begin_again(0, now_s + _OTHER_SENDER_S)
             self.votes += refusal is None
         elif refusal in {"export_taken", "export_gap"}:
-            self._begin_again(0, now_s + busy_pause_s(self._refusals))
-            self._refusals += 1
-        elif answer is None or reply.get("is_retryable"):
-            self._begin_again(self._admitted, now_s + busy_pause_s(self._refusals))
-            self._refusals += 1
+            self._begin_again(0, now_s + self._pause.take())
+        elif reply.get("is_retryable"):
+            self._begin_again(self._admitted, now_s + self._pause.take())
         elif refusal is not None:
             self.is_refused = True
             facts = {"request": self.exported.request, "why": reply.get("message")}
             _LOG.info("an export is not needed", extra={"facts": facts})
         elif end is not None:
-            self._admitted, self._refusals = end, 0
+            self._admitted = end
+            self._pause.reset()
             if self._sent < self.exported.size:
                 self.due_s = now_s
         elif reply.get("outcome") == "voted":
@@ -201,7 +202,8 @@ class ExportDelivery:
 
     def _begin_again(self, offset: int, due_s: float) -> None:
         """Continue at an offset, and ignore the answers to everything that was sent."""
-        self._asked.clear()
+        while self._asked:
+            self._asked.popitem()[1].cancel()
         self._sent = self._admitted = offset
         self._is_second, self.due_s = False, due_s
 
@@ -211,7 +213,8 @@ class ExportDelivery:
             self._upload.discard()
 
     def delete_file(self, chores: FileChores) -> None:
-        """Delete the file. Slower stores still get their copy of an export that a switch or the base needs."""
+        """Stop, and delete the file. Slower stores still get an export that a switch or the base needs."""
+        self._begin_again(0, math.inf)
         if self._upload is not None and self._is_lasting and not self._upload.is_over:
             self._upload.when_over(self._unlink)
         else:

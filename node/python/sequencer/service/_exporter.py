@@ -48,6 +48,7 @@ from sequencer.service._export_files import (
     complete_export,
     reason_of,
 )
+from sequencer.service._leader import Leader
 from sequencer.service._lowered_rows import LoweredRows
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
@@ -82,12 +83,13 @@ class Exporter:
 
     def __init__(
         self,
-        native: _native.Client,
+        leader: Leader,
         settings: ServiceSettings,
         snapshots: ReplicaSnapshots,
         environment: Environment,
     ) -> None:
-        self._native = native
+        self._leader = leader
+        leader.at_change.append(self._on_new_leader)
         self._settings = settings
         self._snapshots = snapshots
         self._environment = environment
@@ -298,15 +300,9 @@ class Exporter:
         if (delivery := self._deliveries.get(part.request)) is not None:
             delivery.on_part(part)
 
-    def on_leader(self) -> None:
-        """Continue with a new leader."""
+    def _on_new_leader(self) -> None:
         for delivery in self._deliveries.values():
             delivery.on_leader()
-
-    def on_answer(self, tag: int, answer: bytes | None, now_s: float) -> None:
-        """Process an answer; None if it was lost."""
-        for delivery in self._deliveries.values():
-            delivery.on_answer(tag, answer, now_s)
 
     def close(self) -> None:
         """End the copies, and have all files deleted."""
@@ -449,7 +445,7 @@ class Exporter:
         if len(self._deliveries) >= _KEPT_MAX:
             self._drop(min(self._deliveries))
         self._deliveries[exported.request] = ExportDelivery(
-            self._native,
+            self._leader,
             self._settings,
             exported,
             path,

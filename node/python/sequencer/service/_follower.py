@@ -107,8 +107,8 @@ class Follower:
         self._requests = requests
         self._timing = timing
         self._listener = listener
-        self._question = WhereaboutsQuestion(native, settings.service)
-        self.limits = OutputLimits(native, settings.service)
+        self._question = WhereaboutsQuestion(requests.leader, settings.service, self._on_located)
+        self.limits = OutputLimits(native, requests.leader, settings.service)
         self._has_started = self._has_warned = self._knows_start = self._has_met_build = False
         self._trimmed_to: Position | None = None
         self._retraced: StoppedError | None = None
@@ -118,7 +118,7 @@ class Follower:
         self._skips: frozenset[int] = frozenset()
         self.start = start
         self.stops = StopResolver(native, settings)
-        self.takeover = EpochTakeover(native, settings, snapshots)
+        self.takeover = EpochTakeover(native, requests.leader, settings, snapshots)
         # The snapshots of a canary may be of an earlier epoch, and of other code with the same number.
         self.kernel = snapshots.release() if start.is_canary else snapshots.begin()
         self.stage = Stage.STANDING_BY if start.is_canary else Stage.APPLYING
@@ -225,13 +225,7 @@ class Follower:
             return isinstance(self.kernel.stopped, HandoverError)
         return self.stage is Stage.LACKING or (self.stage is Stage.STANDING_BY and self.start.needs_state)
 
-    def on_answer(self, tag: int, answer: bytes | None) -> None:
-        """Process an answer of the leader; None if it was lost."""
-        if answer is not None:
-            self.takeover.on_answer(tag, answer)
-        self.limits.on_answer(tag, answer)
-        if (located := self._question.on_answer(tag, answer)) is None:
-            return
+    def _on_located(self, located: Located) -> None:
         self.limits.learn(located.whereabouts)
         self.limits.impose(self.kernel)
         trimmed_to, self._trimmed_to = self._trimmed_to, None

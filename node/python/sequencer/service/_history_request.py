@@ -11,13 +11,12 @@ Invariant: a replica that lacks a part of the history adds no frame to the log.
 import math
 from typing import Final
 
-from sequencer import _native
 from sequencer._starts import expectation_body
 from sequencer.backup import ArchivedLog
 from sequencer.errors import RejectedError, SubscriptionEndedError
-from sequencer.service._record_sender import read_answer
+from sequencer.service._leader import Leader, Reply, Request
 from sequencer.service._settings import ServiceSettings
-from sequencer.types import FrameKind, Position
+from sequencer.types import Position
 
 _ASK_AGAIN_S: Final = 0.5
 
@@ -29,12 +28,11 @@ class HistoryRequest:
         is_settled: Whether the replica may register: it wants no history, or the log has decided.
     """
 
-    def __init__(self, native: _native.Client, settings: ServiceSettings, archived: ArchivedLog) -> None:
-        self._native = native
+    def __init__(self, leader: Leader, settings: ServiceSettings, archived: ArchivedLog) -> None:
+        self._request = Request(leader, self._on_reply)
         self._settings = settings
         self._archived = archived
         self._stored_to = 0
-        self._tag: int | None = None
         self._due_s = -math.inf
         self.is_settled = settings.start != "history"
 
@@ -43,19 +41,17 @@ class HistoryRequest:
         if now_s >= self._due_s:
             service, self._due_s = self._settings.service, math.inf
             body = expectation_body({self._settings.name: service}, stored_to=self._stored_to)
-            self._tag = self._native.command(FrameKind.CLUSTER_VERSION, body, source_id=service)
+            self._request.send(body, source_id=service)
 
-    def on_answer(self, tag: int, answer: bytes | None, now_s: float) -> None:
-        """Process the answer to any command; None if it was lost.
+    def _on_reply(self, reply: Reply, now_s: float) -> None:
+        """Process the reply.
 
         Raises:
             SubscriptionEndedError: A part of the history is missing from the nodes and the stores.
             RejectedError: The cluster refuses the request.
         """
-        if tag != self._tag:
-            return
-        self._tag, self._due_s = None, now_s + _ASK_AGAIN_S
-        if answer is None or (reply := read_answer(answer)).get("is_retryable"):
+        self._due_s = now_s + _ASK_AGAIN_S
+        if reply.get("is_retryable"):
             return
         kind, name = reply.get("refusal"), self._settings.name
         if kind is None:

@@ -42,6 +42,7 @@ from sequencer.service._handler_watch import HandlerWatch
 from sequencer.service._held_tables import HeldTables
 from sequencer.service._history_request import HistoryRequest
 from sequencer.service._identity import Identity
+from sequencer.service._leader import Leader
 from sequencer.service._leader_requests import LeaderRequests
 from sequencer.service._log_reader import LogReader
 from sequencer.service._missing_log import ended_error
@@ -142,15 +143,16 @@ class Host(ReplicaView):
             keeper.store_with(uploads)
         native = self._native = connect(settings) if connect else connect_replica(settings, environment)
         self.reads = handled_schemas(machines)
-        self.records = RecordSender(native, settings)
-        self._declaration = Declaration(native, settings, machines, keeper.previous)
+        leader = self._leader = Leader(native)
+        self.records = RecordSender(leader, settings)
+        self._declaration = Declaration(leader, settings, machines, keeper.previous)
         self.contract = self._declaration.contract
         archived = archived or ArchivedLog(
             [LogArchive(one, cluster=settings.cluster) for one in keeper.stores], silent_last
         )
-        history = HistoryRequest(native, settings, archived)
+        history = HistoryRequest(leader, settings, archived)
         self.requests = LeaderRequests(
-            native, settings, history=history, handled=self.reads, schemas=keeper.schemas
+            leader, settings, history=history, handled=self.reads, schemas=keeper.schemas
         )
         read_at = environment.transport.nearest(settings.read_at, settings.addresses)
         self.reader = LogReader(native, settings, self.requests, archived, read_at=read_at)
@@ -168,7 +170,7 @@ class Host(ReplicaView):
         self._recovery = Recovery(
             native, settings, self._follower, snapshots=keeper, reader=self.reader, requests=self.requests
         )
-        self._build = BuildRecord(native, settings, keeper.build, self._declaration)
+        self._build = BuildRecord(leader, settings, keeper.build, self._declaration)
         self._acceptance = CodeAcceptance(
             settings, self._follower, keeper, self.requests, self._build, self._declaration
         )
@@ -185,7 +187,7 @@ class Host(ReplicaView):
         )
         self.queries = QueryQueue(native, self.kernel, clock=environment.clock.monotonic)
         self.watch = HandlerWatch(self, self._follower, self.queries, environment)
-        self._exporter = Exporter(native, settings, keeper, environment)
+        self._exporter = Exporter(leader, settings, keeper, environment)
         self.tables = HeldTables(python_machines(machines), environment)
         self.switches = Switches(
             settings,
@@ -441,9 +443,7 @@ class Host(ReplicaView):
             case ("outputs_wanted", term):
                 self.term = term
                 self.sending.on_wanted(self._clock())
-                self.records.on_leader()
-                self._declaration.on_leader()
-                self._exporter.on_leader()
+                self._leader.on_change()
                 _LOG.info("a leader accepts outputs", extra={"facts": {"term": term}})
             case ("outputs_refused", k, why):
                 self._on_refused(k, why)
@@ -451,11 +451,9 @@ class Host(ReplicaView):
                 query = (schema_id, version, payload)
                 self.queries.on_wanted(query_id, at_least, timeout_ms, query, self._clock())
             case ("answer", tag, answer):
-                self.requests.on_answer(tag, answer, self._clock())
-                self._on_answer(tag, answer)
+                self._leader.on_answer(tag, answer, self._clock())
             case ("answer_lost", tag):
-                self.requests.on_lost(tag, self._clock())
-                self._on_answer(tag, None)
+                self._leader.on_answer(tag, None, self._clock())
             case ("connected", purpose, _, _):
                 self.reader.has_node |= purpose == "reader"
                 self._follower.limits.impose(self.kernel)
@@ -468,14 +466,6 @@ class Host(ReplicaView):
                 self.reader.unread.add_end(self.reader.subscription.error(reason, position))
             case _:
                 pass
-
-    def _on_answer(self, tag: int, answer: bytes | None) -> None:
-        now_s = self._clock()
-        self._follower.on_answer(tag, answer)
-        self.records.on_answer(tag, answer, now_s)
-        self._declaration.on_answer(tag, answer, now_s)
-        self._build.on_answer(tag, answer, now_s)
-        self._exporter.on_answer(tag, answer, now_s)
 
     def _read_slices(self) -> None:
         """Process the log that has arrived, until the turn is over."""

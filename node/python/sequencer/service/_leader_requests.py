@@ -12,9 +12,7 @@
 import logging
 from collections.abc import Mapping
 from enum import Enum, auto
-from typing import Any
-
-import msgspec
+from functools import partial
 
 from sequencer._bodies import (
     OwnerKind,
@@ -28,11 +26,11 @@ from sequencer._bodies import (
     service_body,
     wanted_body,
 )
-from sequencer._native import Client as NativeClient
 from sequencer.client._facts import lookup_request
 from sequencer.errors import RejectedError, SequencerError
 from sequencer.service._divergence import NOWHERE
 from sequencer.service._history_request import HistoryRequest
+from sequencer.service._leader import LOST, Leader, Reply
 from sequencer.service._settings import ServiceSettings
 from sequencer.state_machine import Divergence, Progress
 from sequencer.types import FrameKind, Position
@@ -61,6 +59,7 @@ class LeaderRequests:
         handled: Versions of the handled schemas, by schema id.
 
     Attributes:
+        leader: Sends the commands, also those of other senders.
         handled: As above, for the code that answers; it is replaced after a return to older code.
         schemas: Owners of schemas, according to the log read so far.
         may_mark: False once the leader has refused a marker for good.
@@ -71,25 +70,23 @@ class LeaderRequests:
 
     def __init__(
         self,
-        native: NativeClient,
+        leader: Leader,
         settings: ServiceSettings,
         *,
         history: HistoryRequest,
         handled: Mapping[int, int],
         schemas: dict[int, SchemaOwner],
     ) -> None:
-        self._native = native
+        self.leader = leader
         self._settings = settings
         self._history = history
         self.handled = handled
-        self._asked: dict[int, tuple[_Request, int]] = {}
-        self._progress: dict[int, Position] = {}
         self._not_before_s: dict[tuple[_Request, int], float] = {}
         self.schemas = schemas
         self._wanted: dict[int, SchemaOwner] = {}
         """Newest request for the registration of each schema."""
         self._registered_at: int | None = None
-        self._page: dict[str, Any] | None = None
+        self._page: Reply | None = None
         self.is_reported = self.is_report_new = False
         self.reported_at = Position(0)
         self.may_mark = True
@@ -108,13 +105,10 @@ class LeaderRequests:
             del self._not_before_s[key]
         elif now_s >= self._not_before_s.get(key, 0.0):
             self._not_before_s[key] = float("inf")
-            tag = self._native.command(
-                FrameKind.SNAPSHOT_MARKER, registered_body(), source_id=self._settings.service
-            )
-            self._asked[tag] = key
+            self._send(key, FrameKind.SNAPSHOT_MARKER, registered_body(), source_id=self._settings.service)
         return found
 
-    def find_catalogue(self, start: int, now_s: float) -> dict[str, Any] | None:
+    def find_catalogue(self, start: int, now_s: float) -> Reply | None:
         """Ask the leader for a page of the catalogue. The result is empty if the leader refuses for good.
 
         Returns:
@@ -125,7 +119,7 @@ class LeaderRequests:
         if found is None and now_s >= self._not_before_s.get(key, 0.0):
             self._not_before_s[key] = float("inf")
             request = lookup_request("catalogue", str(start))
-            self._asked[self._native.command(FrameKind.CLUSTER_VERSION, request)] = key
+            self._send(key, FrameKind.CLUSTER_VERSION, request)
         return found
 
     def read_schema(self, body: bytes) -> None:
@@ -161,10 +155,12 @@ class LeaderRequests:
         elif self._is_untold:
             # The service may have been registered before its replicas had stores.
             self._is_untold = False
-            tag = self._native.command(
-                FrameKind.SERVICE_REGISTRATION, reader_body(name=settings.name), source_id=settings.service
+            self._send(
+                (_Request.READER, 0),
+                FrameKind.SERVICE_REGISTRATION,
+                reader_body(name=settings.name),
+                source_id=settings.service,
             )
-            self._asked[tag] = (_Request.READER, 0)
         for schema_id in settings.client_schemas:
             known, version = self._owner(schema_id), self.handled.get(schema_id)
             if version is None:
@@ -192,7 +188,8 @@ class LeaderRequests:
     def tell_progress(self, progress: Progress) -> None:
         """Report the progress of the service."""
         epoch, applied, k, digest = progress
-        tag = self._native.command(
+        self.leader.send(
+            partial(self._on_progress, applied),
             FrameKind.PROGRESS,
             progress_body(digest),
             source_id=self._settings.service,
@@ -201,15 +198,16 @@ class LeaderRequests:
             cause=applied,
             replica=self._settings.replica,
         )
-        self._progress[tag] = applied
 
     def request_marker(self) -> None:
         """Request a marker, at which every replica takes a snapshot."""
         if self.may_mark:
-            tag = self._native.command(
-                FrameKind.SNAPSHOT_MARKER, wanted_body(), source_id=self._settings.service
+            self._send(
+                (_Request.MARKER, 0),
+                FrameKind.SNAPSHOT_MARKER,
+                wanted_body(),
+                source_id=self._settings.service,
             )
-            self._asked[tag] = (_Request.MARKER, 0)
 
     def tell_divergence(self, divergence: Divergence, now_s: float) -> None:
         """Report that this replica differs from the log; repeated until it is acknowledged."""
@@ -223,7 +221,8 @@ class LeaderRequests:
             expected=divergence.expected,
             actual=divergence.actual,
         )
-        tag = self._native.command(
+        self._send(
+            key,
             FrameKind.DIVERGENCE_REPORT,
             body,
             source_id=self._settings.service,
@@ -232,42 +231,32 @@ class LeaderRequests:
             cause=divergence.cause,
             replica=divergence.replica,
         )
-        self._asked[tag] = key
 
     def forget_report(self) -> None:
         """Report the next difference too, although the replica goes on behind this one."""
         self.is_reported = self.is_report_new = False
         self._not_before_s.pop((_Request.REPORT, 0), None)
 
-    def on_lost(self, tag: int, now_s: float) -> None:
-        """Repeat a request whose answer was lost, which is idempotent."""
-        self._history.on_answer(tag, None, now_s)
-        self._progress.pop(tag, None)
-        if (key := self._asked.pop(tag, None)) is not None:
-            self._not_before_s[key] = now_s
-            self._is_untold |= key[0] is _Request.READER
+    def _send(self, key: tuple[_Request, int], kind: FrameKind, body: bytes, **head: int) -> None:
+        self.leader.send(partial(self._on_reply, key), kind, body, **head)
 
-    def on_answer(self, tag: int, answer: bytes, now_s: float) -> None:
-        """Process an answer.
+    def _on_progress(self, applied: Position, reply: Reply, _now_s: float) -> None:
+        # If it is refused, another replica has reported later progress, or the epoch has ended.
+        if reply.get("outcome") == "admitted":
+            self.reported_at = applied
+
+    def _on_reply(self, key: tuple[_Request, int], reply: Reply, now_s: float) -> None:
+        """Process a reply. Each request is idempotent, so a lost one is repeated at once.
 
         Raises:
             RejectedError: The service or a schema cannot be registered.
-            SubscriptionEndedError: The service shall start with history, and a part of it is missing.
         """
-        self._history.on_answer(tag, answer, now_s)
-        applied, key = self._progress.pop(tag, None), self._asked.pop(tag, None)
-        if applied is None and key is None:
-            return
-        reply: dict[str, Any] = msgspec.json.decode(answer, type=dict[str, Any])
-        if key is None:
-            # If it is refused, another replica has reported later progress, or the epoch has ended.
-            if applied is not None and reply.get("outcome") == "admitted":
-                self.reported_at = applied
-            return
         asked, which = key
         refusal = reply.get("refusal")
         if asked is _Request.READER:
             self._note_reader(reply)
+        elif reply is LOST:
+            self._not_before_s[key] = now_s
         elif asked is _Request.PLACE and refusal in {None, "unknown_service"}:
             self._registered_at = reply["last"] if refusal is None else NOWHERE
         elif asked is _Request.CATALOGUE and not reply.get("is_retryable"):
@@ -294,7 +283,7 @@ class LeaderRequests:
         else:
             raise self._refused(asked, which, reply)
 
-    def _note_reader(self, reply: dict[str, Any]) -> None:
+    def _note_reader(self, reply: Reply) -> None:
         """Process the answer to the declaration that this service reads archived log."""
         if reply.get("is_retryable"):
             self._is_untold = True
@@ -330,10 +319,10 @@ class LeaderRequests:
         if now_s < self._not_before_s.get(key, 0.0):
             return
         self._not_before_s[key] = float("inf")
-        self._asked[self._native.command(kind, body, source_id=source, epoch=epoch)] = key
+        self._send(key, kind, body, source_id=source, epoch=epoch)
         _LOG.info("registering", extra={"facts": {"what": key[0].name.lower(), "id": key[1] or source}})
 
-    def _refused(self, asked: _Request, which: int, reply: dict[str, Any]) -> SequencerError:
+    def _refused(self, asked: _Request, which: int, reply: Reply) -> SequencerError:
         settings, kind = self._settings, str(reply["refusal"])
         what = (
             f"Schema {which}"

@@ -9,6 +9,7 @@ from typing import Final
 from sequencer import _native
 from sequencer._bodies import OwnerKind, SchemaOwner, read_schema
 from sequencer._switch_records import Whereabouts
+from sequencer.service._leader import Leader
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._whereabouts import WhereaboutsQuestion
 from sequencer.state_machine import Kernel, StoppedError
@@ -21,10 +22,10 @@ _ASK_AGAIN_S: Final = 1.0
 class OutputLimits:
     """Largest payload of the cluster, and the schemas that belong to others than one service."""
 
-    def __init__(self, native: _native.Client, service: int) -> None:
+    def __init__(self, native: _native.Client, leader: Leader, service: int) -> None:
         self._native = native
         self._service = service
-        self._question = WhereaboutsQuestion(native, service)
+        self._question = WhereaboutsQuestion(leader, service, lambda located: self.learn(located.whereabouts))
         self._foreign: frozenset[int] = frozenset()
         self._known_to = Position(0)
         self._admitted_to = 0
@@ -73,8 +74,3 @@ class OutputLimits:
             self._question.ask(pause_s=_ASK_AGAIN_S)
         self._question.turn(now_s)
         return cause.foreign not in self._foreign
-
-    def on_answer(self, tag: int, answer: bytes | None) -> None:
-        """Process an answer of the leader; None if it was lost."""
-        if (located := self._question.on_answer(tag, answer)) is not None:
-            self.learn(located.whereabouts)

@@ -1,12 +1,11 @@
 """Asks the leader where a service stands, so that a replica need not read the log from its beginning."""
 
 import math
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from sequencer import _native
 from sequencer._switch_records import Whereabouts, find_base_request, read_whereabouts
-from sequencer.service._record_sender import read_answer
-from sequencer.types import FrameKind
+from sequencer.service._leader import Leader, Reply, Request
 
 _PAUSE_S: Final = 0.05
 """Shortest time between two questions."""
@@ -27,40 +26,35 @@ class WhereaboutsQuestion:
         due_s: Time at which `turn` asks; infinite if it does not.
     """
 
-    def __init__(self, native: _native.Client, service: int) -> None:
-        self._native = native
-        self._service = service
-        self._tag: int | None = None
+    def __init__(self, leader: Leader, service: int, on_located: Callable[[Located], None]) -> None:
+        self._request = Request(leader, self._on_reply)
+        self._service, self._on_located = service, on_located
         self._asked_s = -math.inf
         self.due_s = math.inf
 
     @property
     def is_open(self) -> bool:
         """Whether an answer will come."""
-        return self._tag is not None or self.due_s < math.inf
+        return self._request.is_open or self.due_s < math.inf
 
     def ask(self, *, pause_s: float = _PAUSE_S) -> None:
         """Ask once this time has passed since the last question. The answer to that one may be too old to count."""
-        self._tag, self.due_s = None, self._asked_s + pause_s
+        self._request.cancel()
+        self.due_s = self._asked_s + pause_s
 
     def cancel(self) -> None:
         """Ignore the answer."""
-        self._tag, self.due_s = None, math.inf
+        self._request.cancel()
+        self.due_s = math.inf
 
     def turn(self, now_s: float) -> None:
         """Send the question if it is due."""
         if now_s >= self.due_s:
             self._asked_s, self.due_s = now_s, math.inf
-            self._tag = self._native.command(
-                FrameKind.CLUSTER_VERSION, find_base_request(), source_id=self._service
-            )
+            self._request.send(find_base_request(), source_id=self._service)
 
-    def on_answer(self, tag: int, answer: bytes | None) -> Located | None:
-        """Process the answer to any command, which is None if it was lost; return it if it is the one."""
-        if tag != self._tag:
-            return None
-        if answer is None or (reply := read_answer(answer)).get("is_retryable"):
+    def _on_reply(self, reply: Reply, _now_s: float) -> None:
+        if reply.get("is_retryable"):
             self.ask()
-            return None
-        self._tag = None
-        return Located(read_whereabouts(reply), reply.get("refusal") == "unknown_service")
+        else:
+            self._on_located(Located(read_whereabouts(reply), reply.get("refusal") == "unknown_service"))
