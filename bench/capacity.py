@@ -1,7 +1,7 @@
 """How well the fit of `sequencer bench --sweep` predicts a point that it has not seen.
 
 It sweeps one service with a cheap, a medium and a costly handler, leaves each point out in turn, and prints all errors.
-The exit status is 1 if the worst one exceeds 15 %. docs/internals/performance.md has the figures. `--guide` instead
+The exit status is 1 if the worst one exceeds 15 %. docs/reference/benchmarks.md has the figures. `--guide` instead
 runs the sweep of docs/guides/capacity.md, and renews its output and its picture.
 """
 

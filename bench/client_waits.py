@@ -1,6 +1,6 @@
 """Measures how long clients wait while parts of the exchange restart, move or fail.
 
-The output is one line of JSON per event and round, for docs/internals/performance.md. `--rounds` repeats each event.
+The output is one line of JSON per event and round, for docs/reference/benchmarks.md. `--rounds` repeats each event.
 `--plot FILE` also draws the round-trip time of each command around each event; it needs matplotlib, from the dependency
 group `bench`. The cluster is created like that of the
 tests, and stays if E2E_KEEP=1 is set or if it was already running.

@@ -18,7 +18,10 @@ COLUMNS = {RATE: "per second", "p50": "p50 us", "p99": "p99 us", "p999": "p99.9 
 INTRODUCTION = f"""\
 # Benchmarks
 
-`make bench` writes this page; do not edit it. A client sends commands of {SIZE} bytes, and an echo service answers
+This page has all measured figures; [The hot path](../internals/hot-path.md) explains them. `make bench` writes the
+sections in front of [Other benchmarks](#other-benchmarks), so do not edit those.
+
+A client sends commands of {SIZE} bytes, and an echo service answers
 them. Three nodes, the replicas and the client share one host. Figures are medians of interleaved runs of {SECONDS:g} s,
 with their range. **Compare only figures of one table**: the speed of the host varies, and differences below 10 %
 mean nothing.
@@ -38,21 +41,21 @@ mean nothing.
 - `floor` awaits bare futures over the `native` client. An order passes risk and matching, with two replicas each, and
   comes from `sequencer.client` or through a WebSocket `gateway`.
 - `limit` is a pipe without a protocol, which shows the cost of TCP and files alone.
-- For a target, each system counts with its best way to idle. [latency.md](../internals/latency.md) and
-  [throughput.md](../internals/throughput.md) have the experiments behind the figures.
+- For a target, each system counts with its best way to idle.
 
 ![Time of an answer, and answers per second](benchmarks.png)
 """
 
 
 def render(runs: list[Figures], before: str) -> str:
-    """Render the page. A section without runs stays as it is in `before`, with its own date and commit."""
+    """Render the page. A section without runs stays as it is in `before`, and so do those of other benchmarks."""
     kept = dict(section.split("\n\n", 1) for section in before.split("\n## ")[1:])
     sections = [INTRODUCTION]
     for title in TITLES:
         own = [one for one in runs if one.get("load", EVENTS) == title]
         if body := (_section(own, title) if own else kept.get(title)):
             sections.append(f"## {title}\n\n{body}")
+    sections += [f"## {title}\n\n{body}" for title, body in kept.items() if title not in TITLES]
     return "\n".join(sections)
 
 
