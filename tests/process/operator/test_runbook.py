@@ -25,7 +25,7 @@ from support.processes.dev_cluster import WAIT_S, wait_for
 from support.processes.secure_cluster import SecureCluster
 from support.processes.services import Asker, ReplicaProcess
 
-RUNBOOK = Path(__file__).parents[3] / "docs" / "guides" / "alerts.md"
+RUNBOOK = Path(__file__).parents[3] / "docs" / "guides" / "older-releases.md"
 ONE, TWO = running(1, 2).values()
 
 

@@ -14,6 +14,8 @@ from sequencer.state_machine.state_differences import state_differences
 from sequencer.testing import MemoryLog, ReplayMismatchError
 from sequencer.types import Position
 
+__all__ = ["MemoryGateways"]
+
 G = TypeVar("G", bound=Gateway)
 
 
