@@ -5,7 +5,6 @@ Real: certificates, configuration, nodes, replicas and commands. A host is a dir
 """
 
 import configparser
-import json
 import os
 import re
 import shlex
@@ -29,6 +28,10 @@ def moved(script, root):
     """Return commands whose absolute paths lie below `root`, and whose package is the installed one."""
     script = re.sub(r"/etc/|/var/lib/|/run/|/opt/ledger", lambda found: f"{root}{found[0]}", script)
     return script.replace("/opt/sequencer", sys.prefix).replace("-R sequencer:", f"-R {os.getuid()}")
+
+
+def balances(printed):
+    return [int(cents) for cents in re.findall(r'"cents": (\d+)', printed)]
 
 
 class Host:
@@ -100,15 +103,15 @@ def test_three_hosts_survive_the_loss_of_one(tmp_path, hosts, monkeypatch):
         guide.run("Finalize the cluster", tmp_path)
         on_each_host("Start the service")
         printed = guide.run("Try it", tmp_path)
-    before, *_, after = (json.loads(line) for line in printed.splitlines() if line.startswith("{"))
-    assert after["cents"] == before["cents"] + 700
+    before, after = balances(printed)
+    assert after == before + 700
 
     admin = Admin(Connection.from_profile("prod"))
     assert [one.is_strict for one in admin.leader().services] == [True]
     lost = hosts[admin.leader().node]
     lost.turn_off()
     (commands,) = (block.commands for block in blocks(PAGE) if block.section == "Try it")
-    assert json.loads(workstation(commands.splitlines()[0], tmp_path).splitlines()[-1]) == after
+    assert balances(workstation(commands.splitlines()[0], tmp_path)) == [after]
 
     # The unit starts a node that has its log, and none that has lost it.
     lost.systemctl("sequencer-node")

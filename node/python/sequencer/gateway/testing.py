@@ -14,9 +14,10 @@ from sequencer.state_machine.state_differences import state_differences
 from sequencer.testing import MemoryLog, ReplayMismatchError
 from sequencer.types import Position
 
-__all__ = ["MemoryGateways"]
+__all__ = ["G", "MemoryGateways"]
 
 G = TypeVar("G", bound=Gateway)
+"""Class of the gateways that a test runs."""
 
 
 class MemoryGateways(Generic[G]):
