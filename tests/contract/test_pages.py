@@ -46,11 +46,10 @@ def linked_from(page):
 def test_the_index_lists_every_page():
     docs = (ROOT / "docs").resolve()
     listed = linked_from(docs / "README.md") | {docs / "README.md"}
-    # The decisions are listed as a folder, and a reference of several pages has an index of its own.
+    # A reference of several pages has an index of its own.
     parts = {one for page in listed if page.match("reference/*.md") for one in linked_from(page)}
     listed |= {one for one in parts if one.match("reference/*/*.md")}
-    assert docs / "decisions" in listed
-    assert not set(docs.rglob("*.md")) - listed - set(docs.glob("decisions/*.md"))
+    assert not set(docs.rglob("*.md")) - listed
 
 
 @pytest.mark.parametrize("page", [page for page in PAGES if page != "CHANGELOG.md"])
