@@ -27,6 +27,7 @@ _COMMANDS = (
 _GROUPS = {
     "service": "service.app",
     "reader": "reader.app",
+    "wait": "wait",
     "leader": "leader",
     "member": "member",
     "backup": "backup.app",

@@ -11,6 +11,7 @@ from sequencer.canary import CanaryReport
 from sequencer.canary._report import shortened
 from sequencer.service._mode import DIFFERING, Mode
 from sequencer.service._native_kernel import can_transfer
+from sequencer.service._readiness import ReadyState
 from sequencer.service.machine_loader import handled_messages, native_of
 from sequencer.state_machine import Kernel
 from sequencer.verdict import HandledSchema, ReplicaReport
@@ -53,6 +54,7 @@ class ReplicaReports:
             host.snapshots.failed_at,
             host.contract.found,
             host.is_on_trial,
+            self._is_ready,
         )
         if now_s < self._due_s and news == self._news and canary is self._canary:
             return
@@ -103,7 +105,13 @@ class ReplicaReports:
             declaration=host.declaration,
             waits_for=host.obstacle,
             build=f"{host.snapshots.build:016x}",
+            is_ready=self._is_ready,
         )
+
+    @property
+    def _is_ready(self) -> bool:
+        canary = self._host.canary
+        return self._host.ready_state is ReadyState.READY and (canary is None or not canary.awaits_round)
 
     def _p99_us(self, now_s: float) -> float | None:
         """Return the processing time of the active version, which a standby compares with its own."""

@@ -98,6 +98,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
         declaration: Digest of the messages of its active code; None without such code in Python. The leader reads it.
         waits_for: What its changed code waits for besides the contract, with the next step; empty for nothing.
         build: Its build, as the history of the service names it; empty from earlier releases.
+        is_ready: Whether it has caught up, and answers or compares the next message; None before release 0.4.0.
     """
 
     version: int
@@ -128,6 +129,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
     declaration: int | None = None
     waits_for: str = ""
     build: str = ""
+    is_ready: bool | None = None
 
 
 class Terms(msgspec.Struct, frozen=True, kw_only=True):
