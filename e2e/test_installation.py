@@ -22,7 +22,7 @@ def test_the_installed_package_runs_its_example(
 ) -> None:
     package = f"git+file://{REPOSITORY}#subdirectory=node"
     if source == "wheel":
-        package = str(next(folder_of_wheels("sequencer", say).glob("sequencer-*.whl")))
+        package = str(next(folder_of_wheels("sequencer-node", say).glob("sequencer_node-*.whl")))
     run_the_example(package, tmp_path)
 
 

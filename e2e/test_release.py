@@ -16,8 +16,8 @@ from pathlib import Path
 import pytest
 import yaml
 from generate_operator import FOR_KUBERNETES
-from release.build import package_chart
-from release.files import CHECKSUMS, IMAGES, chart_file, image_file, install, read_version
+from release.build import package_chart, write_manifest
+from release.files import CHECKSUMS, IMAGES, INSTALL, chart_file, image_file, install, read_version
 from release.push import push
 from support.processes.image_registry import run_registry, write_image
 
@@ -28,7 +28,7 @@ from e2e.publishing import Publishing
 from e2e.test_installation import run_the_example
 
 VERSION = read_version(REPOSITORY)
-WHEEL = f"sequencer-{VERSION}-cp311-abi3-manylinux_2_28_{os.uname().machine}.whl"
+WHEEL = f"sequencer_node-{VERSION}-cp311-abi3-manylinux_2_28_{os.uname().machine}.whl"
 
 
 def make(dist, *words):
@@ -85,6 +85,7 @@ def test_push_sends_the_release_and_prints_how_to_install_it(tmp_path, registry)
     assert images_of_the_chart("sequencer", chart) == tuple(
         f"localhost/{one}:{VERSION}" for one in IMAGES[::-1]
     )
+    write_manifest(VERSION, built)
     install(built, dist)
 
     last = dist / image_file(IMAGES[-1], VERSION)
@@ -99,6 +100,14 @@ def test_push_sends_the_release_and_prints_how_to_install_it(tmp_path, registry)
     configs = configs_after_the_printed_command("\n".join(said), registry)
     assert {name: one["Env"] for name, one in configs.items()} == {name: [f"NAME={name}"] for name in IMAGES}
 
+    # The chart and the manifest that are handed out need no options.
+    plain = f"helm upgrade --install sequencer {dist / 'pushed' / chart.name}"
+    assert configs_after_the_printed_command(plain, registry) == configs
+    named = re.findall(rf"{registry.address}/(\S+):{VERSION}@(\S+)", (dist / "pushed" / INSTALL).read_text())
+    assert {
+        name.removeprefix("team/"): registry.config(name, digest)["config"] for name, digest in named
+    } == configs
+
 
 # These three tests are `alone`, so that one process builds the release for all of them.
 @pytest.mark.soak
@@ -106,8 +115,9 @@ def test_push_sends_the_release_and_prints_how_to_install_it(tmp_path, registry)
 @pytest.mark.alone
 def test_a_whole_release_is_built_and_pushed(dist, registry):
     subprocess.run(["sha256sum", "--check", "--strict", "--quiet", CHECKSUMS], cwd=dist, check=True)
-    assert {one.name for one in dist.iterdir()} == {
+    assert {one.name for one in dist.iterdir() if one.is_file()} == {
         CHECKSUMS,
+        INSTALL,
         WHEEL,
         f"sequencer_operator-{VERSION}-py3-none-any.whl",
         f"sequencer-{VERSION}.tgz",
@@ -115,7 +125,7 @@ def test_a_whole_release_is_built_and_pushed(dist, registry):
     }
     with zipfile.ZipFile(dist / WHEEL) as files:
         assert not [name for name in files.namelist() if "__pycache__" in name]
-    for name, expected in zip(IMAGES, ({"rustls", "msgspec", "sequencer"}, {"kopf"}), strict=True):
+    for name, expected in zip(IMAGES, ({"rustls", "msgspec", "sequencer-node"}, {"kopf"}), strict=True):
         bill = (dist / f"{name}-{VERSION}.cdx.json").read_text()
         assert {"libc6", *expected} <= {one["name"] for one in json.loads(bill)["components"]}
         assert str(REPOSITORY) not in bill

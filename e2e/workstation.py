@@ -42,7 +42,11 @@ class Workstation(NamedTuple):
 @contextmanager
 def workstation(folder: Path, namespace: Namespace) -> Iterator[Workstation]:
     """Set up the user's tools in a folder, with the namespace as the current one."""
-    programs, kubectl, wheels = folder / "venv/bin", namespace.kubectl, folder_of_wheels("sequencer", print)
+    programs, kubectl, wheels = (
+        folder / "venv/bin",
+        namespace.kubectl,
+        folder_of_wheels("sequencer-node", print),
+    )
     uv = [str(REPOSITORY / ".cache/uv-bootstrap/bin/uv"), "--quiet", "--no-config"]
     subprocess.run([*uv, "venv", "--python", "/usr/bin/python3", programs.parent], check=True)
     install: list[str | Path] = [
@@ -54,7 +58,7 @@ def workstation(folder: Path, namespace: Namespace) -> Iterator[Workstation]:
         "--find-links",
         wheels,
     ]
-    subprocess.run([*uv, *install, "pip", *wheels.glob("sequencer-*.whl")], check=True)
+    subprocess.run([*uv, *install, "pip", *wheels.glob("sequencer_node-*.whl")], check=True)
     (programs / "kubectl").symlink_to(kubectl.program)
     config = shutil.copy(kubectl.kubeconfig, folder / "kubeconfig")
     current = ["config", "set-context", "--current", "--namespace", namespace.name]
@@ -123,7 +127,7 @@ def _load_node_image(archive: Path, store: str) -> None:
         subprocess.run([*buildah, "pull", "--quiet", f"docker-archive:{archive}"], check=True)
     else:
         subprocess.run(["docker", "load", "--input", archive], check=True)
-    released = f"{REGISTRY}/{NODE_IMAGE.name}:{version('sequencer')}"
+    released = f"{REGISTRY}/{NODE_IMAGE.name}:{version('sequencer-node')}"
     subprocess.run([*(buildah or ["docker"]), "tag", NODE_IMAGE.reference, released], check=True)
 
 

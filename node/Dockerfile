@@ -16,7 +16,7 @@ WORKDIR /source
 COPY scripts/uv.txt scripts/uv.txt
 RUN python3 -m venv /uv && /uv/bin/pip install --no-cache-dir --require-hashes --requirement scripts/uv.txt
 COPY . .
-RUN PATH="/uv/bin:$PATH" scripts/collect_wheels.sh sequencer /wheels
+RUN PATH="/uv/bin:$PATH" scripts/collect_wheels.sh sequencer-node /wheels
 
 # By the base's own Python, since some of the wheels are for one version of it.
 FROM ${BASE_IMAGE} AS downloaded
@@ -33,15 +33,19 @@ COPY --from=wheels / /wheels
 # pip runs from its own wheel, so the base needs none. It stays, for the dependencies of a service.
 RUN python3 -m venv --without-pip /opt/sequencer \
     && /opt/sequencer/bin/python "$(echo /wheels/pip-*.whl)/pip" install --no-index --find-links=/wheels --no-compile \
-        /wheels/sequencer-*.whl /wheels/pip-*.whl \
-    && /opt/sequencer/bin/pip list --format=freeze | grep '^sequencer==' > /opt/sequencer/constraints.txt \
+        /wheels/sequencer_node-*.whl /wheels/pip-*.whl \
     && /opt/sequencer/bin/python -m compileall -q -j 0 /opt/sequencer/lib
+# Up to 0.3.0 the distribution was `sequencer`, which on the public index is another project. A copy of the metadata
+# under that name satisfies old requirements, and the constraints keep pip from fetching either name.
+RUN cd /opt/sequencer/lib/python*/site-packages && ours=$(echo sequencer_node-*.dist-info) \
+    && mkdir "sequencer-${ours#*-}" \
+    && sed 's/^Name: .*/Name: sequencer/' "$ours/METADATA" > "sequencer-${ours#*-}/METADATA" \
+    && /opt/sequencer/bin/pip list --format=freeze | grep -E '^sequencer([-_]node)?==' > /opt/sequencer/constraints.txt
 
 FROM ${BASE_IMAGE}
 COPY --from=installed /opt/sequencer /opt/sequencer
 # A volume of its own kind takes this owner when it is empty; a folder of the machine must be given to it.
 RUN mkdir -p /var/lib/sequencer /app && chown 10001:0 /var/lib/sequencer && chmod g+w /var/lib/sequencer
-# Another project has this package's name on the public index. The constraint keeps pip from replacing ours with it.
 ENV PATH=/opt/sequencer/bin:$PATH PYTHONUNBUFFERED=1 PIP_CONSTRAINT=/opt/sequencer/constraints.txt
 USER 10001:10001
 # Commands import modules from the working directory, so `COPY . .` adds a service. No volume may hide it.

@@ -81,7 +81,7 @@ class Sources(NamedTuple):
 
 
 IMAGES = (
-    Image("sequencer-node", "node/Dockerfile", ".", package="sequencer"),
+    Image("sequencer-node", "node/Dockerfile", ".", package="sequencer-node"),
     Image("sequencer-operator", "operator/Dockerfile", ".", package="sequencer-operator"),
     Image(
         "sequencer-exchange",

@@ -15,7 +15,13 @@ PIP = "pip==26.3"
 """Version of pip that installs the wheels in an image. It remains only in the image of the node."""
 
 SOURCES = {
-    "sequencer": ("node/pyproject.toml", "node/Cargo.toml", "node/Cargo.lock", "node/crates", "node/python"),
+    "sequencer-node": (
+        "node/pyproject.toml",
+        "node/Cargo.toml",
+        "node/Cargo.lock",
+        "node/crates",
+        "node/python",
+    ),
     "sequencer-operator": ("operator/pyproject.toml", "operator/sequencer_operator"),
 }
 """Sources of each distribution, in addition to uv.lock."""

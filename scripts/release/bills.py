@@ -83,7 +83,7 @@ def _system_packages(records: dict[str, str]) -> Iterator[Component]:
 def _distribution(metadata: str) -> Component:
     fields = HeaderParser().parsestr(metadata)
     name = re.sub(r"[-_.]+", "-", fields["Name"]).lower()
-    # A reference to the public index would name another project.
+    # Ours are not taken from the public index, where `sequencer` is another project.
     found = _component("generic" if _is_ours(name) else "pypi", name, fields["Version"])
     licence = fields["License-Expression"]
     return found | {"licenses": [{"expression": licence}]} if licence else found

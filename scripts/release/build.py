@@ -1,4 +1,4 @@
-"""Builds a release: the wheels, then the images from those wheels, their bills of materials, and the chart."""
+"""Builds a release: the wheels, then the images from those wheels, their bills of materials, chart and manifest."""
 
 import json
 import re
@@ -16,7 +16,7 @@ from e2e.images.build import build_released, docker_or_buildah, image_named, run
 from e2e.images.wheels import collect
 
 from .bills import bill_of_materials
-from .files import IMAGES, chart_file, image_file, install, read_version
+from .files import IMAGES, INSTALL, chart_file, image_file, install, read_version, substitute
 
 GLIBC_MINOR = 28
 """The wheel needs glibc 2.28 or later, as in Debian 10 and RHEL 8."""
@@ -45,6 +45,7 @@ def build(folder: Path, say: Callable[[str], None]) -> None:
             bill = json.dumps(bill_of_materials(archive, name, version), indent=1)
             archive.with_suffix(".cdx.json").write_text(bill + "\n", "utf-8")
         package_chart(helm, version, built)
+        write_manifest(version, built)
         names = install(built, folder)
     say("\n".join(str(folder / name) for name in names))
     say("Next: make push REGISTRY=HOST/PATH")
@@ -53,11 +54,23 @@ def build(folder: Path, say: Callable[[str], None]) -> None:
 def package_chart(helm: Path, version: str, folder: Path) -> Path:
     """Package the chart, with the images of this version as its defaults, and return the file."""
     with tempfile.TemporaryDirectory() as working:
-        chart = Path(shutil.copytree(REPOSITORY / "charts" / "sequencer", Path(working, "sequencer")))
-        values = chart / "values.yaml"
-        values.write_text(re.sub(r"(: ?)dev$", rf"\g<1>{version}", values.read_text("utf-8"), flags=re.M))
-        run([str(helm), "package", str(chart), "--destination", str(folder)])
+        run([str(helm), "package", str(copy_chart(version, Path(working))), "--destination", str(folder)])
     return folder / chart_file(version)
+
+
+def copy_chart(version: str, folder: Path) -> Path:
+    """Copy the chart into a folder, with the images of this version as its defaults, and return the copy."""
+    chart = Path(shutil.copytree(REPOSITORY / "charts" / "sequencer", folder / "sequencer"))
+    values = chart / "values.yaml"
+    values.write_text(re.sub(r"(: ?)dev$", rf"\g<1>{version}", values.read_text("utf-8"), flags=re.M))
+    return chart
+
+
+def write_manifest(version: str, folder: Path) -> None:
+    """Write the manifest for an installation without helm, with the images of this version."""
+    images = {f"localhost/{name}:dev": f"localhost/{name}:{version}" for name in IMAGES}
+    text = (REPOSITORY / "manifests" / INSTALL).read_text("utf-8")
+    (folder / INSTALL).write_text(substitute(text, images, f"manifests/{INSTALL}"), "utf-8")
 
 
 def check_portable(wheel: str, platform: str) -> None:
@@ -86,7 +99,7 @@ def _wheel(package: str, folder: Path, say: Callable[[str], None]) -> Path:
         "UV_NO_BUILD_ISOLATION": "1",
         "UV_PYTHON": sys.executable,
     }
-    collect(package, folder, zig if package == "sequencer" else {})
+    collect(package, folder, zig if package == "sequencer-node" else {})
     (wheel,) = folder.glob("*.whl")
     audit = [sys.executable, "-m", "auditwheel", "show", "--json", "--allow-pure-python-wheel", str(wheel)]
     report = json.loads(run(audit))

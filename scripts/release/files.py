@@ -6,11 +6,13 @@ Invariant: a folder has `SHA256SUMS` only while it has a whole release. Other fi
 import hashlib
 import re
 import shutil
+from collections.abc import Mapping
 from pathlib import Path
 
 from e2e.cluster.errors import ClusterError
 
 CHECKSUMS = "SHA256SUMS"
+INSTALL = "install.yaml"
 IMAGES = ("sequencer-node", "sequencer-operator")
 _VERSIONS = (
     ("pyproject.toml", "version ="),
@@ -33,8 +35,8 @@ def read_version(repository: Path) -> str:
         found = re.search(rf'^{key} "?([^"\s]+)', (repository / file).read_text("utf-8"), re.MULTILINE)
         versions[f"{file} has {key}"] = found[1] if found else "nothing"
     if len(set(versions.values())) > 1:
-        listed = "".join(f"\n  {place} {version}" for place, version in versions.items())
-        raise ClusterError(f"A release has one version. Make these equal, and run `make gen`:{listed}")
+        places = "".join(f"\n  {place} {version}" for place, version in versions.items())
+        raise ClusterError(f"A release has one version. Make these equal, and run `make gen`:{places}")
     return versions.popitem()[1]
 
 
@@ -48,12 +50,25 @@ def chart_file(version: str) -> str:
     return f"sequencer-{version}.tgz"
 
 
+def substitute(text: str, replacements: Mapping[str, str], file: str) -> str:
+    """Return the text of a file with other names of images.
+
+    Raises:
+        ClusterError: A text to replace is missing, so the file would name a wrong image.
+    """
+    for old, new in replacements.items():
+        if old not in text:
+            raise ClusterError(f"{file} does not contain `{old}`. Run `make gen`, and then `make release`.")
+        text = text.replace(old, new)
+    return text
+
+
 def install(built: Path, folder: Path) -> list[str]:
     """Replace the release in `folder` by the files in `built`, add their checksums, and return all names."""
     sums = {file.name: _sha256(file) for file in sorted(built.iterdir())}
     (built / CHECKSUMS).write_text("".join(f"{digest}  {name}\n" for name, digest in sums.items()), "utf-8")
     folder.mkdir(parents=True, exist_ok=True)
-    for name in (CHECKSUMS, *_listed(folder)):
+    for name in (CHECKSUMS, *listed(folder)):
         (folder / name).unlink(missing_ok=True)
     names = [*sums, CHECKSUMS]
     for name in names:
@@ -67,8 +82,8 @@ def verify(folder: Path, version: str) -> None:
     Raises:
         ClusterError: It has not, or a file has changed.
     """
-    sums = _listed(folder)
-    if not {chart_file(version), *(image_file(name, version) for name in IMAGES)} <= sums.keys():
+    sums = listed(folder)
+    if not {INSTALL, chart_file(version), *(image_file(name, version) for name in IMAGES)} <= sums.keys():
         raise ClusterError(f"{folder} has no release {version}. Run `make release` first.")
     for name, digest in sums.items():
         if not (folder / name).is_file() or _sha256(folder / name) != digest:
@@ -77,7 +92,8 @@ def verify(folder: Path, version: str) -> None:
             )
 
 
-def _listed(folder: Path) -> dict[str, str]:
+def listed(folder: Path) -> dict[str, str]:
+    """Return the checksums of the release in a folder, by the names of its files."""
     text = (folder / CHECKSUMS).read_text("utf-8") if (folder / CHECKSUMS).exists() else ""
     return {name: digest for digest, name in re.findall(r"^([0-9a-f]{64})  (\w[^/\n]*)$", text, re.MULTILINE)}
 

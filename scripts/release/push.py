@@ -10,6 +10,7 @@ from e2e.cluster.errors import ClusterError
 from e2e.images.build import buildah_in, docker_or_buildah, run
 
 from .files import IMAGES, chart_file, image_file, read_version, verify
+from .pinned import write_pinned
 
 _HOST = r"(localhost|[\w-]+(\.[\w-]+)+|\[[0-9a-fA-F:]+\])(:\d+)?|[\w-]+:\d+"
 _PATH = r"(/[a-z0-9]+((\.|__?|-+)[a-z0-9]+)*)*"
@@ -31,7 +32,7 @@ def check_registry(registry: str) -> str:
 
 
 def push(folder: Path, registry: str, say: Callable[[str], None]) -> None:
-    """Push both images, and print the command that installs the chart with exactly these images.
+    """Push both images; write the files and print the command that install exactly these images.
 
     Raises:
         ClusterError: The registry is not valid, the release is missing or has changed, or a push has failed.
@@ -49,6 +50,8 @@ def push(folder: Path, registry: str, say: Callable[[str], None]) -> None:
                 f"{error}\nCheck the name of the registry, and log in to it with `docker login` or `buildah login`."
             ) from error
         say(f"pushed {target}@{digests[name]}")
+    pinned = write_pinned(folder, version, registry, digests)
+    say(f"wrote {pinned}: the files to hand out, whose chart and manifest name these images by digest")
     say(
         "\nInstall or upgrade the operator:\n\n"
         f"helm upgrade --install sequencer {folder / chart_file(version)} \\\n"

@@ -1,11 +1,13 @@
-"""Nothing installs this project from a public index by its name: there, `sequencer` is another project.
+"""Nothing installs this project from a public index by its name.
 
+There, `sequencer` is another project, and anybody may register the names of our distributions until they are published.
 Input: every text file of the repository, the texts in its Python sources, and a project of `sequencer new`.
 """
 
 import ast
 import re
 import subprocess
+import sys
 import tomllib
 from pathlib import Path
 
@@ -13,7 +15,7 @@ import pytest
 from support.processes.dev_cluster import sequencer
 
 ROOT = Path(__file__).parents[2]
-NAME = r"sequencer(?:[-_]operator)?"
+NAME = r"sequencer(?:[-_.](?:node|operator))?"
 REQUIREMENT = re.compile(rf"{NAME}(\[[\w,]*\])?( ?[<>=!~@][=\d].*)?", re.IGNORECASE)
 INSTALLER = re.compile(
     r"(?:\b(?:pip3?|pipx|uv|poetry|pdm|pipenv|conda|mamba|cargo)\b\W+(?:(?:pip|tool|-\S+)\W+)*"
@@ -62,6 +64,7 @@ def in_file(path):
         ('run(["pip", "install", "sequencer>=0.3"])', ""),
         ("uv pip install Sequencer==0.3.0", ""),
         ("uv add sequencer", ""),
+        ("pip install 'sequencer_node[kafka]'", ""),
         ("uvx sequencer dev", ""),
         ("uv run --with sequencer pay.py", ""),
         ('[project]\ndependencies = [\n  "msgspec",\n  "sequencer[arrow]",\n]', "pyproject.toml"),
@@ -76,8 +79,8 @@ def test_the_search_finds(text, file):
 @pytest.mark.parametrize(
     "text",
     [
-        "pip install dist/sequencer-*.whl && sequencer dev",
-        'pip install "sequencer @ git+file:///path/to/sequencer#subdirectory=node"',
+        "pip install dist/sequencer_node-*.whl && sequencer dev",
+        'pip install "sequencer-node @ git+file:///path/to/sequencer#subdirectory=node"',
         "helm install sequencer charts/sequencer",
         'sequencer-service = { path = "../sequencer-service" }',
     ],
@@ -86,12 +89,49 @@ def test_the_search_allows(text):
     assert not by_name(text)
 
 
-def test_no_file_of_the_repository_installs_by_name():
+@pytest.fixture(scope="module")
+def files():
     names = subprocess.check_output(["git", "ls-files", "-z"], cwd=ROOT, text=True).split("\0")
     # uv.lock names the source of each package.
-    files = {ROOT / name for name in names if (ROOT / name).is_file()} - {Path(__file__), ROOT / "uv.lock"}
-    assert ROOT / "README.md" in files
+    found = {ROOT / name for name in names if (ROOT / name).is_file()} - {Path(__file__), ROOT / "uv.lock"}
+    assert ROOT / "README.md" in found
+    return found
+
+
+def test_no_file_of_the_repository_installs_by_name(files):
     assert not [found for path in files for found in in_file(path)]
+
+
+def test_no_package_of_the_workspace_has_or_needs_the_foreign_name():
+    locked = {one["name"]: one for one in tomllib.loads((ROOT / "uv.lock").read_text())["package"]}
+    assert "sequencer" not in locked
+    assert locked["sequencer-node"]["source"] == {"editable": "node"}
+    assert locked["sequencer-operator"]["source"] == {"editable": "operator"}
+    assert "sequencer-node" not in {one["name"] for one in locked["sequencer-operator"]["dependencies"]}
+
+
+def test_no_instruction_and_no_module_relies_on_the_foreign_name(files):
+    # The wheel has another name, and a lookup would find the foreign package if it is installed too.
+    old = re.compile(
+        rb"""\bsequencer-(?:\*|\d+\.)[\w.*-]*\.whl|\b(?:version|distribution)\(["']sequencer["']\)"""
+    )
+    shipped = [
+        path
+        for path in files
+        if not {"tests", "decisions", "CHANGELOG.md", "_released_name.py"} & set(path.relative_to(ROOT).parts)
+    ]
+    assert not [path for path in shipped if old.search(path.read_bytes())]
+
+
+def test_a_released_program_finds_its_distribution_and_no_list_has_the_foreign_name():
+    program = """
+import importlib.metadata as installed, sequencer._released_name
+sequencer._released_name.answer_to_released_name()
+assert installed.version("sequencer") == installed.version("sequencer-node")
+assert "sequencer" not in [one.name for one in installed.distributions()]
+assert not list(installed.distributions(name="sequencer", path=[]))
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)
 
 
 def test_a_new_project_does_not_install_by_name(tmp_path):

@@ -10,8 +10,10 @@ import sys
 import tarfile
 
 import pytest
+from release.build import write_manifest
 from release.files import IMAGES, image_file, install, read_version
 from release.push import push
+from support.release_files import write_chart
 
 from e2e.cluster import ClusterError, kind, requirements
 from e2e.cluster.cache import REPOSITORY
@@ -171,7 +173,8 @@ def test_docker_saves_both_names_and_builds_on_the_parent_of_this_clone(engine):
 def test_docker_builds_a_release_from_its_wheel_and_pushes_it_under_its_version(engine, tmp_path):
     version, built, said = read_version(REPOSITORY), tmp_path / "built", []
     built.mkdir()
-    (built / f"sequencer-{version}.tgz").touch()
+    write_chart(version, built)
+    write_manifest(version, built)
     for name in IMAGES:
         build_released(
             name, version, tmp_path / name / "wheels", {}, built / image_file(name, version), print

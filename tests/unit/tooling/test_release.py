@@ -6,14 +6,18 @@ Input: the repository, and small files in place of images. `e2e/test_release.py`
 import json
 import shutil
 import subprocess
+import tarfile
 import tomllib
 
 import pytest
+import yaml
 from release.bills import bill_of_materials
-from release.build import check_portable
-from release.files import CHECKSUMS, install, read_version, verify
+from release.build import check_portable, write_manifest
+from release.files import CHECKSUMS, IMAGES, INSTALL, chart_file, image_file, install, read_version, verify
+from release.pinned import write_pinned
 from release.push import check_registry
 from support.processes.image_registry import write_image
+from support.release_files import write_chart
 
 from e2e.cluster import ClusterError
 from e2e.cluster.cache import REPOSITORY
@@ -58,7 +62,7 @@ def test_a_wheel_must_run_with_the_promised_c_library():
 def release_in(folder, version):
     built = folder.with_name(f"built-{version}")
     built.mkdir()
-    for name in ("sequencer-{}.tgz", "sequencer-node-{}.tar", "sequencer-operator-{}.tar"):
+    for name in (INSTALL, "sequencer-{}.tgz", "sequencer-node-{}.tar", "sequencer-operator-{}.tar"):
         (built / name.format(version)).write_text(name + version)
     return install(built, folder)
 
@@ -81,6 +85,47 @@ def test_a_changed_file_is_noticed(tmp_path, damage):
     damage(tmp_path / "dist" / "sequencer-node-1.tar")
     with pytest.raises(ClusterError, match=r"sequencer-node-1\.tar is missing, or does not match"):
         verify(tmp_path / "dist", "1")
+
+
+def test_the_files_to_hand_out_name_the_pushed_images_by_digest(tmp_path):
+    built, dist = tmp_path / "built", tmp_path / "dist"
+    built.mkdir()
+    write_chart("1", built)
+    write_manifest("1", built)
+    for name in ("sequencer_node-1.whl", *(image_file(name, "1") for name in IMAGES)):
+        (built / name).write_text(name)
+    install(built, dist)
+    (dist / "other-1.whl").write_text("not of this release")
+    node, operator = (f"sha256:{number:064}" for number in (1, 2))
+    write_pinned(dist, "1", "localhost/first", dict.fromkeys(IMAGES, node))
+    pinned = write_pinned(dist, "1", "localhost/team", dict(zip(IMAGES, (node, operator), strict=True)))
+
+    verify(dist, "1")
+    subprocess.run(["sha256sum", "--check", "--strict", "--quiet", CHECKSUMS], cwd=pinned, check=True)
+    assert {one.name for one in pinned.iterdir()} == {
+        CHECKSUMS,
+        INSTALL,
+        chart_file("1"),
+        "sequencer_node-1.whl",
+    }
+    documents = yaml.load_all((pinned / INSTALL).read_text(), yaml.CSafeLoader)
+    (deployment,) = (one for one in documents if one["kind"] == "Deployment")
+    (container,) = deployment["spec"]["template"]["spec"]["containers"]
+    assert container["image"] == f"localhost/team/sequencer-operator:1@{operator}"
+    assert f"--node-image=localhost/team/sequencer-node:1@{node}" in container["args"]
+    with tarfile.open(pinned / chart_file("1")) as new, tarfile.open(dist / chart_file("1")) as old:
+        assert new.getnames() == old.getnames()
+        values = yaml.safe_load(new.extractfile("sequencer/values.yaml"))
+    assert values["image"]["repository"] == "localhost/team/sequencer-operator"
+    assert values["image"]["tag"] == operator
+    assert values["nodeImage"] == f"localhost/team/sequencer-node:1@{node}"
+
+
+def test_a_manifest_without_the_images_of_the_release_is_not_handed_out(tmp_path):
+    release_in(tmp_path / "dist", "1")
+    with pytest.raises(ClusterError, match="does not contain `localhost/sequencer-node:1`"):
+        write_pinned(tmp_path / "dist", "1", "localhost/team", dict.fromkeys(IMAGES, "sha256:0"))
+    assert not (tmp_path / "dist" / "pushed").exists()
 
 
 @pytest.mark.parametrize(

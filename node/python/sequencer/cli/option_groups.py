@@ -34,7 +34,7 @@ def _print_version(is_wanted: bool) -> None:
         # The import takes a tenth of the start-up time of a command.
         from importlib.metadata import version
 
-        typer.echo(f"sequencer {version('sequencer')}")
+        typer.echo(f"sequencer {version('sequencer-node')}")
         raise typer.Exit
 
 

@@ -244,7 +244,7 @@ def _result(leader: NodeStatus, load: Load, figures: dict[str, Any]) -> Benchmar
 
     return BenchmarkResult(
         peer="sequencer",
-        version=version("sequencer"),
+        version=version("sequencer-node"),
         durability=_PROMISES[leader.durability],
         idle=leader.idle,
         nodes=len(leader.members),

@@ -88,7 +88,7 @@ def _write(directory: Path, files: dict[str, str]) -> None:
         for name, text in (ignored | files).items():
             (directory / name).parent.mkdir(parents=True, exist_ok=True)
             (directory / name).write_text(
-                text.replace(":RELEASE", f":{version('sequencer')}"), encoding="utf-8"
+                text.replace(":RELEASE", f":{version('sequencer-node')}"), encoding="utf-8"
             )
     except OSError as error:
         raise FailedError(f"{directory} cannot be written: {error.strerror}.") from error

@@ -34,7 +34,7 @@ def describe_admin() -> bytes:
         "openapi": "3.1.0",
         "info": {
             "title": "Sequencer node",
-            "version": version("sequencer"),
+            "version": version("sequencer-node"),
             "description": "Status of one node, and changes to its cluster. Positions are byte offsets in the log.",
         },
         "servers": [{"url": "/"}],

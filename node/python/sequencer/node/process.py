@@ -52,7 +52,7 @@ WAIT_SLICE_S = 0.25
 ADMIN_CONNECTIONS_MAX = 256
 REFRESH_S = 0.5
 ADMIN_CLOSE_S_MAX = 1
-_RELEASE = version("sequencer")
+_RELEASE = version("sequencer-node")
 """Read at the start, because an upgrade replaces the installed package while the old process still runs."""
 
 

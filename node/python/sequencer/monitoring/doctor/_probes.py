@@ -90,7 +90,7 @@ def observe(
         admins += others.results()
     seen = Observations(
         now=datetime.fromtimestamp(environment.clock.time(), UTC),
-        release=version("sequencer"),
+        release=version("sequencer-node"),
         supported_version=_native.CLUSTER_VERSION,
         cluster=connection.cluster,
         has_log_credentials=bool(connection.tls or connection.identity),
