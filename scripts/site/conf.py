@@ -1,5 +1,7 @@
 """Settings of Sphinx."""
 
+from pathlib import Path
+
 project = html_title = "Sequencer"
 root_doc = "README"
 extensions = ["myst_parser"]
@@ -15,6 +17,7 @@ highlight_language = "text"
 html_theme = "furo"
 html_static_path = ["static"]
 html_css_files = ["site.css"]
+html_search_scorer = str(Path(__file__).with_name("scorer.js"))
 templates_path = ["templates"]
 html_additional_pages = {"index": "index.html"}
 html_copy_source = html_show_copyright = html_use_index = False

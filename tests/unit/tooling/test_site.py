@@ -77,6 +77,7 @@ def test_a_page_keeps_its_text_and_its_links_stay_within_the_site(site):
     (download,) = re.findall(r'href="(\S+/shop\.py)"', (site / "examples/shop/README.html").read_text())
     assert (site / "examples/shop" / download).read_text() == "PRICE = 5\n"
     assert "quorum" in (site / "searchindex.js").read_text()
+    assert "var Scorer" in (site / "_static/language_data.js").read_text()
 
 
 def test_each_kind_of_broken_link_fails_with_its_place(tmp_path):
