@@ -890,6 +890,9 @@ spec:
                     reason:
                       description: Why the member is unhealthy.
                       type: string
+                    cause:
+                      description: The reason as one word for programs, such as `NoPod`, `DataLost` or `KubeNodeNotReady`.
+                      type: string
                     initial:
                       description: The cluster began with this member.
                       type: boolean

@@ -18,6 +18,7 @@ from sequencer_operator.node_answers import backup_facts, canary_facts, node_fac
 from sequencer_operator.plan.actions import ChangeMember, LogOrder, MemberChange, ServiceOrder, SwitchVersion
 from sequencer_operator.plan.facts import BackupFacts, NodeFacts, PodFacts
 from sequencer_operator.plan.log_facts import CanaryFacts
+from sequencer_operator.plan.wordings import Wording
 
 logger = logging.getLogger(__name__)
 
@@ -95,7 +96,7 @@ class NodeAdmin:
     async def read_restore_step(self, address: str) -> str:
         """Ask a member that is not ready for the step of its restore; empty if it restores nothing, or is silent."""
         found = await self._get(f"{address}/readyz", {}, status=503) or {}
-        return str(found.get("reason", "")).partition("is restoring a backup: ")[2].rstrip(".")
+        return Wording.RESTORE_STEP.read(str(found.get("reason", ""))).rstrip(".")
 
     async def take_lease(self, address: str, token: str) -> NodeLease:
         """Take the lease at the leader. From then on, nodes reject commands of the previous holder.

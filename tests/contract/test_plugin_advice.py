@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 import typer
 from sequencer import performance
+from sequencer._problems import Step, step_of
 from sequencer.cli.kubectl.advice import FINDINGS, PHRASES, Advice
 from sequencer.cli.kubectl.plugin import make_app
 from sequencer.cli.kubectl.shared_commands import CHECKS
@@ -69,20 +70,29 @@ def advice(service=None):
     return Advice(owner, CHECKS, is_selected=True, service=service)
 
 
+def on_kubernetes(said, service=None):
+    """Adapt a sentence, or a remedy in the form `purpose: sequencer words`."""
+    purpose, is_remedy, words = said.partition(": sequencer ")
+    found = advice(service)
+    return found.remedy(step_of(shlex.split(words), purpose)) if is_remedy else found.adapt(said)
+
+
 def test_each_finding_of_doctor_has_advice_for_kubernetes():
-    calls = [one for one in DOCTOR if isinstance(one, ast.Call) and ast.unparse(one.func) == "Finding"]
+    calls = [
+        one for one in DOCTOR if isinstance(one, ast.Call) and ast.unparse(one.func) in ("Finding", "advised")
+    ]
     advised = {code for one in calls if len(one.args) > 3 for code in texts(ast.walk(one.args[1]))}
     assert advised - FINDINGS.keys() == HOLD_EVERYWHERE
     assert FINDINGS.keys() <= texts(DOCTOR)
-    assert all(any(phrase in text for text in texts(DOCTOR)) for phrase in PHRASES)
+    assert all(any(phrase.is_in(text) for text in texts(DOCTOR)) for phrase in PHRASES)
 
 
 @pytest.mark.parametrize(
     ("said", "shown"),
     [
         (
-            "  Start one: sequencer service run MODULE:CLASS --name risk --version 1 --replica 0",
-            "  Find out why its pods do not answer: kubectl describe pods --selector sequencer.dev/service=risk",
+            "Start one: sequencer service run MODULE:CLASS --name risk --version 1 --replica 0",
+            "Find out why its pods do not answer: kubectl describe pods --selector sequencer.dev/service=risk",
         ),
         (
             "Start one: sequencer service run MODULE:CLASS --name by-hand",
@@ -92,7 +102,6 @@ def test_each_finding_of_doctor_has_advice_for_kubernetes():
             "Start a corrected version: sequencer service canary start MODULE:CLASS --name risk --version 3",
             "Start a corrected version: kubectl edit sms risk",
         ),
-        ("Correct it: sequencer service run MODULE:CLASS --name risk", "Correct it: kubectl edit sms risk"),
         ("Then: sequencer service canary promote risk --version 2", "Then: kubectl sequencer approve risk"),
         (
             "Use `sequencer service canary rollback risk --to-version 1`.",
@@ -112,17 +121,22 @@ def test_each_finding_of_doctor_has_advice_for_kubernetes():
     ],
 )
 def test_a_refused_command_is_replaced(said, shown):
-    adapted = advice("risk").adapt(said)
+    adapted = on_kubernetes(said, "risk")
     assert adapted.count(" --namespace trading") == shown.count("kubectl")
     assert adapted.replace(" --namespace trading", "") == shown
     assert advice("risk").adapt(adapted) == adapted
+
+
+def test_a_replica_that_needs_other_code_is_changed_in_its_resource_whatever_the_purpose_says():
+    step = Step("Any words", "service run", ("MODULE:CLASS", "--name", "risk"), needs_change=True)
+    assert advice().remedy(step) == "Any words: kubectl edit sms risk --namespace trading"
 
 
 @pytest.mark.parametrize("path", sorted(CHECKS.keys() - {"gateway"}))
 def test_a_refused_command_is_never_advised_without_the_step_before_it(path):
     for said in (f"Run `sequencer {path} risk --version 1`", f"Then: sequencer {path} risk --version 1"):
         if "`" in said or path.startswith("service "):
-            adapted = advice().adapt(said)
+            adapted = on_kubernetes(said)
             assert f"sequencer {path}" not in adapted or "not yet: " in adapted.lower()
             assert advice().adapt(adapted) == adapted
 

@@ -7,6 +7,7 @@ from sequencer.kubernetes import _resources as plugin
 from sequencer.kubernetes._attention import needs_attention
 from sequencer.kubernetes._operations import describe_operation
 from sequencer_operator.plan import conditions as operator
+from sequencer_operator.plan.cluster.causes import Cause
 
 TYPES = sorted(
     {"Ready", "Available", "Canary", "Encrypted", "ExternalAccess", "AddedLater"}
@@ -59,6 +60,23 @@ def test_a_restart_of_members_excuses_neither_an_obstacle_nor_a_step_that_lasts(
     assert of_cluster(false("Ready", "Restarting"), minutes=6) == ["Restarting"]
     assert of_cluster(false("Ready", "MembersUnwell")) == ["MembersUnwell"]
     assert of_cluster(false("Ready", "Restarting"), false("Available", "NotServing")) == ["NotServing"]
+
+
+@pytest.mark.parametrize(
+    ("cause", "released_reason", "command"),
+    [
+        (Cause.DATA_LOST, "CrashLoopBackOff: /data contains no log", "kubectl sequencer replace main 2"),
+        (Cause.KUBE_NODE_NOT_READY, "its Kubernetes node k2 is not ready", "kubectl describe node k2"),
+        (Cause.NO_POD, "it has no pod: exceeded quota", "kubectl describe statefulset main-2"),
+        (Cause.POD_FAILS, "ErrImagePull", "kubectl describe pod main-2-0"),
+    ],
+)
+def test_the_next_command_follows_the_cause_and_only_without_one_the_reason(cause, released_reason, command):
+    for fields in ({"cause": cause.value, "reason": "contains no log"}, {"reason": released_reason}):
+        members = [plugin.Member(2, kube_node="k2", **fields)]
+        status = plugin.ClusterStatus(conditions=[false("Ready", "MembersUnwell")], members=members)
+        (found,) = needs_attention(plugin.Cluster(plugin.Metadata("main"), status=status), [], "")
+        assert found.command == command
 
 
 def test_an_unknown_verdict_is_listed_if_it_lasts_and_has_no_other_cause():

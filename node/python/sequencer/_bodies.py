@@ -24,8 +24,6 @@ _DIFFERENCES = ("output", "digest")
 _SHOWN_BYTES_MAX = 48
 _RECOMPUTED_SEQUENCE = 2
 _NO_CLASS = 2**16 - 1
-NO_SKIP = "a skip does not help"
-"""First words of a halted replica's reason, if only other code lets it continue. `service status` looks for them."""
 STANDBYS_CHECKED = 1
 """Epoch in a command for a `promote` or `rollback` frame: no standby loses the state, or the user accepts that."""
 UNANSWERED = 2

@@ -4,32 +4,53 @@ Programs decide by the code and the facts, and never by a sentence. Each step ke
 so the shell adds the options of the connection, and the plugin for kubectl spells the command in its own way.
 """
 
+import re
 import shlex
-from collections.abc import Callable, Mapping
-from typing import Any
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, Final
 
 import msgspec
 
-from sequencer.errors import FailedError
+from sequencer._wordings import Wording
+from sequencer.errors import FailedError, UnavailableError
+
+GROUPS: Final = frozenset(
+    {"service", "service canary", "reader", "leader", "member", "backup", "log", "schema", "fix", "profile"}
+)
+"""Commands that have subcommands."""
+LOCAL: Final = frozenset(
+    {"new", "manifests", "node", "dev", "lint", "stat", "log verify", "backup new-key"}
+    | {"profile", "profile list", "profile show", "profile use", "profile delete"}
+)
+"""Commands that talk to no cluster."""
+_PLACE: Final = "{command}"
 
 
 class Step(msgspec.Struct, frozen=True):
     """One thing that the user can do.
 
     Attributes:
-        purpose: With a command, the case in which it helps, such as "To drop the message". Otherwise a whole sentence.
+        purpose: With a command, the case in which it helps, such as "To drop the message", or a sentence in which
+            `{command}` stands for it. Otherwise a whole sentence.
         command: Words of the command behind `sequencer`, such as `service skip`; empty if the step is no command.
         arguments: Its arguments and flags, without those of the connection.
+        needs_change: Whether the user must first correct the code or the options with which the command runs.
     """
 
     purpose: str
     command: str = ""
     arguments: tuple[str, ...] = ()
+    needs_change: bool = False
 
     @property
     def words(self) -> str:
         """The command line behind `sequencer`."""
         return f"{self.command} {shlex.join(self.arguments)}".rstrip()
+
+    @property
+    def is_local(self) -> bool:
+        """Whether the command talks to no existing cluster, so that it is the same everywhere."""
+        return self.command in LOCAL or (self.command == "bench" and "--sweep" in self.arguments)
 
 
 Spelling = Callable[[Step], str]
@@ -38,7 +59,43 @@ Spelling = Callable[[Step], str]
 
 def in_shell(options: str = "") -> Spelling:
     """Return the spelling for the `sequencer` command; `options` select the cluster, and begin with a space."""
-    return lambda step: f"`sequencer {step.words}{options}`"
+    return lambda step: f"`sequencer {step.words}{'' if step.is_local else options}`"
+
+
+def as_sentences(steps: Iterable[Step], spell: Spelling) -> str:
+    """Return steps as one line of advice."""
+
+    def sentence(step: Step) -> str:
+        if not step.command:
+            return step.purpose
+        before, place, behind = step.purpose.partition(_PLACE)
+        return f"{before}{spell(step)}{behind}" if place else f"{step.purpose}, run {spell(step)}."
+
+    return " ".join(map(sentence, steps))
+
+
+def step_of(words: list[str], purpose: str = "") -> Step:
+    """Return the step for the words behind `sequencer`."""
+    count = 1
+    while " ".join(words[:count]) in GROUPS and re.fullmatch(
+        "[a-z][a-z-]*", "".join(words[count : count + 1])
+    ):
+        count += 1
+    return Step(purpose, " ".join(words[:count]), tuple(words[count:]))
+
+
+def respell(text: str, spell: Spelling) -> str:
+    """Spell the commands in a text that has no steps, such as the advice in the verdict of a node."""
+
+    def spelled(found: re.Match[str]) -> str:
+        try:
+            step = step_of(shlex.split(found[1]))
+        except ValueError:
+            step = step_of(found[1].split())
+        # The text may quote its arguments in another way, or continue with a pipe.
+        return spell(step).replace(step.words, found[1], 1) if step.command else found[0]
+
+    return Wording.COMMAND.pattern.sub(spelled, text)
 
 
 class Problem(msgspec.Struct, frozen=True):
@@ -46,6 +103,7 @@ class Problem(msgspec.Struct, frozen=True):
 
     Attributes:
         code: Name for programs and tests, such as `skip_needs_timer`; it never changes.
+            docs/reference/errors.md lists all codes.
         text: Sentences that say what is wrong, and where.
         facts: The values in the text, by name; they can be written as JSON.
         steps: Ways to resolve the problem, the normal one first.
@@ -58,10 +116,7 @@ class Problem(msgspec.Struct, frozen=True):
 
     def advice(self, spell: Spelling | None = None) -> str:
         """Return the steps as sentences."""
-        spell = spell or in_shell()
-        return " ".join(
-            f"{step.purpose}, run {spell(step)}." if step.command else step.purpose for step in self.steps
-        )
+        return as_sentences(self.steps, spell or in_shell())
 
     def render(self, spell: Spelling | None = None) -> str:
         """Return the text, followed by the steps."""
@@ -74,3 +129,16 @@ class ProblemError(FailedError):
     def __init__(self, problem: Problem) -> None:
         super().__init__(problem.render())
         self.problem = problem
+
+
+class PassingProblemError(UnavailableError):
+    """The same for a failure after which the caller may try again."""
+
+    def __init__(self, problem: Problem, *, retry_after_s: float) -> None:
+        super().__init__(problem.render(), retry_after_s=retry_after_s)
+        self.problem = problem
+
+
+def problem_of(error: BaseException) -> Problem | None:
+    """Return the problem that an exception carries, if its message is nothing else."""
+    return error.problem if isinstance(error, ProblemError | PassingProblemError) else None

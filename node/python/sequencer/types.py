@@ -1,10 +1,11 @@
 """Types of the log's numbers: plain integers at run time, distinct for the type checker."""
 
-import re
 import zlib
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Generic, NewType, TypeVar
+
+from sequencer._wordings import Wording
 
 T = TypeVar("T")
 
@@ -100,4 +101,6 @@ def parse_service(text: str) -> int:
 
 def with_service_name(text: str, service: int, name: object) -> str:
     """Replace the id of a service by its name, in a message of a node or an engine. Both know only ids."""
-    return re.sub(rf"(?<=\b[Ss]ervice ){service}\b", lambda _: str(name), text)
+    return Wording.SERVICE_ID.pattern.sub(
+        lambda found: str(name) if found[0] == str(service) else found[0], text
+    )

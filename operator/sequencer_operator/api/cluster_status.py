@@ -28,6 +28,8 @@ class MemberStatus(Model):
     """The member runs, answers and has caught up with the log."""
     reason: str = ""
     """Why the member is unhealthy."""
+    cause: str = ""
+    """The reason as one word for programs, such as `NoPod`, `DataLost` or `KubeNodeNotReady`."""
     initial: bool = True
     """The cluster began with this member."""
     leaving: bool = False

@@ -26,7 +26,7 @@ from sequencer_operator.observe.search import search_facts
 from sequencer_operator.observe.tls import observe_tls
 from sequencer_operator.observe.volumes import read_lost_volumes
 from sequencer_operator.plan.cluster.backup import STATUS_PORT
-from sequencer_operator.plan.cluster.health import NO_POD
+from sequencer_operator.plan.cluster.causes import Cause
 from sequencer_operator.plan.cluster.identity import identity_from_status, parse_identity
 from sequencer_operator.plan.cluster.orphans import silent_services
 from sequencer_operator.plan.facts import BackupFacts, ClusterFacts, Identity, Owner, PodFacts
@@ -117,7 +117,7 @@ async def observe_cluster(
     steps = await asyncio.gather(*(client.read_restore_step(endpoints[member]) for member in new))
     # Kubernetes needs a moment to create the pods of a new StatefulSet. So events are read only if pods were missing in
     # the previous round, too.
-    was_lacking = any(NO_POD in member.reason for member in resource.status.members)
+    was_lacking = any(member.cause == Cause.NO_POD for member in resource.status.members)
     lacks_pods = was_lacking and len(_pods(pods, "member")) < len(sets)
     refused = await read_refused_pods(api, namespace) if lacks_pods else {}
     taken = taken_ports(records, but=(namespace, members_name(owner.name)))

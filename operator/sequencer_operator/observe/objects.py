@@ -1,12 +1,10 @@
 """Converts API objects into facts."""
 
 import json
-import re
 from datetime import UTC, datetime
 from typing import Final
 
 from sequencer_operator.api.common import JsonObject
-from sequencer_operator.plan.cluster.loss import NO_LOG
 from sequencer_operator.plan.containers import own_container, own_status
 from sequencer_operator.plan.facts import KubeNode, Owner, PodFacts, SetFacts
 from sequencer_operator.plan.names import (
@@ -15,12 +13,10 @@ from sequencer_operator.plan.names import (
     RETRIED_ANNOTATION,
     TEMPLATE_LABEL,
 )
+from sequencer_operator.plan.wordings import NO_LOG, Wording
 
 _SIGNALLED: Final = 128
 """Exit codes above this one mean a signal, with that number added."""
-_NO_STANDBY: Final = re.compile(r"No such option\W+--standby")
-_NO_LOG_WITH_ADVICE: Final = re.compile(r"(contains|holds) no log\. If this node is new.*")
-"""Error of a member on an empty disk, in all releases. Its advice, `--init`, must not reach users of the operator."""
 # Reasons for which a container waits until something outside the pod changes.
 _STUCK = {
     "CrashLoopBackOff",
@@ -204,7 +200,7 @@ def _last_error(container: JsonObject) -> str:
 
 def _rejects_standby(container: JsonObject) -> bool:
     ends = ((container.get(state) or {}).get("terminated") or {} for state in ("state", "lastState"))
-    return any(_NO_STANDBY.search(ended.get("message") or "") for ended in ends)
+    return any(Wording.NO_STANDBY.is_in(ended.get("message") or "") for ended in ends)
 
 
 def _trouble(
@@ -229,7 +225,8 @@ def _trouble(
             said = ended.get("message") or (
                 "" if reason == "CrashLoopBackOff" else waiting.get("message") or ""
             )
-            last = _NO_LOG_WITH_ADVICE.sub(NO_LOG, said).strip().splitlines()[-1:]
+            # The advice of a member on an empty disk, `--init`, must not reach users of the operator.
+            last = Wording.EMPTY_DISK_WITH_ADVICE.pattern.sub(NO_LOG, said).strip().splitlines()[-1:]
             return f"{reason}: {last[0]}"[:_TROUBLE_MAX] if last else reason
     scheduled = conditions.get("PodScheduled", {})
     if scheduled.get("status") == "False" and scheduled.get("reason") == "Unschedulable":

@@ -1,10 +1,12 @@
-"""Advice for refused writes and failing pods, selected by parts of the messages of Kubernetes.
+"""Advice for refused writes and failing pods, selected by the wording of their messages.
 
 Unknown messages are shown unchanged. No message is hidden or replaced.
 """
 
 from collections.abc import Iterable
 from typing import NamedTuple
+
+from sequencer_operator.plan.wordings import Wording
 
 
 class Advice(NamedTuple):
@@ -19,10 +21,15 @@ CODE_MISSING = Advice(
     "The operator does not know the image of that version: follow `Bring a service back` in "
     "docs/guides/kubernetes-services.md.",
 )
-_KNOWN: tuple[tuple[str, Advice], ...] = (
-    ("because it is being terminated", Advice("NamespaceTerminating", "The namespace is being deleted.")),
+DATA_LOST = Advice(
+    "DataLost",
+    "This member has lost its data, and must not start again with an empty log. Unless the operator replaces "
+    "it by itself (spec.placement.replaceLost), use `kubectl sequencer replace`.",
+)
+_KNOWN: tuple[tuple[Wording, Advice], ...] = (
+    (Wording.NAMESPACE_TERMINATING, Advice("NamespaceTerminating", "The namespace is being deleted.")),
     (
-        "violates PodSecurity",
+        Wording.POD_SECURITY,
         Advice(
             "PodSecurity",
             "Allow privileged pods in the namespace: `kubectl label --overwrite namespace {namespace} "
@@ -31,126 +38,98 @@ _KNOWN: tuple[tuple[str, Advice], ...] = (
         ),
     ),
     (
-        "security context constraint",
+        Wording.SECURITY_CONTEXT_CONSTRAINT,
         Advice(
             "SecurityContextConstraint",
             "On OpenShift, create the cluster with pod.userId Auto, network.mode Pod and storage.type Claim.",
         ),
     ),
     (
-        "error looking up service account",
+        Wording.NO_SERVICE_ACCOUNT,
         Advice("NoServiceAccount", "Create the service account, or correct spec.pod.serviceAccountName."),
     ),
     (
-        "no PriorityClass with name",
+        Wording.NO_PRIORITY_CLASS,
         Advice("NoPriorityClass", "Create the priority class, or correct spec.pod.priorityClassName."),
     ),
     (
-        "clients cannot reach it at port",
+        Wording.WRONG_PORT,
         Advice(
             "WrongPort",
             "The gateway must listen on all addresses, at spec.network.port: correct that field, or spec.config.",
         ),
     ),
     (
-        "exceeded quota",
+        Wording.QUOTA_EXCEEDED,
         Advice("QuotaExceeded", "Raise the ResourceQuota of the namespace, or lower spec.resources."),
     ),
     (
-        "failed calling webhook",
+        Wording.WEBHOOK_FAILED,
         Advice(
             "WebhookFailed",
             "This webhook belongs to another application: check whether its pods are running.",
         ),
     ),
     (
-        "admission webhook",
+        Wording.DENIED_BY_WEBHOOK,
         Advice(
             "DeniedByWebhook",
             "A policy of this Kubernetes cluster forbids it: change the fields that the message names, or the policy.",
         ),
     ),
     (
-        '" cannot ',
+        Wording.MISSING_RIGHT,
         Advice(
             "MissingRight",
             "The operator's role lacks this permission: upgrade its chart, or apply manifests/install.yaml.",
         ),
     ),
     (
-        "has changed, and differs from",
+        Wording.CODE_DIFFERS,
         Advice("CodeDiffers", "Return to the previous spec.image, or raise spec.version with the new one."),
     ),
-    *(
-        (
-            part,
-            Advice(
-                "Diverged",
-                "Replicas differ: replay the log with `kubectl sequencer replay` to find the correct code. "
-                "SequencerServiceDiverged in docs/guides/alerts.md has the commands that promote it.",
-            ),
-        )
-        for part in ("The service halts: ", "differs from the log in ")
-    ),
-    *((part, CODE_MISSING) for part in ("lacks the code of version", "with the code of that version")),
     (
-        "its state differs from",
+        Wording.DIVERGED,
         Advice(
-            "StateDiffers",
-            "Keep a copy of this member's data for analysis, and use `kubectl sequencer replace`.",
+            "Diverged",
+            "Replicas differ: replay the log with `kubectl sequencer replay` to find the correct code. "
+            "SequencerServiceDiverged in docs/guides/alerts.md has the commands that promote it.",
         ),
     ),
+    (Wording.CODE_MISSING, CODE_MISSING),
+    (Wording.EMPTY_DISK, DATA_LOST),
     (
-        "contains no log",
-        Advice(
-            "DataLost",
-            "This member has lost its data, and must not start again with an empty log. Unless the operator replaces "
-            "it by itself (spec.placement.replaceLost), use `kubectl sequencer replace`.",
-        ),
-    ),
-    (
-        "knows only its former address",
-        Advice(
-            "AddressChanged",
-            "The others learn the new address only by restarts, which wait for this member. Use `kubectl sequencer "
-            "replace`; with spec.placement.replaceLost, the operator does that when an address changes.",
-        ),
-    ),
-    (
-        "must support resize",
+        Wording.NOT_EXPANDABLE,
         Advice(
             "NotExpandable", "Set allowVolumeExpansion in the storage class, or set spec.storage.size back."
         ),
     ),
     (
-        "OOMKilled",
+        Wording.OOM_KILLED,
         Advice("OOMKilled", "The container exceeded its memory limit: raise spec.resources.memory."),
     ),
-    *(
-        (
-            part,
-            Advice(
-                "ImagePullFailed",
-                "Check spec.image. A private registry also needs a Secret in spec.imagePullSecrets.",
-            ),
-        )
-        for part in ("ErrImagePull", "ImagePullBackOff")
+    (
+        Wording.IMAGE_PULL_FAILED,
+        Advice(
+            "ImagePullFailed",
+            "Check spec.image. A private registry also needs a Secret in spec.imagePullSecrets.",
+        ),
     ),
 )
-"""Parts of messages with their advice, the most specific first."""
+"""Wordings with their advice, the most specific first."""
 
 
 def find_advice(said: str, namespace: str) -> Advice | None:
     """Find the advice for a message; None if the message is unknown."""
-    for part, advice in _KNOWN:
-        if part in said:
+    for wording, advice in _KNOWN:
+        if wording.is_in(said):
             return Advice(advice.reason, advice.next_step.format(namespace=namespace))
     return None
 
 
-def advise_all(troubles: Iterable[str], namespace: str, otherwise: Advice) -> Advice:
+def advise_all(advice: Iterable[Advice | None], otherwise: Advice) -> Advice:
     """Combine the advice for several pods: each next step once, and their reason if all pods have the same."""
-    found = [find_advice(trouble, namespace) or otherwise for trouble in troubles] or [otherwise]
+    found = [one or otherwise for one in advice] or [otherwise]
     reasons = {one.reason for one in found}
     steps = dict.fromkeys(one.next_step for one in found)
     return Advice(found[0].reason if len(reasons) == 1 else otherwise.reason, " ".join(steps))

@@ -22,6 +22,7 @@ from sequencer_operator.plan.log_facts import (
 from sequencer_operator.plan.references import Content, Reference
 from sequencer_operator.plan.refusal import Writes
 from sequencer_operator.plan.search_facts import SearchFacts
+from sequencer_operator.plan.wordings import Wording
 
 PodTls = Literal["", "optional", "required"]
 """Whether a pod has no certificate, also serves its metrics without TLS, or only with it."""
@@ -161,6 +162,11 @@ class PodFacts:
     def is_older(self, change: datetime | None) -> bool:
         """Return whether the pod may have started before a change. Kubernetes records whole seconds."""
         return change is not None and self.created_at is not None and self.created_at <= change
+
+    @property
+    def lacks_log(self) -> bool:
+        """Whether a member ends at its start, because its disk is empty."""
+        return Wording.EMPTY_DISK.is_in(self.trouble)
 
     @property
     def acts(self) -> bool:

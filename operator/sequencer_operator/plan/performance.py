@@ -17,9 +17,9 @@ from sequencer_operator.plan.conditions import DISKS_AND_CLOCK, KEEPING_UP, MESS
 from sequencer_operator.plan.facts import ClusterFacts, Identity, ServiceFacts
 from sequencer_operator.plan.log_facts import Slowness
 from sequencer_operator.plan.permissions import reader_name
+from sequencer_operator.plan.wordings import Wording
 
 REFRESH_S: Final = 60.0
-_COMMAND = re.compile(r"`sequencer (?!bench|dev|lint)([^`]+)`")
 _OF_DISK = "disk_filling"
 
 
@@ -139,7 +139,9 @@ def _for_plugin(advice: str, cluster: str, namespace: str) -> str:
             words = f"connect --cluster {cluster} --namespace {namespace} -- sequencer {found[1]}"
         return f"`kubectl sequencer {words}`"
 
-    return _COMMAND.sub(adapt, advice).replace("`limits.retain_bytes`", "`spec.log.retainBytes`")
+    return Wording.RETAIN_BYTES.pattern.sub(
+        "`spec.log.retainBytes`", Wording.COMMAND.pattern.sub(adapt, advice)
+    )
 
 
 def _steady(

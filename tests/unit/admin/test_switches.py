@@ -8,15 +8,19 @@ import json
 import re
 from dataclasses import replace
 
+import msgspec
 import pytest
 from sequencer._bodies import promote_body, rollback_body
+from sequencer._problems import Problem
 from sequencer.admin import Admin, SwitchVoidError
-from sequencer.canary import Expectation
+from sequencer.admin._verdict_switch import _awaits_round
+from sequencer.canary import Expectation, Gates
 from sequencer.canary._workers import LocalWorker
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import ConfigError, FailedError, RefusedError, RejectedError
 from sequencer.state_machine import Context, StateMachine, handles, migrates
 from sequencer.types import FrameKind
+from sequencer.verdict import Terms
 from support.machines.bank import SERVICE, Balance, Deposit, FragileTill, Till, WrongTill
 from support.stepped.desk import advised, open_desk
 from support.stepped.scheduler import ProgramFailedError
@@ -315,6 +319,21 @@ def test_a_canary_whose_code_may_hang_is_not_ready(desk, monkeypatch):
     assert "is still working on the inputs" in " ".join(desk.service.canary().status().unmet)
 
 
+def test_the_verdict_says_in_a_field_that_only_a_comparison_of_the_state_is_missing(desk):
+    def ask(**gates):
+        return desk.service._routes.verdict(Terms(version=2), Gates(**gates))
+
+    desk.start(Till, 1, 1)
+    host = desk.start(Till, 2, 2)
+    host.canary.trial.pace.next_s = float("inf")
+    desk.deposit(1)
+    for verdict, awaits in ((ask(), True), (ask(min_seconds=1000), False)):
+        reworded = msgspec.structs.replace(verdict, unmet=("other words",))
+        of_released_leader = msgspec.structs.replace(verdict, awaits_round=None)
+        assert verdict.unmet
+        assert _awaits_round(reworded) == _awaits_round(of_released_leader) == awaits
+
+
 def test_the_wait_for_a_rehearsal_is_the_one_that_the_user_has_named(desk):
     desk.start(Till, 1, 1)
     desk.start(Till, 2, 2)
@@ -364,6 +383,28 @@ def test_numbers_that_cannot_be_meant_are_refused_before_anything_is_sent(desk):
         with pytest.raises(ConfigError):
             call()
     assert desk.cluster.log.end == end
+
+
+def test_a_refusal_has_its_code_and_its_steps_in_json(desk):
+    desk.start(FragileTill, 1, 1)
+    position = desk.bank.deposit(13)
+    desk.cluster.run_until(lambda: desk.service.health().state == "halted")
+    desk.cluster.run(2)
+    printed = desk.refused(f"skip till {position} --timer 1 -o json")
+    problem = msgspec.convert(json.JSONDecoder().raw_decode(printed)[0]["problem"], Problem)
+    assert (problem.code, problem.facts["position"]) == ("skip_not_timer", position)
+    desk.run(f"{problem.steps[0].words.removeprefix('service ')}")
+    assert desk.deposit(1) == 1
+
+
+def test_a_failure_after_some_progress_adds_its_code_to_the_one_json_value(desk):
+    desk.start(Till, 1, 1)
+    desk.deposit(1)
+    desk.stop(1)
+    printed = desk.run("snapshot till --wait 1 -o json", ExitCode.UNAVAILABLE)
+    found, end = json.JSONDecoder().raw_decode(printed)
+    assert (found["problem"]["code"], found["outcome"]) == ("snapshot_not_reported", "admitted")
+    assert "{" not in printed[end:]
 
 
 def test_the_routes_skip_the_halting_message_and_record_the_image(desk):

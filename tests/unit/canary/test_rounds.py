@@ -19,8 +19,9 @@ from sequencer._switch_records import (
     encode,
     read_records,
 )
+from sequencer._wordings import STATE_NOT_COMPARED
 from sequencer.canary import CanaryState, Gates, read_expectation, unmet
-from sequencer.canary._report import STATE_NOT_COMPARED, shortened, unequal_conversions
+from sequencer.canary._report import shortened, unequal_conversions
 from sequencer.canary.report_file import REPORT
 from sequencer.service import echo, native, open_replica
 from sequencer.service._canary_objections import UNACCEPTABLE
@@ -307,7 +308,7 @@ def test_replicas_that_convert_differently_report_different_digests_for_one_roun
     hosts = running.canary(Erratic), running.canary(Erratic, number=3)
     one, other = (host.canary.report.rounds[-1] for host in hosts)
     assert (one.request == other.request, one.digest == other.digest) == (True, False)
-    assert "differently" in next(unequal_conversions([host.canary.report for host in hosts]))
+    assert "differently" in next(unequal_conversions([host.canary.report for host in hosts])).text
     assert not list(unequal_conversions([hosts[0].canary.report] * 2))
 
 

@@ -170,7 +170,7 @@ def test_each_cause_gives_one_finding_with_advice(seen, codes):
     found = judge(seen)
     troubles = [one for one in found.findings if not one.verdict.holds]
     assert [one.code for one in troubles] == codes
-    assert all(one.advice for one in troubles)
+    assert all(one.advice and one.steps for one in troubles)
     assert found.is_healthy == (not codes)
 
 
@@ -179,6 +179,13 @@ def test_a_transfer_is_advised_if_only_the_leader_lacks_disk_space(low, helps):
     found = judge(observed({"disk": {"is_low": True}}, on=low))
     (advice,) = [one.advice for one in found.findings if one.code == "disk_low"]
     assert ("`sequencer leader transfer " in advice) == helps
+    assert any(step.command == "leader transfer" for one in found.findings for step in one.steps) == helps
+
+
+def test_the_advice_for_a_gap_reaches_the_same_cluster():
+    found = judge(msgspec.structs.replace(CASES["gap"][0], options=" --profile prod"))
+    (gap,) = [one for one in found.findings if one.code == "store_gap"]
+    assert "`sequencer backup verify --profile prod`" in gap.advice
 
 
 def test_released_nodes_leave_checks_unknown():

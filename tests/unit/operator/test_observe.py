@@ -14,7 +14,7 @@ from sequencer.state_machine import Diverged, Divergence
 from sequencer.types import Position
 from sequencer_operator.observe.objects import pod_facts
 from sequencer_operator.plan.advice import Advice, advise_all, find_advice
-from sequencer_operator.plan.cluster.loss import NO_LOG
+from sequencer_operator.plan.wordings import NO_LOG
 
 KILLED = {"terminated": {"reason": "OOMKilled", "exitCode": 137}}
 PULL = 'failed to pull and unpack image "registry.example.com/node:1": 401 Unauthorized'
@@ -99,8 +99,10 @@ def test_replicas_that_differ_have_a_reason_of_their_own() -> None:
 
 def test_advice_for_several_pods_is_said_once() -> None:
     otherwise = Advice("MembersUnwell", "Look.")
-    same = advise_all(["OOMKilled", "CrashLoopBackOff: OOMKilled"], "trading", otherwise)
+    same = advise_all(
+        [find_advice(one, "trading") for one in ("OOMKilled", "CrashLoopBackOff: OOMKilled")], otherwise
+    )
     assert (same.reason, same.next_step.count("raise")) == ("OOMKilled", 1)
-    mixed = advise_all(["OOMKilled", "it has no leader"], "trading", otherwise)
+    mixed = advise_all([find_advice(one, "trading") for one in ("OOMKilled", "it has no leader")], otherwise)
     assert mixed.reason == "MembersUnwell"
     assert mixed.next_step.endswith("Look.")

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import msgspec
 import pytest
-from sequencer._bodies import NO_SKIP
+from sequencer._wordings import NO_SKIP
 from sequencer.catalogue.contract import Conflict
 from sequencer.verdict._values import ContractCheck
 from sequencer_operator.api.cluster import Backup

@@ -120,6 +120,7 @@ def test_the_advice_after_the_loss_of_two_disks_restores_the_cluster_under_its_n
     play(world, 2)
     found = condition(world.status, "QuorumLost")
     assert (found.status, found.reason) == ("True", "DataLost")
+    assert [one.cause for one in world.status.members[1:]] == ["DataLost", "DataLost"]
     assert "a quorum needs 2" in found.message
     assert f"{{cluster: {lost}, replace: true, assumeDead: true}}" in found.message
 

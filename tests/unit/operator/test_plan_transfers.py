@@ -12,7 +12,7 @@ from datetime import timedelta
 
 import pytest
 import yaml
-from sequencer.verdict.service_facts import DISPUTED
+from sequencer._wordings import DISPUTED
 from sequencer_operator.plan import plan_service
 from sequencer_operator.plan.actions import PatchObject
 from sequencer_operator.plan.facts import PodFacts

@@ -15,8 +15,8 @@ from sequencer.admin._log import Appended
 from sequencer.admin._service_log import ServiceLog
 from sequencer.admin._switch import Switch, read_switch
 from sequencer.admin._waiting import wait_for
-from sequencer.canary import CanaryReport, CanaryState, Gates, unmet, unmet_for_rollback
-from sequencer.canary._report import STATE_NOT_COMPARED, unequal_conversions
+from sequencer.canary import CanaryReport, CanaryState, Gates, unmet_for_rollback
+from sequencer.canary._report import Unmet, find_unmet, unequal_conversions
 from sequencer.errors import FailedError, RefusedError
 from sequencer.state_machine.versions import LogVersion
 from sequencer.verdict import advise
@@ -42,7 +42,7 @@ class PageCanary:
         """Return the reports, and what prevents the promotion."""
         reports = self._reader.read(wait_for_leader=True)
         found = self._of(reports, self._version)
-        reasons = _unmet_for_promotion(reports, found, gates, allow_unseen=False)
+        reasons = [one.text for one in _unmet_for_promotion(reports, found, gates, allow_unseen=False)]
         return tuple(one.report for one in found), tuple(reasons)
 
     def reports(self) -> list[CanaryReport]:
@@ -65,9 +65,10 @@ class PageCanary:
         def is_decided() -> bool:
             reports = self._read_all(allow_unseen=allow_unseen)
             found[:] = self._of(reports, self._version)
-            reasons[:] = _unmet_for_promotion(reports, found, gates, allow_unseen=allow_unseen)
+            unmet = _unmet_for_promotion(reports, found, gates, allow_unseen=allow_unseen)
+            reasons[:] = (one.text for one in unmet)
             # The replicas begin the round that compares the state by themselves.
-            return not reasons or not all(STATE_NOT_COMPARED in why for why in reasons)
+            return not unmet or not all(one.awaits_round for one in unmet)
 
         wait_for(is_decided, clock=self._log.admin.environment.clock, timeout_s=wait_s or REHEARSAL_S)
         version = found[0].report.version
@@ -215,12 +216,17 @@ class PageCanary:
 
 def _unmet_for_promotion(
     reports: Reports, found: list[Found], gates: Gates, *, allow_unseen: bool
-) -> list[str]:
+) -> list[Unmet]:
     first = found[0].report
-    reasons = [f"replica {one.report.replica}: {why}" for one in found for why in unmet(one.report, gates)]
+    reasons = [
+        why._replace(text=f"replica {one.report.replica}: {why.text}")
+        for one in found
+        for why in find_unmet(one.report, gates)
+    ]
     reasons += unequal_conversions([one.report for one in found if one.report.state is CanaryState.COMPARING])
     is_active = first.state in {CanaryState.ACTIVE, CanaryState.RETURNED}
-    return reasons + reports.missing(first.version, is_active=is_active, allow_unseen=allow_unseen)
+    missing = reports.missing(first.version, is_active=is_active, allow_unseen=allow_unseen)
+    return [*reasons, *map(Unmet, missing)]
 
 
 def _cannot_try(one: Found) -> FailedError:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from itertools import pairwise
 
-from sequencer._bodies import NO_SKIP, continues_state, is_take_over, read_promotion
+from sequencer._bodies import continues_state, is_take_over, read_promotion
 from sequencer._problems import Problem, Step
 from sequencer._switch_records import Converted, SwitchKind, SwitchMethod, read_records
 from sequencer.admin._canary_reports import Reports
@@ -165,7 +165,7 @@ def find_rewind_obstacle(view: ServiceView, own: OwnState, *, discard_state: boo
         )
         return f"It was rewound to version {begun[-1].version} already. If you want version {left} back, run {again}."
     if begun and begun[-1].method is SwitchMethod.FRAME_CONTINUED and view.k == 0 and not discard_state:
-        able = [one for one in view.connected or () if one.is_active and not one.reason.startswith(NO_SKIP)]
+        able = [one for one in view.connected or () if one.is_active and not one.needs_other_code]
         if able and begun[-1].version > begun[-1].continues:
             return (
                 f"Version {view.version} continues the state of the previous version, and replica {able[0].replica} "
@@ -228,7 +228,7 @@ def find_promotion_obstacle(view: ServiceView, runner: int) -> str | None:
 def _why_without_state(view: ServiceView, runner: int) -> str:
     """Return what stops the connected replicas of a version, if it stops all of them, and no frame helps."""
     replicas = [one for one in view.connected or () if LogVersion.read(one.version or 0).runner == runner]
-    if not replicas or not all(one.reason.startswith(NO_SKIP) for one in replicas):
+    if not replicas or not all(one.needs_other_code for one in replicas):
         return ""
     return f"replica {replicas[0].replica} reports: {replicas[0].reason.rstrip('.')}"
 

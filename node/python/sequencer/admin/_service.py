@@ -281,8 +281,8 @@ class Service:
                     f"Version {version} is not promoted. {harm} --discard-state promotes it regardless."
                 )
         elif view is not None and _has_standbys(view, to.runner):
-            words = f"force-promote NAME --version {version}"
-            instead = step(view, "To hand its standbys the present state", words)
+            case = "To hand its standbys the present state"
+            instead = step(view, case, f"force-promote NAME --version {version}")
             if (lack := OwnState(self._admin, view).find_lack(to.runner, instead)) is not None:
                 raise _refusal(f"Version {version} is not promoted.", lack)
         request = self._send_promotion(view, to, at, discard_state=discard_state, allow_unseen=allow_unseen)

@@ -4,27 +4,23 @@ The leader's status is enough for that. A `ServiceView` adds the history and the
 module also detects replicas that hang, and can advise a rollback or a corrected version.
 """
 
-import shlex
 from datetime import timedelta
 from typing import Final, Literal, NamedTuple
 
 import msgspec
 
 from sequencer._native import decode_version, successor_number
-from sequencer._problems import Problem
+from sequencer._problems import Problem, Step
 from sequencer._switch_records import SWITCH_CLUSTER_VERSION, SwitchKind, SwitchMethod, VoidReason
 from sequencer.admin._saves import find_save_problem
 from sequencer.catalogue.contract import CLIENTS
 from sequencer.node.service_view import ServiceView, SwitchEntry, SwitchOutcome
 from sequencer.node.status import ConnectedReplica, NodeStatus, ServiceStatus
 from sequencer.verdict.service_facts import (
-    DISPUTED,
-    STILL_RUN,
     begun_switches,
     continued_version,
     free_number,
     halt_of,
-    id_option,
     next_version,
     read_replicas,
     runner_before,
@@ -36,6 +32,13 @@ from sequencer.verdict.service_facts import (
 from sequencer.verdict.unhandled import find_waiting_code, find_warnings, halted_timer
 
 State = Literal["up", "switching", "halted", "diverged", "down", "unknown"]
+CODES: Final = {
+    "switching": "service_switching",
+    "halted": "service_halted",
+    "diverged": "service_diverged",
+    "down": "service_down",
+}
+"""Code of the problem of a service in each state that has remedies."""
 _HANGS_S: Final = 10.0
 """A replica reports once per second from the loop that also answers. After this long, that loop counts as hanging."""
 _LAST_CODE: Final = "Start one with the code that was released last"
@@ -92,7 +95,7 @@ class _Trouble(NamedTuple):
 
     state: State
     why: str
-    remedies: dict[str, str]
+    remedies: list[Step]
 
 
 def judge_services(leader: NodeStatus | None, options: str = "") -> list[ServiceHealth]:
@@ -120,20 +123,18 @@ def judge_service(service: ServiceStatus, options: str = "") -> ServiceHealth:
     state, why, remedies = _find_trouble(service, active, len(working), hanging)
     # The leader refuses a take-over until the log has reached the switch.
     is_ahead = isinstance(service, ServiceView) and (service.until or 0) > service.commit
-    take_over = f"take-over {shlex.quote(service.name)}"
     if is_up and isinstance(service, ServiceView) and _is_followed(service) and not is_ahead:
         # The active replicas answer no new message, and nothing shows yet whether those of the next version do.
         why = f"nobody answers until version {service.version} has ended its epoch."
         is_up, state, working = False, "switching", []
-        remedies = {"If this lasts, let the next version end it": take_over}
+        remedies = [_take_over(service, "If this lasts, let the next version end it")]
     elif remedies and not is_up and _is_followed(service) and not (service.is_taken_over or is_ahead):
         if _is_rewound(service):
-            remedies = {"Let the previous version answer": take_over}
-        elif take_over not in remedies.values():
-            remedies["Or let the promoted version answer"] = take_over
+            remedies = [_take_over(service, "Let the previous version answer")]
+        elif all(one.command != "service take-over" for one in remedies):
+            remedies.append(_take_over(service, "Or let the promoted version answer"))
     facts = {"service": service.name, "position": halt_of(service), "diverged": list(service.diverged)}
-    steps = tuple(step(service, case, words) for case, words in remedies.items())
-    options = id_option(service) + options
+    text = f"Service {service.name}: {why}"
     return ServiceHealth(
         name=service.name,
         version=service.version,
@@ -141,10 +142,8 @@ def judge_service(service: ServiceStatus, options: str = "") -> ServiceHealth:
         replicas=working,
         down_s=None if is_up else service.down_s,
         why=why,
-        remedies={case: f"sequencer service {words}{options}" for case, words in remedies.items()},
-        problem=Problem(f"service_{state}", f"Service {service.name}: {why}", facts, steps)
-        if steps
-        else None,
+        remedies={one.purpose: f"sequencer {one.words}{options}" for one in remedies},
+        problem=Problem(CODES[state], text, facts, tuple(remedies)) if remedies else None,
         standbys=_standbys(service),
         pending=_describe_pending(service),
         last_void=_describe_last_void(service),
@@ -182,16 +181,17 @@ def _find_trouble(
     service: ServiceStatus, active: list[ConnectedReplica], working: int, hanging: set[int]
 ) -> _Trouble:
     if service.connected is None:
-        return _Trouble("unknown", "the leader's release does not report replicas.", {})
-    name = shlex.quote(service.name)
+        return _Trouble("unknown", "the leader's release does not report replicas.", [])
     if service.switch is not None:
         why = f"nobody answers until version {service.switch.version} has converted the state."
-        return _Trouble("switching", why, {"If you cannot wait, cancel the switch": f"cancel {name}"})
+        return _Trouble(
+            "switching", why, [step(service, "If you cannot wait, cancel the switch", "cancel NAME")]
+        )
     if service.is_passed_over and not service.is_taken_over:
         why = f"version {service.version} may not answer, because the previous version returns with its own state."
-        return _Trouble("down", why, {"Cancel the return": f"cancel {name}"})
+        return _Trouble("down", why, [step(service, "Cancel the return", "cancel NAME")])
     deciding = _successors(service) if service.is_taken_over else active
-    halts = (one for one in deciding if one.halted_at is not None and not one.reason.startswith(DISPUTED))
+    halts = (one for one in deciding if one.halted_at is not None and not one.is_disputed)
     if (halted := next(halts, None)) is not None:
         remedies = _remedies_for_halt(service, halted, is_up=working >= service.agree)
         return _Trouble("halted", f"replica {halted.replica} reports: {halted.reason}", remedies)
@@ -200,10 +200,10 @@ def _find_trouble(
         version = service.next_run_by or runner
         why = f"replicas of version {version} must end epoch {service.epoch}, and have not done so yet."
         if _is_followed(service):
-            return _Trouble("down", why, {"If none runs, start one": _run(service, version, free)})
+            return _Trouble("down", why, [_run(service, "If none runs, start one", version, free)])
         # An older leader may have let a version take over its own epoch. Its replicas then need successor numbers.
         return _Trouble(
-            "down", why, {"Start one with this number": _run(service, version, successor_number(free))}
+            "down", why, [_run(service, "Start one with this number", version, successor_number(free))]
         )
     if service.diverged:
         return _describe_divergence(service, active, is_up=working >= service.agree)
@@ -221,9 +221,8 @@ def _find_trouble(
             case = "Start one with the code that has answered last"
         elif waiting is not None and waiting.facts["other"] == CLIENTS:
             why += f" Changed code cannot read all that clients may send.{_describe_last_build(service)}"
-            start_one = _run(service, runner, free)
             lossy = "To accept that such messages are not handled, add --no-check-code to this"
-            return _Trouble("down", why, {_LAST_CODE: start_one, lossy: start_one})
+            return _Trouble("down", why, [_run(service, case, runner, free) for case in (_LAST_CODE, lossy)])
         elif waiting is not None:
             why += f" Changed code waits for another program. {waiting.advice()}"
             case = "To accept that its reader halts at that message, add --no-check-code to this"
@@ -243,35 +242,36 @@ def _find_trouble(
                 " A replica needs its snapshot, or a store with that log (--store)."
             )
             return _Trouble("down", why, remedies)
-        return _Trouble("down", why, {case: _run(service, runner, free)})
-    return _Trouble("up", "", {})
+        return _Trouble("down", why, [_run(service, case, runner, free)])
+    return _Trouble("up", "", [])
 
 
-def _remedies_without_source(service: ServiceStatus) -> dict[str, str]:
+def _remedies_without_source(service: ServiceStatus) -> list[Step]:
     """Return the ways out if a promoted version has a state of its own that a new replica may fail to compute."""
     if not isinstance(service, ServiceView) or service.log_start <= service.registered_at:
-        return {}
-    begun, name = begun_switches(service), shlex.quote(service.name)
+        return []
+    begun = begun_switches(service)
     past = [one for one in begun if one.epoch <= service.epoch]
     has_base = service.base is not None and service.base.epoch == service.epoch
     last = [(one.kind, one.method, one.epoch) for one in past[-1:]]
     if has_base or last != [(SwitchKind.PROMOTION, SwitchMethod.FRAME_RECOMPUTED, service.epoch)]:
-        return {}
+        return []
     before = runner_before(past)
-    start = [] if before in _standbys(service) else [_run(service, before, free_number(service))]
-    restart = {
-        "Start one that has answered, with its state directory": _run(service, service.version, "NUMBER")
-    }
+
+    def start(purpose: str) -> list[Step]:
+        return [] if before in _standbys(service) else [_run(service, purpose, before, free_number(service))]
+
+    restart = _run(
+        service, "Start one that has answered, with its state directory", service.version, "NUMBER"
+    )
     if service.until is None:
-        rewind = {
-            f"If none starts, give up that state for the one of version {before}": f"rewind {name} --wait 0"
-        }
-        steps = {f"and start version {before}": words for words in start}
-        return restart | rewind | steps | {"and then": f"take-over {name}"}
+        give_up = f"If none starts, give up that state for the one of version {before}"
+        rewind = step(service, give_up, "rewind NAME --wait 0")
+        return [restart, rewind, *start(f"and start version {before}"), _take_over(service, "and then")]
     if service.next_run_by != before or service.until > service.commit:
-        return restart
-    steps = {f"To finish the rewind, start version {before}": words for words in start}
-    return steps | {"and then" if steps else "Finish the rewind": f"take-over {name}"}
+        return [restart]
+    steps = start(f"To finish the rewind, start version {before}")
+    return [*steps, _take_over(service, "and then" if steps else "Finish the rewind")]
 
 
 def _describe_last_build(service: ServiceStatus) -> str:
@@ -288,10 +288,11 @@ def _describe_last_build(service: ServiceStatus) -> str:
 
 def _describe_divergence(service: ServiceStatus, active: list[ConnectedReplica], *, is_up: bool) -> _Trouble:
     why = f"these replicas differ from the log: {', '.join(map(str, service.diverged))}. Their logs show how."
-    runner, remedies = runner_of(service), {}
+    runner, free = runner_of(service), free_number(service)
+    remedies: list[Step] = []
     if service.until is not None and not (is_up or _is_followed(service)):
         return _describe_wait_for_agreement(service, why)
-    waiting = [one for one in active if one.reason.startswith(DISPUTED)]
+    waiting = [one for one in active if one.is_disputed]
     if waiting and not is_up:
         replicas = read_replicas(service) if isinstance(service, ServiceView) else ()
         # A replica that has stopped at an input exports no state, whether it agrees with the log or not.
@@ -299,19 +300,17 @@ def _describe_divergence(service: ServiceStatus, active: list[ConnectedReplica],
         modes = {one.mode for one in reports if one.halted_at is None}
         is_lossy = modes == {"contradicting"}
         why += " No replica computes the answers in the log again, so a switch needs consent." * is_lossy
-        remedies = {
-            case: words + " --may-lose" * (is_lossy and not words.startswith("canary start"))
-            for case, words in _other_versions(service).items()
-        }
+        remedies = _other_versions(service, " --may-lose" * is_lossy)
     elif not is_up and isinstance(service, ServiceView) and service.cluster_version >= SWITCH_CLUSTER_VERSION:
-        start = f"{_run(service, runner, free_number(service))} --replicas {len(service.diverged)}"
-        remedies = {"To hand the state to other code, first start one with unchanged code": start}
+        case = "To hand the state to other code, first start one with unchanged code"
+        remedies = [_run(service, case, runner, free, f" --replicas {len(service.diverged)}")]
     if lacks_agreeing_replica(service):
-        return _Trouble("diverged", why, remedies or {_AGREEING: _run(service, runner, free_number(service))})
-    command = f"force-promote {shlex.quote(service.name)} --version {service.version}"
+        return _Trouble("diverged", why, remedies or [_run(service, _AGREEING, runner, free)])
     # After a rollback, a promotion of the replicas' own version would bring back the withdrawn code.
-    command += f" --run-by {runner}" if service.run_by else ""
-    return _Trouble("diverged", why, remedies | {"If a replay confirms the log, restart them after": command})
+    run_by = f" --run-by {runner}" if service.run_by else ""
+    case = "If a replay confirms the log, restart them after"
+    again = step(service, case, f"force-promote NAME --version {service.version}{run_by}")
+    return _Trouble("diverged", why, [*remedies, again])
 
 
 def _describe_wait_for_agreement(service: ServiceStatus, why: str) -> _Trouble:
@@ -321,9 +320,9 @@ def _describe_wait_for_agreement(service: ServiceStatus, why: str) -> _Trouble:
         f" The pending switch waits for a replica of version {runner} that computes the answers in the log. One with "
         "the state directory of a replica that has not differed does that too. No other version can take over."
     )
-    remedies = {_AGREEING: _run(service, runner, free_number(service))}
+    remedies = [_run(service, _AGREEING, runner, free_number(service))]
     if isinstance(service, ServiceView) and (service.until or 0) > service.commit:
-        remedies["Or cancel the switch"] = f"cancel {shlex.quote(service.name)}"
+        remedies.append(step(service, "Or cancel the switch", "cancel NAME"))
     return _Trouble("diverged", why, remedies)
 
 
@@ -337,57 +336,62 @@ def _successors(service: ServiceStatus) -> list[ConnectedReplica]:
     ]
 
 
-def _remedies_for_halt(service: ServiceStatus, halted: ConnectedReplica, *, is_up: bool) -> dict[str, str]:
-    # The import takes long, and only a halted service needs it.
-    from sequencer._bodies import NO_SKIP
-
-    name = shlex.quote(service.name)
+def _remedies_for_halt(service: ServiceStatus, halted: ConnectedReplica, *, is_up: bool) -> list[Step]:
     position = halted.halted_at or 0
     if is_up and service.is_strict and max(service.applied - 1, service.last_cause) >= position:
         # The leader refuses to skip an input that a replica has handled.
-        return {"Restart it with the code of the others": _run(service, runner_of(service), halted.replica)}
-    if not halted.reason.startswith(NO_SKIP):
+        return [_run(service, "Restart it with the code of the others", runner_of(service), halted.replica)]
+    if not halted.needs_other_code:
         timer = halted_timer(service, position)
         case = "To drop this firing of the timer" if timer else "If the message is wrong"
-        remedies = {case: f"skip {name} {position}" + (f" --timer {timer}" if timer else "")}
-        return remedies if is_up else remedies | _other_versions(service)
-    if halted.reason.startswith(STILL_RUN) and not is_up and (switches := _other_versions(service)):
+        remedies = [
+            step(service, case, f"skip NAME {position} --timer {timer}" if timer else f"skip NAME {position}")
+        ]
+        return remedies if is_up else remedies + _other_versions(service)
+    if halted.hangs_in_handler and not is_up and (switches := _other_versions(service)):
         return switches
     version = (service.next_run_by if service.is_taken_over else None) or runner_of(service)
-    remedies = {"Correct its code or options, and restart it": _run(service, version, halted.replica)}
+    restart = _run(service, "Correct its code or options, and restart it", version, halted.replica)
+    remedies = [msgspec.structs.replace(restart, needs_change=True)]
     has_not_run = service.epoch > 1 and (service.k, service.until, service.run_by) == (0, None, None)
     has_base = service.base is not None and service.base.epoch == service.epoch
     is_rewound = any(one.kind is SwitchKind.REWIND for one in begun_switches(service)[-1:])
     if has_not_run and not (is_up or has_base or is_rewound):
-        remedies["Or, if the promotion has failed, return"] = f"rewind {name} --wait 0"
-        remedies["and then"] = f"take-over {name}"
+        remedies.append(step(service, "Or, if the promotion has failed, return", "rewind NAME --wait 0"))
+        remedies.append(_take_over(service, "and then"))
     return remedies
 
 
-def _other_versions(service: ServiceStatus) -> dict[str, str]:
-    """Return the commands with which corrected or older code continues in front of the halting message."""
+def _other_versions(service: ServiceStatus, consent: str = "") -> list[Step]:
+    """Return the commands with which corrected or older code continues in front of the halting message.
+
+    Args:
+        consent: Flags for each command that switches, each behind a space.
+    """
     if not isinstance(service, ServiceView) or service.cluster_version < SWITCH_CLUSTER_VERSION:
-        return {}
+        return []
     replicas = read_replicas(service)
     if service.until is not None or any(one.report is None for one in replicas):
-        return {}
-    name, withdrawn = shlex.quote(service.name), {one.version for one in service.withdrawn}
+        return []
+    withdrawn = {one.version for one in service.withdrawn}
     ready = {one.version for one in replicas if one.report and SwitchMethod.TRANSFER in one.report.methods}
     higher = max((one for one in ready - withdrawn if one > runner_of(service)), default=0)
     version = higher or next_version(service)
-    promote = f"canary promote {name} --version {version}"
-    if higher:
-        remedies = {f"If version {version} corrects the code": promote}
-    else:
-        remedies = {"If the code is wrong, start a corrected version": start_words(service, version)}
-        remedies["and promote it"] = promote
+    remedies, case = [], f"If version {version} corrects the code"
+    if not higher:
+        start = step(
+            service, "If the code is wrong, start a corrected version", start_words(service, version)
+        )
+        remedies, case = [start], "and promote it"
+    remedies.append(step(service, case, f"canary promote NAME --version {version}{consent}"))
     if 0 < (before := continued_version(service)) < service.version and before not in withdrawn:
-        rollback = f"canary rollback {name} --to-version {before}"
-        if before in ready:
-            remedies[f"Or return to version {before}"] = rollback
-        else:
-            remedies[f"Or start the code of version {before}"] = start_words(service, before)
-            remedies["and return to it"] = rollback
+        case = f"Or return to version {before}"
+        if before not in ready:
+            remedies.append(
+                step(service, f"Or start the code of version {before}", start_words(service, before))
+            )
+            case = "and return to it"
+        remedies.append(step(service, case, f"canary rollback NAME --to-version {before}{consent}"))
     return remedies
 
 
@@ -462,8 +466,16 @@ def _needed_code(service: ServiceStatus, runner: int) -> set[int]:
     return needed
 
 
-def _run(service: ServiceStatus, version: int, replica: int | str) -> str:
-    """Return the command that starts a replica."""
+def _take_over(service: ServiceStatus, purpose: str) -> Step:
+    return step(service, purpose, "take-over NAME")
+
+
+def _run(service: ServiceStatus, purpose: str, version: int, replica: int | str, flags: str = "") -> Step:
+    """Return the step that starts a replica."""
     older = sorted(one for one in _needed_code(service, version) if one < version)
     previous = "".join(f" --previous {one}=DIRECTORY" for one in older)
-    return f"run MODULE:CLASS --name {shlex.quote(service.name)} --version {version} --replica {replica}{previous}"
+    return step(
+        service,
+        purpose,
+        f"run MODULE:CLASS --name NAME --version {version} --replica {replica}{previous}{flags}",
+    )

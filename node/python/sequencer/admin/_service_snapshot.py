@@ -7,7 +7,7 @@ from typing import Final
 
 from sequencer._bodies import wanted_body
 from sequencer._native import decode_body
-from sequencer._problems import Problem, ProblemError, Step
+from sequencer._problems import PassingProblemError, Problem, ProblemError, Step
 from sequencer.admin._log import Appended
 from sequencer.admin._saves import REMOVE_CAUSE, Saves, describe_failures, read_saves
 from sequencer.admin._service_log import ServiceLog
@@ -131,7 +131,7 @@ def _unsaved_error(log: ServiceLog, position: Position, saves: Saves, reasons: s
         Step("To see whether replicas of the active version run", "service status", (log.name,)),
         Step("A large state takes longer: see --wait."),
     )
-    return UnavailableError(Problem("snapshot_not_reported", text, facts, steps).render(), retry_after_s=1.0)
+    return PassingProblemError(Problem("snapshot_not_reported", text, facts, steps), retry_after_s=1.0)
 
 
 def _open_stores(log: ServiceLog, urls: Sequence[str]) -> dict[str, Callable[[Position], bool]]:

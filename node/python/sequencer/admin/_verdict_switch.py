@@ -16,6 +16,7 @@ import msgspec
 
 from sequencer._bodies import RECOMPUTED, UNANSWERED
 from sequencer._switch_records import SwitchKind, SwitchMethod
+from sequencer._wordings import Wording
 from sequencer.admin._canary_switch import REHEARSAL_S, UnmetConditionsError, follow_frame, send_frame
 from sequencer.admin._log import Appended
 from sequencer.admin._service_log import ServiceLog
@@ -24,7 +25,6 @@ from sequencer.admin._switch import Switch, read_switch
 from sequencer.admin._switch_decision import follow_switch
 from sequencer.admin._waiting import wait_for
 from sequencer.canary import CanaryReport, Gates
-from sequencer.canary._report import STATE_NOT_COMPARED
 from sequencer.errors import RefusedError, SequencerError, UnavailableError
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind, Position
@@ -73,7 +73,7 @@ class VerdictSwitch:
         if verdict.may_rehearse:
             verdict, terms = self._rehearse(verdict, terms, request)
         is_rehearsed = verdict.may_rehearse and verdict.rehearsed_at is not None
-        if is_rehearsed and verdict.unmet and all(STATE_NOT_COMPARED in why for why in verdict.unmet):
+        if is_rehearsed and _awaits_round(verdict):
             # That was the canary's first round, and only the next one compares a state.
             verdict, terms = self._rehearse(verdict, terms, request)
         if not verdict.is_ready:
@@ -233,3 +233,9 @@ class VerdictSwitch:
                 "With --discard-state, the replicas compute a state of their own from the log instead."
             )
         return UnmetConditionsError(what, list(verdict.unmet), " ".join(advice))
+
+
+def _awaits_round(verdict: Verdict) -> bool:
+    if verdict.awaits_round is not None:
+        return verdict.awaits_round
+    return bool(verdict.unmet) and all(map(Wording.AWAITS_ROUND.is_in, verdict.unmet))

@@ -3,16 +3,12 @@
 Invariant: a service that the leader has not judged is `unknown`, never `ok`.
 """
 
-import re
-
 import msgspec
 
+from sequencer._problems import in_shell, respell
 from sequencer.node.reader_health import ReaderHealth, judge_readers
 from sequencer.node.status import NodeStatus
 from sequencer.performance.values import UNKNOWN, PerformanceVerdict, ServiceFigures
-
-_COMMAND = re.compile(r"`(sequencer (?!bench|dev|lint)[^`]+)`")
-"""A command in advice that connects to the cluster."""
 
 
 def node_verdicts(status: NodeStatus, options: str = "") -> list[PerformanceVerdict]:
@@ -36,7 +32,7 @@ def reader_health(leader: NodeStatus, options: str = "") -> list[ReaderHealth]:
 
 
 def _with_options(verdict: PerformanceVerdict, options: str) -> PerformanceVerdict:
-    advice = _COMMAND.sub(lambda match: f"`{match[1]}{options}`", verdict.advice)
+    advice = respell(verdict.advice, in_shell(options))
     return msgspec.structs.replace(verdict, advice=advice)
 
 

@@ -25,6 +25,7 @@ from sequencer.backup._restorable import StoredCluster
 from sequencer.backup._snapshots import SnapshotStore, StoredSnapshot, snapshot_stores
 from sequencer.errors import ConfigError, CorruptionError, SequencerError, StorageError, UnsupportedError
 from sequencer.object_store import ObjectStore
+from sequencer.object_store._sealing import MissingKeyError
 from sequencer.types import Position
 
 _SHOWN_MAX: Final = 10
@@ -97,10 +98,10 @@ def verify_snapshots(folders: Sequence[SnapshotStore], on_progress: OnProgress) 
     for folder, (position, _), found in listed:
         copy = snapshot_copy(folder, found)
         if isinstance(found, StoredSnapshot):
-            errors: list[str] = []
-            with _noting(errors):
+            errors = _Errors()
+            with errors.noting():
                 folder.verify(found)
-            copy = msgspec.structs.replace(copy, error=_joined(errors))
+            copy = msgspec.structs.replace(copy, error=errors.joined())
             on_progress(done := done + found.bytes, whole)
         if copy.error is None or folder.is_stored_at(position):
             copies.append(copy)
@@ -139,32 +140,32 @@ def verify_logs(
 
 def verify_log(archive: LogArchive, ignored: Collection[str], on_progress: OnProgress) -> LogCheck:
     """Make the checks of a restore of `latest`, and read all other parts, states of the core, and exports."""
-    errors: list[str] = []
+    errors = _Errors()
     warning = None
     services: dict[int, str] = {}
     gaps: tuple[tuple[int, int], ...] = ()
     start = needed_start(archive.store, archive.cluster)
-    with _noting(errors):
+    with errors.noting():
         stored = StoredCluster([archive.store], archive.cluster, is_ignored=ignored.__contains__)
         gaps = tuple(_gaps(stored.runs(), kept_from(archive)))
         found = stored.state_at(LogPoint(), on_progress).services()
         services = {service: name for service, name, _ in found if name not in ignored}
         warning = stored.missing_end() or None
     # A damaged record keeps no copy from being restored.
-    warnings = [warning] if warning else []
-    with _noting(warnings):
+    warnings = _Errors(*filter(None, [warning]))
+    with warnings.noting():
         replacement_of(archive.store, archive.cluster)
-    warning = " ".join(warnings) or None
+    warning = " ".join(warnings.texts) or None
     states = CoreStates(archive.store, cluster=archive.cluster)
-    for state, error in archive.store.read_ahead(states.oldest(start), partial(_load, states)):
-        if error and state in takewhile(state.__ge__, states.oldest(state.position)):
-            errors.append(error)
+    for state, failed in archive.store.read_ahead(states.oldest(start), partial(_load, states)):
+        if failed.texts and state in takewhile(state.__ge__, states.oldest(state.position)):
+            errors.extend(failed)
     finders = [BaseFinder(service) for service in services]
     first, last = next(archive.parts_from(start), None), archive.last_part()
     for part, frames in archive.store.read_ahead(
         archive.parts_from(start), partial(_read, archive), LogPart.size
     ):
-        with _noting(errors):
+        with errors.noting():
             if not isinstance(frames, bytes):
                 # A part that is no longer listed was merged meanwhile.
                 if part == next((one for one, _ in archive.dated_parts(part.first) if one >= part), None):
@@ -172,16 +173,16 @@ def verify_log(archive: LogArchive, ignored: Collection[str], on_progress: OnPro
                 continue
             for export in (one for finder in finders for one in finder.read(frames, part.first)):
                 if problem := export_problem([archive.store], archive.cluster, export, reads=True):
-                    errors.append(
+                    errors.texts.append(
                         f"{problem} Service {services[export.service]} needs it for a restore to an earlier point, "
                         "and for a replay of that epoch. Copy it from another store if one has it."
                     )
         if first is not None and last is not None:
             on_progress(min(part.end, last.end) - first.first, last.end - first.first)
     store = str(archive.store.location)
-    if errors:
-        errors[0] = f"The log of {archive.cluster} in {store}: {errors[0]}"
-    return LogCheck(cluster=archive.cluster, store=store, error=_joined(errors), warning=warning, gaps=gaps)
+    if errors.texts:
+        errors.texts[0] = f"The log of {archive.cluster} in {store}: {errors.texts[0]}"
+    return LogCheck(cluster=archive.cluster, store=store, error=errors.joined(), warning=warning, gaps=gaps)
 
 
 def kept_from(archive: LogArchive) -> Position:
@@ -201,11 +202,11 @@ def _gaps(runs: Sequence[tuple[Position, Position]], position: Position) -> Iter
         position = max(position, end)
 
 
-def _load(states: CoreStates, state: StoredState) -> tuple[StoredState, str | None]:
-    errors: list[str] = []
-    with _noting(errors):
+def _load(states: CoreStates, state: StoredState) -> tuple[StoredState, "_Errors"]:
+    errors = _Errors()
+    with errors.noting():
         states.load(state)
-    return state, _joined(errors)
+    return state, errors
 
 
 def _read(archive: LogArchive, part: LogPart) -> tuple[LogPart, bytes | SequencerError]:
@@ -215,18 +216,32 @@ def _read(archive: LogArchive, part: LogPart) -> tuple[LogPart, bytes | Sequence
         return part, error
 
 
-@contextmanager
-def _noting(errors: list[str]) -> Iterator[None]:
-    """Note why something that is stored cannot be used. A store that does not answer ends the verification."""
-    try:
-        yield
-    except (ConfigError, CorruptionError, StorageError, UnsupportedError) as error:
-        # The keys are listed apart, so one object of each missing key is enough.
-        key = str(error).partition(" is encrypted with ")[2]
-        if not any(one == str(error) or (key and one.endswith(key)) for one in errors[:_SHOWN_MAX]):
-            errors.append(str(error))
+class _Errors:
+    """Reasons why something that is stored cannot be used."""
 
+    def __init__(self, *texts: str) -> None:
+        self.texts = list(texts)
+        self._missing_keys: set[str] = set()
 
-def _joined(errors: list[str]) -> str | None:
-    more = [f"{len(errors) - _SHOWN_MAX} more errors follow."] if len(errors) > _SHOWN_MAX else []
-    return "\n".join([*errors[:_SHOWN_MAX], *more]) or None
+    @contextmanager
+    def noting(self) -> Iterator[None]:
+        """Note the error of a block. A store that does not answer ends the verification."""
+        try:
+            yield
+        except MissingKeyError as error:
+            # The keys are listed apart, so one object of each missing key is enough.
+            if error.key_id not in self._missing_keys:
+                self._missing_keys.add(error.key_id)
+                self.texts.append(str(error))
+        except (ConfigError, CorruptionError, StorageError, UnsupportedError) as error:
+            if str(error) not in self.texts[:_SHOWN_MAX]:
+                self.texts.append(str(error))
+
+    def extend(self, other: "_Errors") -> None:
+        self.texts += other.texts
+        self._missing_keys |= other._missing_keys
+
+    def joined(self) -> str | None:
+        texts = self.texts
+        more = [f"{len(texts) - _SHOWN_MAX} more errors follow."] if len(texts) > _SHOWN_MAX else []
+        return "\n".join([*texts[:_SHOWN_MAX], *more]) or None

@@ -5,6 +5,7 @@ from typing import Final
 
 import msgspec
 
+from sequencer._wordings import Wording
 from sequencer.canary._comparison import DIFFERENCES_KEPT, Comparison
 from sequencer.canary._report import CanaryReport, MessageCount
 from sequencer.canary._round import Result
@@ -42,7 +43,9 @@ class Findings(Comparison):
             for one in report.mismatches
             if one.name not in declared and not (one.computed and self._explains(one.computed, one.active))
         }
-        self.broken = {invariant_of(one): one for one in report.violations if one.endswith(BROKEN)}
+        self.broken = {
+            invariant_of(one): one for one in report.violations if Wording.BROKEN_BY_NEW_CODE.is_in(one)
+        }
 
     def _forget(self) -> None:
         super()._forget()

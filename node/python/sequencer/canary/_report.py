@@ -2,17 +2,27 @@
 
 from collections.abc import Iterator, Sequence
 from enum import StrEnum
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
+from sequencer._wordings import STATE_NOT_COMPARED
 from sequencer.canary.differences import Difference, Mismatch
 
-SKIPS_MESSAGES: Final = "so it would skip acknowledged messages"
-"""End of the reason against a version that reads only older schema versions than the log admits."""
 NOT_TRIED: Final = "the rollback was not tried on the current state yet"
 NO_ROUND: Final = "it has not rehearsed the switch on the state of the active version yet"
-STATE_NOT_COMPARED: Final = "it has not compared the state yet"
+
+
+class Unmet(NamedTuple):
+    """A condition of a promotion or a rollback that a replica does not meet.
+
+    Attributes:
+        text: The reason, as a sentence without a full stop.
+        awaits_round: Whether only the next round is missing, which compares the state or tries the rollback.
+    """
+
+    text: str
+    awaits_round: bool = False
 
 
 class CanaryState(StrEnum):
@@ -246,7 +256,7 @@ def shortened(report: CanaryReport, bytes_max: int) -> CanaryReport:
     return msgspec.structs.replace(report, differences=differences, mismatches=mismatches)
 
 
-def unequal_conversions(reports: Sequence[CanaryReport]) -> Iterator[str]:
+def unequal_conversions(reports: Sequence[CanaryReport]) -> Iterator[Unmet]:
     """Return why the rounds of several replicas do not prove that they convert a state in the same way.
 
     Reports without rounds are left out: those of release 0.2.0, and of a version that recomputes its state.
@@ -255,9 +265,14 @@ def unequal_conversions(reports: Sequence[CanaryReport]) -> Iterator[str]:
     if not digests:
         return
     if not (shared := set(digests[0]).intersection(*digests)):
-        yield f"{STATE_NOT_COMPARED} with that of the other replicas; the next round does that"
+        yield Unmet(
+            f"{STATE_NOT_COMPARED} with that of the other replicas; the next round does that",
+            awaits_round=True,
+        )
     elif len({found[max(shared)] for found in digests}) > 1:
-        yield "the replicas convert the same state differently; make `@migrates` and `__init__` deterministic"
+        yield Unmet(
+            "the replicas convert the same state differently; make `@migrates` and `__init__` deterministic"
+        )
 
 
 class Gates(msgspec.Struct, frozen=True, kw_only=True):
@@ -296,42 +311,54 @@ _STATES = {
 
 def unmet(report: CanaryReport, gates: Gates) -> Iterator[str]:
     """Return the conditions that a canary does not meet, as sentences without a full stop."""
+    return (one.text for one in find_unmet(report, gates))
+
+
+def find_unmet(report: CanaryReport, gates: Gates) -> Iterator[Unmet]:
+    """Return the same as `unmet`, as values."""
     if report.state is not CanaryState.COMPARING:
-        yield report.problem or _STATES[report.state]
+        yield Unmet(report.problem or _STATES[report.state])
         return
     if report.control:
-        yield report.control
+        yield Unmet(report.control)
     elif report.awaits_digest:
-        yield (
+        yield Unmet(
             f"its copy of the state was not compared with a digest of version {report.continues} yet; if this lasts, "
             f"check that version's replicas, and run `sequencer service snapshot {report.service}`"
         )
     if report.lag_bytes > gates.max_lag_bytes:
-        yield f"it lags {report.lag_bytes} bytes behind the log, more than {gates.max_lag_bytes}"
+        yield Unmet(f"it lags {report.lag_bytes} bytes behind the log, more than {gates.max_lag_bytes}")
     if report.overdue_at is not None:
-        yield f"{STATE_NOT_COMPARED}: its code is still working on the inputs behind position {report.overdue_at}"
+        yield Unmet(
+            f"{STATE_NOT_COMPARED}: its code is still working on the inputs behind position {report.overdue_at}",
+            awaits_round=True,
+        )
     yield from _too_few(report, gates)
     if report.seconds < gates.min_seconds:
-        yield f"it has compared for {report.seconds:.0f} of {gates.min_seconds:.0f} s"
+        yield Unmet(f"it has compared for {report.seconds:.0f} of {gates.min_seconds:.0f} s")
     if report.differing > gates.max_differences:
-        yield f"{report.differing} messages get other answers than in the log, more than {gates.max_differences}"
-    yield from (str(one) for one in report.mismatches)
-    yield from report.violations
+        yield Unmet(
+            f"{report.differing} messages get other answers than in the log, more than {gates.max_differences}"
+        )
+    yield from (Unmet(str(one)) for one in report.mismatches)
+    yield from map(Unmet, report.violations)
     if report.p99_us is not None and gates.max_p99_ratio:
         new, active = report.p99_us
         if new > gates.max_p99_ratio * active:
-            yield f"it needs {new:.0f} µs for a message (p99), and the active version {active:.0f} µs"
+            yield Unmet(f"it needs {new:.0f} µs for a message (p99), and the active version {active:.0f} µs")
     if gates.max_starts and report.starts > gates.max_starts:
-        yield f"its replica has started {report.starts} times, more than {gates.max_starts}"
+        yield Unmet(f"its replica has started {report.starts} times, more than {gates.max_starts}")
     for schema in () if gates.readers_know else report.newer:
         what = f"it emits {schema.name} in schema version {schema.version}"
-        yield f"{what}, which other services and gateways skip unless they know it; FIX gateways stop at it"
+        yield Unmet(
+            f"{what}, which other services and gateways skip unless they know it; FIX gateways stop at it"
+        )
     for name, why in report.outside.items():
-        yield f"{name}: {why}"
+        yield Unmet(f"{name}: {why}")
     yield from _unready(report.rehearsal, gates)
 
 
-def _too_few(report: CanaryReport, gates: Gates) -> Iterator[str]:
+def _too_few(report: CanaryReport, gates: Gates) -> Iterator[Unmet]:
     """Return the numbers of messages that are too low.
 
     Invariant: a message counts only once its round has ended, because only then the state after it was compared.
@@ -339,9 +366,9 @@ def _too_few(report: CanaryReport, gates: Gates) -> Iterator[str]:
     counts = report.messages.values()
     few = [one for one in counts if one.compared < gates.min_per_type]
     if report.compared < gates.min_messages:
-        yield f"it has compared {report.compared} of {gates.min_messages} messages"
+        yield Unmet(f"it has compared {report.compared} of {gates.min_messages} messages")
     for one in few:
-        yield f"it has compared {one.compared} of {gates.min_per_type} messages of type {one.name}"
+        yield Unmet(f"it has compared {one.compared} of {gates.min_per_type} messages of type {one.name}")
     if few or report.compared < gates.min_messages:
         return
     needed = max(1, gates.min_per_type)
@@ -349,7 +376,10 @@ def _too_few(report: CanaryReport, gates: Gates) -> Iterator[str]:
     if not waiting and report.compared - sum(one.unchecked for one in counts) < gates.min_messages:
         waiting = [one.name for one in counts if one.unchecked]
     if waiting:
-        yield f"{STATE_NOT_COMPARED} after the last messages of type {', '.join(waiting)}; the next round does that"
+        yield Unmet(
+            f"{STATE_NOT_COMPARED} after the last messages of type {', '.join(waiting)}; the next round does that",
+            awaits_round=True,
+        )
 
 
 def unmet_for_rollback(report: CanaryReport, *, since: float) -> Iterator[str]:
@@ -360,25 +390,30 @@ def unmet_for_rollback(report: CanaryReport, *, since: float) -> Iterator[str]:
     Args:
         since: Oldest time of a copy that counts as current; see `WayBack.copied_at`.
     """
+    return (one.text for one in find_unmet_for_rollback(report, since=since))
+
+
+def find_unmet_for_rollback(report: CanaryReport, *, since: float) -> Iterator[Unmet]:
+    """Return the same as `unmet_for_rollback`, as values."""
     found = report.way_back
     if report.state is CanaryState.FAILED:
-        yield f"it has stopped, and a rollback cannot get past that: {report.problem}"
+        yield Unmet(f"it has stopped, and a rollback cannot get past that: {report.problem}")
     elif report.state is CanaryState.RETURNED:
-        yield f"the service has returned to version {report.continues} already"
+        yield Unmet(f"the service has returned to version {report.continues} already")
     elif report.state is not CanaryState.ACTIVE:
-        yield f"version {report.version} is not active, but {report.state.value}"
+        yield Unmet(f"version {report.version} is not active, but {report.state.value}")
     elif found is None or found.epoch != report.epoch or found.copied_at < since:
-        yield NOT_TRIED
+        yield Unmet(NOT_TRIED, awaits_round=True)
     else:
-        yield from found.obstacles
+        yield from map(Unmet, found.obstacles)
 
 
-def _unready(rehearsal: Rehearsal | None, gates: Gates) -> Iterator[str]:
+def _unready(rehearsal: Rehearsal | None, gates: Gates) -> Iterator[Unmet]:
     if rehearsal is None:
-        yield "the promotion was not rehearsed yet"
+        yield Unmet("the promotion was not rehearsed yet")
     elif rehearsal.problem:
-        yield rehearsal.problem
+        yield Unmet(rehearsal.problem)
     elif gates.needs_way_back and rehearsal.way_back:
-        yield f"there is no way back: {rehearsal.way_back}"
+        yield Unmet(f"there is no way back: {rehearsal.way_back}")
     elif gates.needs_way_back and rehearsal.lost:
-        yield f"a return to the previous version would lose {', '.join(rehearsal.lost)}"
+        yield Unmet(f"a return to the previous version would lose {', '.join(rehearsal.lost)}")

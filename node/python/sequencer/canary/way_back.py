@@ -10,7 +10,7 @@
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from sequencer.canary._report import SKIPS_MESSAGES
+from sequencer._wordings import SKIPS_MESSAGES
 from sequencer.state_machine import HandoverError, Kernel, MisuseError, StateMachine, schema_of
 from sequencer.state_machine.versions import LogVersion
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from sequencer._cluster_file import CLUSTER_FILE, DEFAULT_DIRECTORY, default_stores
-from sequencer._problems import ProblemError
+from sequencer._problems import problem_of
 from sequencer._text_files import marked_encoding
 from sequencer.admin import Admin, Connection, Profile, Profiles
 from sequencer.admin._selection import (
@@ -196,12 +196,11 @@ class ConnectionOptions:
 
     def with_advice(self, error: SequencerError) -> str:
         """Return the message of an error, with a sentence on credentials or a default profile that did not apply."""
-        if isinstance(error, ProblemError):
-            return error.problem.render(spelling(self.flags()))
+        if (problem := problem_of(error)) is not None:
+            return problem.render(spelling(self.flags()))
         text = str(error)
-        if text.startswith(f"{DEFAULT_DIRECTORY / CLUSTER_FILE} does not exist") and (
-            name := Profiles().default()
-        ):
+        is_default = isinstance(error, ConfigError) and error.path == str(DEFAULT_DIRECTORY / CLUSTER_FILE)
+        if is_default and isinstance(error.__cause__, FileNotFoundError) and (name := Profiles().default()):
             return (
                 f"{text} The default profile does not apply to this command; select it with --profile {name}."
             )

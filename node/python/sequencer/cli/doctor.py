@@ -6,10 +6,12 @@ from typing import Annotated
 import typer
 from msgspec.structs import replace
 
+from sequencer._problems import Step
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.output import Output, OutputOption, advice_for, print_json, print_text
-from sequencer.monitoring import Check, Diagnosis, Thresholds, Verdict, diagnose
+from sequencer.cli.output import Output, OutputOption, Platform, current_platform, print_json, print_text
+from sequencer.monitoring import Check, Diagnosis, Finding, Thresholds, Verdict, diagnose
+from sequencer.monitoring.doctor._services import REMEDIED
 
 _COLORS = {Verdict.UNKNOWN: "yellow", Verdict.WARNING: "yellow", Verdict.FAILED: "red"}
 _VERDICT_WIDTH = 9
@@ -47,14 +49,23 @@ def doctor(
         thresholds=Thresholds(store_lag_s=store_lag_s),
         command_options=options.flags(),
     )
-    findings = tuple(replace(one, advice=advice_for(one.code, one.advice)) for one in found.findings)
-    found = replace(found, findings=findings)
+    if (platform := current_platform()) is not None:
+        found = replace(found, findings=tuple(_adapted(one, platform) for one in found.findings))
     if output is Output.JSON:
         print_json(found)
     else:
         _print_findings(found)
     if not found.is_healthy:
         raise typer.Exit(ExitCode.FAILED)
+
+
+def _adapted(finding: Finding, platform: Platform) -> Finding:
+    if (advice := platform.by_code().get(finding.code)) is not None:
+        return replace(finding, advice=advice, steps=(Step(advice),))
+    if finding.code in REMEDIED and any(step.command for step in finding.steps):
+        return replace(finding, advice="\n".join(map(platform.remedy, finding.steps)))
+    steps = tuple(step if step.command else Step(platform.adapt(step.purpose)) for step in finding.steps)
+    return replace(finding, advice=platform.adapt(finding.advice), steps=steps)
 
 
 def _print_findings(found: Diagnosis) -> None:

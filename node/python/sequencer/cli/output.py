@@ -7,17 +7,17 @@ Only the functions for views import `rich`, which takes a tenth of the start-up 
 """
 
 import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from enum import StrEnum
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Protocol
 
 import msgspec
 import typer
 
 from sequencer._printable import printable, printable_lines
-from sequencer._problems import Spelling, in_shell
-from sequencer.errors import RefusedError
+from sequencer._problems import Spelling, Step, in_shell, problem_of
+from sequencer.errors import RefusedError, SequencerError
 
 if TYPE_CHECKING:
     from rich.console import Console, RenderableType
@@ -27,9 +27,24 @@ if TYPE_CHECKING:
 _WIDE = 10_000
 """Width of the output without a terminal, at which no line is wrapped."""
 
-_rewrite: Callable[[str], str] = str
-_advice_by_code: Mapping[str, str] = {}
-_spell: Spelling | None = None
+
+class Platform(Protocol):
+    """Adapts advice to the users of another program than `sequencer`."""
+
+    def adapt(self, text: str) -> str:
+        """Adapt the commands in a text for people. This must be idempotent."""
+
+    def by_code(self) -> Mapping[str, str]:
+        """Return the advice that replaces that of the findings with these codes."""
+
+    def spell(self, step: Step) -> str:
+        """Return the command of a step, in quotes."""
+
+    def remedy(self, step: Step) -> str:
+        """Return a step that repairs a service as one line, which ends with its command."""
+
+
+_platform: Platform | None = None
 
 
 class Output(StrEnum):
@@ -46,26 +61,24 @@ OutputOption = Annotated[
 ]
 
 
-def rewrite_advice(rewrite: Callable[[str], str], by_code: Mapping[str, str], spell: Spelling) -> None:
-    """Adapt all further advice to another program.
+def advise_for(platform: Platform) -> None:
+    """Adapt all further advice to another program."""
+    global _platform  # set once by the program
+    _platform = platform
 
-    Args:
-        rewrite: Adapts the commands in a text for people. It must be idempotent.
-        by_code: Advice that replaces that of the findings with these codes.
-        spell: Spells the commands in the steps of problems.
-    """
-    global _rewrite, _advice_by_code, _spell  # set once by the program
-    _rewrite, _advice_by_code, _spell = rewrite, by_code, spell
+
+def current_platform() -> Platform | None:
+    """Return the program to which advice is adapted; None in a shell."""
+    return _platform
 
 
 def spelling(flags: str) -> Spelling:
     """Return how the users of this program type a step; in a shell, `flags` select their cluster."""
-    return _spell or in_shell(flags)
+    return in_shell(flags) if _platform is None else _platform.spell
 
 
-def advice_for(code: str, advice: str) -> str:
-    """Return the advice of a finding as it holds for the users of this program."""
-    return _rewrite(_advice_by_code.get(code, advice))
+def _rewrite(text: str) -> str:
+    return text if _platform is None else _platform.adapt(text)
 
 
 def print_json(value: object) -> None:
@@ -75,12 +88,16 @@ def print_json(value: object) -> None:
 
 @contextmanager
 def printing_refusal(output: Output) -> Iterator[None]:
-    """With JSON output, print the cluster's refusal before its exception ends the command."""
+    """With JSON output, print the cluster's refusal, or the problem, before its exception ends the command."""
     try:
         yield
     except RefusedError as error:
         if output is Output.JSON:
             print_json(error.body)
+        raise
+    except SequencerError as error:
+        if output is Output.JSON and (problem := problem_of(error)) is not None:
+            print_json({"problem": problem})
         raise
 
 

@@ -8,7 +8,7 @@ from rich.table import Table
 from sequencer._units import size_text
 from sequencer.cli.output import make_line, make_table
 from sequencer.cli.reader.status import reader_table, unknown_reader_lines
-from sequencer.cli.verdict_text import gateway_lines, unknown_lines, verdict_lines
+from sequencer.cli.verdict_text import gateway_lines, health_lines, unknown_lines, verdict_lines
 from sequencer.monitoring.replica_metrics import HostLook
 from sequencer.monitoring.report import ReplicaPart, Report, ServicePart
 
@@ -72,7 +72,7 @@ def headlines(report: Report) -> Iterator[tuple[str, str]]:
     yield from unknown_lines((one.name, one.why_unknown) for one in report.services if one.why_unknown)
     yield from unknown_reader_lines(report.readers)
     for health in report.health:
-        yield from ((line, "red") for line in health.lines())
+        yield from ((line, "red") for line in health_lines(health))
     for service in report.services:
         for seen in service.divergences[-1:]:
             yield (

@@ -1,10 +1,23 @@
 """Formats verdicts as lines of text, each with its color; empty for none."""
 
 from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING
 
 from sequencer._problems import in_shell
+from sequencer.cli.output import current_platform
 from sequencer.node.gateway_status import HALTED, GatewayTrouble, gateway_problems
 from sequencer.performance.values import PerformanceVerdict
+
+if TYPE_CHECKING:
+    from sequencer.admin import ServiceHealth
+
+
+def health_lines(health: "ServiceHealth") -> list[str]:
+    """Return the trouble of a service, and below it the remedies for the users of this program."""
+    platform = current_platform()
+    if platform is None or health.problem is None:
+        return health.lines()
+    return [health.lines()[0], *(f"  {platform.remedy(step)}" for step in health.problem.steps)]
 
 
 def verdict_lines(verdicts: Iterable[PerformanceVerdict]) -> Iterator[tuple[str, str]]:

@@ -1,7 +1,6 @@
 """Encodes and decodes messages of state machines for clients."""
 
 import contextlib
-import re
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import cache
 from itertools import groupby
@@ -10,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import msgspec
 
 from sequencer._native import decode_version
+from sequencer._wordings import Wording
 from sequencer.errors import RejectedError, SequencerError
 from sequencer.types import service_id, with_service_name
 
@@ -102,14 +102,17 @@ def addressing(service: int | str) -> Iterator[int]:
 def naming_service(error: SequencerError, service: int | str) -> SequencerError:
     """Make the text of an error name a service as the caller did, and return the error."""
     number = service_id(service) if isinstance(service, str) else service
-    text = re.sub(rf"(?<=service {number} with version )\d{{1,20}}\b", _name_version, str(error))
+    text = Wording.LOGGED_VERSION.pattern.sub(
+        lambda found: found[1] + found[2] + _name_version(found[3]) if found[1] == str(number) else found[0],
+        str(error),
+    )
     error.args = (with_service_name(text, number, service),)
     return error
 
 
-def _name_version(number: re.Match[str]) -> str:
+def _name_version(number: str) -> str:
     """Decode a version that a node has printed as in the log. After a rollback in the replicas, it holds two."""
-    code, runner = decode_version(int(number[0]))
+    code, runner = decode_version(int(number))
     return str(code) if code == runner else f"{runner}, which runs version {code},"
 
 

@@ -137,6 +137,14 @@ def refusal_error(why: "Why") -> SequencerError:
             return RejectedError(text, kind=kind, facts=facts)
 
 
+def timeout_bounds_s(error: RejectedError) -> tuple[float, float] | None:
+    """Return the least and the largest timeout that the cluster admits; None unless it has refused a session's."""
+    if (error.kind, error.facts.get("field")) != ("out_of_range", "timeout_ns"):
+        return None
+    least_ns, most_ns = msgspec.convert((error.facts["least"], error.facts["most"]), tuple[int, int])
+    return least_ns / 1e9, most_ns / 1e9
+
+
 class ConnectionErrors:
     """Last connection error of each address."""
 

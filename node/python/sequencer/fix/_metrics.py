@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.samples import Sample
 
+from sequencer._wordings import Wording
 from sequencer.fix._records import Step
 from sequencer.fix._status import is_open
 
@@ -19,7 +20,6 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 _SAMPLES_PER_STEP: Final = 32
 _PAUSE_S: Final = 0.0002
-_RATE_TEXT: Final = b" messages per second is exceeded."
 _RARE: Final = " A series begins with its first event."
 
 
@@ -114,7 +114,8 @@ def events_in(step: Step) -> Iterator[str]:
             case b"3":
                 yield "rejects/session"
             case b"j":
-                yield "rejects/rate" if _RATE_TEXT in body else "rejects/business"
+                is_rate = Wording.RATE_EXCEEDED.is_in(body.decode("latin-1"))
+                yield "rejects/rate" if is_rate else "rejects/business"
 
 
 def read_values(

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Callable
 from typing import Final
 
 from sequencer.client import Client, Session
+from sequencer.client.refusals import timeout_bounds_s
 from sequencer.client.session_names import unique_session_name
 from sequencer.errors import (
     ConfigError,
@@ -18,7 +19,6 @@ from sequencer.errors import (
     SessionClosedError,
     UnavailableError,
 )
-from sequencer.gateway._member import TIMEOUT_REFUSAL
 from sequencer.gateway._requests import Reply, Request, Survey, admin_group, encode_exchange, read_exchange
 from sequencer.gateway._role import RoleView
 from sequencer.gateway._settings import group_id
@@ -161,9 +161,9 @@ class Asker:
             except RetryableError:
                 await asyncio.sleep(_PAUSE_S)
             except RejectedError as error:
-                if (bounds := TIMEOUT_REFUSAL.search(str(error))) is None:
+                if (bounds := timeout_bounds_s(error)) is None:
                     raise
-                timeout_s = min(int(bounds[1]) * 2, (int(bounds[1]) + int(bounds[2])) // 2) / 1e9
+                timeout_s = min(bounds[0] * 2, sum(bounds) / 2)
         return self._session
 
     async def _close_session(self) -> None:

@@ -15,7 +15,6 @@ This module keeps invariants 1, 2, 3, 6 and 7 of docs/internals/gateways.md.
 import asyncio
 import contextlib
 import logging
-import re
 import secrets
 from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine
@@ -24,6 +23,7 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from sequencer._problems import Problem
+from sequencer.client.refusals import timeout_bounds_s
 from sequencer.errors import (
     ConfigError,
     FencedError,
@@ -45,8 +45,6 @@ from sequencer.types import Position
 _LOG = logging.getLogger(__name__)
 SIGNS_PER_TIMEOUT: Final = 8
 _SESSION_RETRY_S: Final = 0.2
-TIMEOUT_REFUSAL: Final = re.compile(r"timeout_ns is \d+\D+(\d+)\D+(\d+)")
-"""The leader states the bounds only in the text of its refusal."""
 
 
 class RoleSession(Protocol):
@@ -265,11 +263,11 @@ class Member:
                 _LOG.warning("the session cannot be opened yet", extra={"facts": {"why": str(error)}})
                 await asyncio.sleep(_SESSION_RETRY_S)
             except RejectedError as error:
-                if (bounds := TIMEOUT_REFUSAL.search(str(error))) is None:
+                if (bounds := timeout_bounds_s(error)) is None:
                     raise
                 raise ConfigError(
                     f"The takeover timeout is {self._settings.timeout_s:g} s, but this cluster admits "
-                    f"{int(bounds[1]) / 1e9:g} to {int(bounds[2]) / 1e9:g} s: at least four of its election timeouts. "
+                    f"{bounds[0]:g} to {bounds[1]:g} s: at least four of its election timeouts. "
                     "Set it with --takeover-after, or with `timeout_s` in Python.",
                     path="timeout_s",
                 ) from error

@@ -5,10 +5,10 @@ Several conditions of a resource may have one cause. Then only the one that name
 excuses a condition only if the operator's reason says so, and only for `_PATIENCE_S`.
 """
 
-import re
 import shlex
 from collections.abc import Iterator, Sequence
 
+from sequencer._wordings import Wording
 from sequencer.kubernetes._operations import describe_past, newest, seconds_since, went_back
 from sequencer.kubernetes._resources import Cluster, Condition, Member, Part, Service
 from sequencer.types import service_id
@@ -24,7 +24,11 @@ _ON_TRIAL = {"Starting", "Comparing", "NoLeader"}
 """Reasons of the condition `Canary` that usually end without a person."""
 _OBSTACLES = {"UpgradeBlocked", "Canary", "ChangesApplied"}
 """Conditions that name the cause if `Ready` has the reason `ChangeBlocked`."""
-_COMMAND = re.compile(r"`(kubectl [^`]+)`")
+_RELEASED_CAUSES = {
+    "DataLost": Wording.MEMBER_HAS_NO_LOG,
+    "KubeNodeNotReady": Wording.KUBE_NODE_NOT_READY,
+    "NoPod": Wording.MEMBER_HAS_NO_POD,
+}
 
 
 class Attention(Part, frozen=True):
@@ -199,10 +203,8 @@ def _for_cluster(cluster: Cluster, condition: Condition) -> str:
         case "UpgradeBlocked", ("Rejected" | "ImageFailed"):
             return f"kubectl sequencer upgrade {name} --image IMAGE"
         case "PlacementSatisfied", "NodeGone":
-            lost = [
-                member for member in cluster.status.members if f"(member {member.id})" in condition.message
-            ]
-            return f"kubectl sequencer replace {name} {lost[0].id}" if lost else "kubectl get nodes"
+            lost = Wording.LOST_MEMBER.read(condition.message)
+            return f"kubectl sequencer replace {name} {lost}" if lost else "kubectl get nodes"
         case "PlacementSatisfied", _:
             return "kubectl get nodes"
         case "DisksAndClockOk", _:
@@ -218,11 +220,13 @@ def _for_cluster(cluster: Cluster, condition: Condition) -> str:
 
 
 def _for_member(cluster: str, member: Member, *, has_quorum: bool) -> str:
-    if has_quorum and "contains no log" in member.reason:
+    released = (cause for cause, wording in _RELEASED_CAUSES.items() if wording.is_in(member.reason))
+    cause = member.cause or next(released, "")
+    if has_quorum and cause == "DataLost":
         return f"kubectl sequencer replace {cluster} {member.id}"
-    if member.kube_node and "Kubernetes node" in member.reason:
+    if member.kube_node and cause == "KubeNodeNotReady":
         return f"kubectl describe node {member.kube_node}"
-    if member.reason.startswith("it has no pod"):
+    if cause == "NoPod":
         return f"kubectl describe statefulset {cluster}-{member.id}"
     return f"kubectl describe pod {cluster}-{member.id}-0"
 
@@ -275,5 +279,4 @@ def _by_reason(condition: Condition, resource: str, reason: str) -> str:
 
 def _quoted(condition: Condition) -> str:
     """Return the command that a message names; empty if there is none."""
-    found = _COMMAND.search(condition.message)
-    return "" if found is None else found[1]
+    return Wording.KUBECTL_COMMAND.read(condition.message)

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+from sequencer._wordings import Wording
 from sequencer.errors import FailedError
 from sequencer.kubernetes._calls import NO_REACTION, Kubectl, watch_until
 from sequencer.kubernetes._resources import CLUSTERS, PREFIX, Cluster, Member, read_cluster
@@ -64,7 +65,7 @@ def _has_begun(cluster: Cluster, member: int) -> bool:
 def _obstacle(cluster: Cluster, member: int) -> str:
     """Return why the operator cannot replace the member; empty if it names no reason."""
     blocked = (one.message for one in cluster.status.conditions if one.reason == "ReplacementBlocked")
-    return next((text for text in blocked if text.startswith(f"Member {member} ")), "")
+    return next((text for text in blocked if Wording.BLOCKED_MEMBER.read(text) == str(member)), "")
 
 
 def _check(cluster: Cluster, member: Member, suffix: str) -> None:

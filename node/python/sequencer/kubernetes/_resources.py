@@ -54,6 +54,8 @@ class Member(Part, frozen=True):
     reason: str = ""
     leaving: bool | None = None
     """None with an operator up to release 0.2.0."""
+    cause: str = ""
+    """The reason as a word, such as `NoPod`; empty with an operator up to release 0.3.0."""
 
 
 class Operation(Part, frozen=True):

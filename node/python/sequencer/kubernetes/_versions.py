@@ -11,6 +11,7 @@ from typing import Any
 
 import msgspec
 
+from sequencer._wordings import Wording
 from sequencer.errors import FailedError
 from sequencer.kubernetes._calls import NO_REACTION, Kubectl, watch_until
 from sequencer.kubernetes._resources import PREFIX, SERVICES, Canary, Rollback, Service, read_service
@@ -260,7 +261,7 @@ def _check_promotable(service: Service) -> None:
     # `Ready` becomes true only some seconds after a recovery. So it may describe the halt of the version before, and a
     # new version that is on trial decides alone.
     active = service.status.active
-    is_current = active is not None and ready.message.startswith(f"Version {active.version} ")
+    is_current = active is not None and Wording.HALTED_VERSION.read(ready.message) == str(active.version)
     has_stopped = (
         ready.reason in {"Stopped", "Diverged"}
         and is_current

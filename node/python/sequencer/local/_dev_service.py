@@ -31,6 +31,7 @@ from sequencer.local.code import CodeRecord, read_code_record, remove_bytecode, 
 from sequencer.local.events import CodeReplayed, DevEvent, NoticeKind, ReplicasStarted, ServiceNotice
 from sequencer.local.processes import stop_all
 from sequencer.local.project import project_files
+from sequencer.node.logs import has_event
 from sequencer.node.status import NodeStatus, ServiceStatus
 
 _ANSWERS_S_MAX: Final = 5.0
@@ -183,9 +184,9 @@ class ServiceSupervisor:
         for number, one in self._replicas.items():
             # A connected replica may not have registered its schemas yet.
             for line in one.new_lines():
-                if "ready: " in line:
+                if has_event(line, "ready"):
                     self._unready.discard(number)
-                elif "ignores `--start history`" in line and number == min(self._replicas):
+                elif has_event(line, "start_history_ignored") and number == min(self._replicas):
                     text = f'Warning: {self.code.name} has begun without history, so start = "history" has no effect.'
                     self.notify("warning", f"{text} To get the history, give the service a new name.")
             if (how := one.poll()) is not None:

@@ -69,6 +69,11 @@ class LineFormatter(logging.Formatter):
         return pairs
 
 
+def has_event(line: str, event: str) -> bool:
+    """Return whether a line of a log, in either format, ends with this value of the field `event`."""
+    return line.endswith((f" event={event}", f', "event": "{event}"}}'))
+
+
 class JsonFormatter(LineFormatter):
     """Formats a record as one JSON object. An exception has `type`, `message`, `frames` and `cause`."""
 

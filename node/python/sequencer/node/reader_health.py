@@ -6,13 +6,13 @@ Invariants:
 - Without a recent report a reader is unknown, never fine.
 """
 
-import re
 import shlex
 from typing import Final
 
 from msgspec import Struct
 
 from sequencer._units import size_text, span_text
+from sequencer._wordings import Wording
 from sequencer.node.reader_status import ReaderStatus
 from sequencer.node.status import NodeStatus, Retention
 from sequencer.performance.values import OK, UNKNOWN, PerformanceVerdict, VerdictKind
@@ -24,8 +24,6 @@ _CHANGE_S: Final = 5.0
 _BUSY_SILENCE_S: Final = 10.0
 _IDLE_SILENCE_S: Final = 180.0
 """Ages at which a report no longer counts. An instance reports every 2 s while it works, else once a minute."""
-_ADVICE: Final = re.compile(r"(?<=\. )(?=(?:(?!\. ).)*`sequencer )")
-"""Start of a sentence that names a command."""
 
 
 class ReaderHealth(Struct, frozen=True, kw_only=True):
@@ -129,12 +127,12 @@ def _absent(reader: ReaderStatus) -> PerformanceVerdict:
 
 def _stop_text(reader: ReaderStatus) -> str:
     where = f" at position {reader.problem_at}" if reader.problem_at else ""
-    return f"has stopped{where}: {_ADVICE.split(reader.problem)[0].rstrip('. ')}."
+    return f"has stopped{where}: {Wording.BEFORE_ADVICE.pattern.split(reader.problem)[0].rstrip('. ')}."
 
 
 def _stopped(reader: ReaderStatus) -> PerformanceVerdict:
     # The reader knows best what helps, and says so behind the problem.
-    remedy = _ADVICE.split(reader.problem, maxsplit=1)[1:]
+    remedy = Wording.BEFORE_ADVICE.pattern.split(reader.problem, maxsplit=1)[1:]
     name = shlex.quote(reader.name)
     advice = remedy[0] if remedy else f"Remove the cause, and run `sequencer reader retry {name}`."
     return _verdict(VerdictKind.READER_STOPPED, reader.name, _stop_text(reader), advice, is_critical=True)

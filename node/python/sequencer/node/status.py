@@ -12,6 +12,7 @@ from msgspec import Meta, Struct
 
 from sequencer._certificate_dates import Validity
 from sequencer._switch_records import SwitchKind, SwitchMethod
+from sequencer._wordings import Wording
 from sequencer.node.config import Durability, Idle
 from sequencer.node.gateway_status import GatewayTrouble
 from sequencer.node.reader_status import ReaderStatus
@@ -278,6 +279,21 @@ class ConnectedReplica(Struct, frozen=True, kw_only=True):
     halted_at: Annotated[int | None, Meta(description="Position of an input that it cannot process.")] = None
     reason: Annotated[str, Meta(description="Error at that input.")] = ""
     runs_ahead: Annotated[bool, Meta(description="Whether it gets frames before they are committed.")] = False
+
+    @property
+    def needs_other_code(self) -> bool:
+        """Whether it has halted for a reason that no skip removes."""
+        return Wording.HALT_NEEDS_CODE.is_in(self.reason)
+
+    @property
+    def is_disputed(self) -> bool:
+        """Whether it has halted to recompute the state after a divergence."""
+        return Wording.HALT_IS_DISPUTED.is_in(self.reason)
+
+    @property
+    def hangs_in_handler(self) -> bool:
+        """Whether it has halted at a handler that does not return, and would run it despite a skip."""
+        return Wording.HALT_IN_HANDLER.is_in(self.reason)
 
 
 class PendingSwitch(Struct, frozen=True, kw_only=True):

@@ -36,6 +36,15 @@ def new_key() -> str:
     return b64encode(os.urandom(_KEY_BYTES)).decode()
 
 
+class MissingKeyError(ConfigError):
+    """An object is encrypted with a key that this process does not have."""
+
+    def __init__(self, name: str, key_id: str) -> None:
+        text = f"{name} is encrypted with the key {key_id}, which {VARIABLE} does not contain."
+        super().__init__(text, path=VARIABLE)
+        self.key_id = key_id
+
+
 class Sealing:
     """Keys for the objects of one store.
 
@@ -121,10 +130,7 @@ class Sealing:
             return None
         key = self._keys.get(header[8:16])
         if key is None:
-            raise ConfigError(
-                f"{name} is encrypted with the key {header[8:16].hex()}, which {VARIABLE} does not contain.",
-                path=VARIABLE,
-            )
+            raise MissingKeyError(name, header[8:16].hex())
         return OpenedObject(name, header[:HEADER_BYTES], key)
 
 

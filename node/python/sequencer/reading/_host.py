@@ -12,6 +12,7 @@ import msgspec
 from sequencer._reader_records import READERS_CLUSTER_VERSION, reader_group
 from sequencer.client import Client, Session
 from sequencer.client._facts import ReaderFacts
+from sequencer.client.refusals import timeout_bounds_s
 from sequencer.environment import SYSTEM
 from sequencer.errors import (
     ConfigError,
@@ -21,7 +22,6 @@ from sequencer.errors import (
     RetryableError,
     SequencerError,
 )
-from sequencer.gateway._member import TIMEOUT_REFUSAL
 from sequencer.reader import Reader
 from sequencer.reader.calling import Caller
 from sequencer.reading._candidate import ReaderCandidate
@@ -184,11 +184,11 @@ class ReaderHost:
                     settings.session, idle_timeout_s=settings.timeout_s, group=reader_group(settings.name)
                 )
             except RejectedError as error:
-                if (bounds := TIMEOUT_REFUSAL.search(str(error))) is None:
+                if (bounds := timeout_bounds_s(error)) is None:
                     raise
                 raise ConfigError(
                     f"The takeover timeout is {settings.timeout_s:g} s, but this cluster admits "
-                    f"{int(bounds[1]) / 1e9:g} to {int(bounds[2]) / 1e9:g} s. Set it with --takeover-after.",
+                    f"{bounds[0]:g} to {bounds[1]:g} s. Set it with --takeover-after.",
                     path="timeout_s",
                 ) from error
         return session

@@ -290,7 +290,8 @@ class Follower:
         logged = "history" if start is not None and start.has_history else "registration"
         if logged != self._settings.start and not self._knows_start:
             text = "the log says that this service has started with `--start %s`, so this replica ignores `--start %s`"
-            _LOG.warning(text, logged, self._settings.start)
+            facts = {"event": f"start_{self._settings.start}_ignored"}
+            _LOG.warning(text, logged, self._settings.start, extra={"facts": facts})
         self._knows_start = True
         self.history_end = start.at if start is not None and start.has_history else Position(0)
         return start is None or self._snapshots.begin_at(start)

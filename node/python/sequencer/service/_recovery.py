@@ -10,6 +10,7 @@ from functools import partial
 
 from sequencer import _native
 from sequencer._switch_records import SWITCH_CLUSTER_VERSION
+from sequencer._wordings import DISPUTED
 from sequencer.service._dispute import Dispute
 from sequencer.service._divergence import DivergenceError, halt_error
 from sequencer.service._follower import Follower
@@ -21,7 +22,6 @@ from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.service.diverged_state import save_diverged_state
 from sequencer.state_machine import Divergence, Kernel
 from sequencer.types import Position
-from sequencer.verdict.service_facts import DISPUTED
 
 _LOG = logging.getLogger(__name__)
 _STATES = {

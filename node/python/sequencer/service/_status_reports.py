@@ -55,7 +55,7 @@ class StatusReports:
         """None once the progress after the last input has been reported."""
         self._diverged_s: float | None = None
         self.offered: int | None = None
-        self._unannounced: tuple[str, dict[str, int]] | None = None
+        self._unannounced: tuple[str, dict[str, object]] | None = None
         self.ready_epoch = 0
         self.ready_at = Position(0)
 
@@ -85,7 +85,7 @@ class StatusReports:
         """Note that a replica without state has read the whole log. It registers and reports nothing."""
         if epoch != self.ready_epoch:
             self.ready_epoch, self.ready_at = epoch, position
-            facts = {"epoch": epoch, "position": position}
+            facts = {"epoch": epoch, "position": position, "event": "ready"}
             self._unannounced = "ready: another version is active, this one stands by", facts
 
     def announce(self) -> None:
@@ -146,7 +146,7 @@ class StatusReports:
             is_known = self._requests.register(now_s, is_registered=kernel.is_registered, epoch=kernel.epoch)
         if is_known and kernel.epoch != self.ready_epoch:
             self.ready_epoch, self.ready_at = kernel.epoch, kernel.position
-            facts = {"epoch": kernel.epoch, "position": kernel.position}
+            facts = {"epoch": kernel.epoch, "position": kernel.position, "event": "ready"}
             if kernel.is_in_charge and is_checking:
                 self._unannounced = "ready: this version is active", facts
             elif kernel.is_in_charge:

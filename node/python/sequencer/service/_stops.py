@@ -14,10 +14,10 @@ different states. So the kernel never learns of a skip before all earlier frames
 """
 
 import logging
-from typing import Final
 
 from sequencer import _native
-from sequencer._bodies import NO_SKIP, is_take_over, read_promotion
+from sequencer._bodies import is_take_over, read_promotion
+from sequencer._wordings import NO_SKIP, STILL_RUN, Wording
 from sequencer.hosting.service_frames import frames_of_service
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
@@ -25,10 +25,8 @@ from sequencer.state_machine import HandoverError, Kernel, StoppedError
 from sequencer.state_machine._errors import is_timeout
 from sequencer.state_machine.inputs import AT, CAUSE, EPOCH, KIND, PAYLOAD
 from sequencer.types import FrameKind, Position, with_service_name
-from sequencer.verdict.service_facts import STILL_RUN
 
 _LOG = logging.getLogger(__name__)
-_SKIP_ADVICE: Final = "; fix the code, or skip the input"
 
 
 class StopResolver:
@@ -134,17 +132,16 @@ class StopResolver:
         self._is_reported = True
         name = self._settings.name
         why = with_service_name(str(error), self._settings.service, name)
+        cause = Wording.SKIP_ADVICE.cut(why)
         if isinstance(error, HandoverError):
             text = "stopped at a switch of versions"
-            why = f"{NO_SKIP}: {why.removesuffix(_SKIP_ADVICE)}"
+            why = f"{NO_SKIP}: {cause}"
         elif self.passed_to is not None and (kernel.is_in_charge or _is_observer(kernel)):
             text = "stopped at an input that other replicas have handled: run the same code as they did"
-            why = (
-                f"{NO_SKIP}, because other replicas have handled the input: {why.removesuffix(_SKIP_ADVICE)}"
-            )
+            why = f"{NO_SKIP}, because other replicas have handled the input: {cause}"
         elif is_timeout(error) and not kernel.skipping.is_strict:
             text = "stopped at a handler that does not return: roll back, or promote corrected code"
-            why = f"{STILL_RUN}: {why.removesuffix(_SKIP_ADVICE)}"
+            why = f"{STILL_RUN}: {cause}"
         else:
             command = f"sequencer service skip {name} {error.position}"
             command += f" --timer {timer}" if (timer := kernel.skipping.timer) else ""

@@ -100,16 +100,16 @@ def not_handled(
     else:
         step = Step("To see the class that the service has", "schema show", (str(notice.schema_id),))
     # The kinds of queries are those that they have without a notice.
-    kind = (
+    code = (
         "not_handled" if not is_query else "unknown_query" if notice.reason == "no_answer" else "query_failed"
     )
-    problem = Problem(kind, text, {"input": cause, "schema_id": notice.schema_id}, (step,))
+    problem = Problem(code, text, {"input": cause, "schema_id": notice.schema_id}, (step,))
     return (_QueryNotHandledError if is_query else NotHandledError)(
         problem.render(),
         service=service,
         position=position,
         reason=notice.reason,
-        kind=kind,
+        kind=code,
         facts=problem.facts,
     )
 

@@ -5,7 +5,8 @@ from typing import Final
 
 import msgspec
 
-from sequencer.canary._report import CanaryReport, CanaryState, Gates, unmet
+from sequencer._wordings import Wording
+from sequencer.canary._report import CanaryReport, CanaryState, Gates, Unmet, find_unmet
 from sequencer.canary.differences import What
 from sequencer.verdict._case import Case
 from sequencer.verdict._values import Obstacle, Terms
@@ -13,7 +14,6 @@ from sequencer.verdict.service_facts import DISPUTED_ANSWERS, halt_of
 
 _CORRECT: Final = "Correct the code, or declare intended differences with --expect, and restart the replicas."
 _READERS: Final = "If all services and gateways read the new schema version, pass --readers-know."
-_MESSAGES: Final = " messages of type "
 _SKIPS: Final = "final skips"
 _SOURCE: Final = "the log from which it has computed its state"
 _UNACCEPTABLE: Final = 2**32 - 1
@@ -57,7 +57,7 @@ def judge_schemas(case: Case, *, has_contract: bool) -> tuple[list[Obstacle], li
         if schema.id not in reads:
             # A comparison of answers does not show this for a rare message.
             is_waiting = case.is_halted and not case.is_rollback
-            lost.append(f"{'waiting' if is_waiting else 'future'}{_MESSAGES}{name}")
+            lost.append(f"{'waiting' if is_waiting else 'future'} messages of type {name}")
         elif reads[schema.id] >= newest or (case.is_rollback and not owner.emitter):
             # A rollback lowers the schemas of clients.
             continue
@@ -92,11 +92,11 @@ def lost_source(case: Case) -> list[str]:
 
 def judge_losses(case: Case, lost: Sequence[str], terms: Terms) -> Iterator[Obstacle]:
     """Yield the losses that the caller has not accepted."""
-    if "*" not in terms.may_lose and (names := ", ".join(one for one in lost if one not in terms.may_lose)):
+    if "*" not in terms.may_lose and (names := [one for one in lost if one not in terms.may_lose]):
         advice = "Convert attributes in a method marked with `@migrates`, or accept the loss with --may-lose."
         if case.is_rollback:
             advice += " Of a table, this may be a few rows: the log of the active replicas then counts them."
-        if _MESSAGES in names:
+        if any(map(Wording.LOST_MESSAGES.is_in, names)):
             advice = (
                 "Keep the handlers of these messages in a higher version, or accept the loss with --may-lose."
             )
@@ -116,7 +116,7 @@ def judge_losses(case: Case, lost: Sequence[str], terms: Terms) -> Iterator[Obst
                 f"No replica of version {case.view.version} computes the answers in the log again. Those answers stay: "
                 "list them with `sequencer replay`, and accept the loss with --may-lose."
             )
-        yield Obstacle(f"version {case.version} would lose {names}", advice, is_lasting=True)
+        yield Obstacle(f"version {case.version} would lose {', '.join(names)}", advice, is_lasting=True)
 
 
 def judge_comparison(case: Case, terms: Terms, gates: Gates, *, known: set[str]) -> Iterator[Obstacle]:
@@ -131,7 +131,7 @@ def judge_comparison(case: Case, terms: Terms, gates: Gates, *, known: set[str])
         if canary is not None and terms.rehearsed_since:
             # That rehearsal ends only after the code has returned from all inputs before it.
             canary = msgspec.structs.replace(canary, overdue_at=None)
-        reasons = ["it has compared nothing yet"] if canary is None else _unmet(case, canary, gates)
+        reasons = [Unmet("it has compared nothing yet")] if canary is None else _unmet(case, canary, gates)
         is_failed = canary is not None and _has_failed(canary)
         is_failed |= canary is not None and canary.differing > gates.max_differences
         advice = "" if canary is None else advise(canary, gates, differing)
@@ -139,8 +139,8 @@ def judge_comparison(case: Case, terms: Terms, gates: Gates, *, known: set[str])
             # A correct copy of the old code differs too if a dependency has changed. A standby needs no copy.
             advice = case.restart_advice
         for why in reasons:
-            if why not in known:
-                yield Obstacle(f"replica {report.replica}: {why}", advice, is_failed)
+            if why.text not in known:
+                yield Obstacle(f"replica {report.replica}: {why.text}", advice, is_failed, why.awaits_round)
     codes, canaries = {one.code for one in case.reports}, [one.canary for one in case.reports if one.canary]
     if any(one.differing > gates.max_differences or _has_failed(one) for one in canaries):
         # The replicas still know their findings.
@@ -186,14 +186,14 @@ def advise(canary: CanaryReport, gates: Gates, differing: int) -> str:
     return " ".join(steps)
 
 
-def _unmet(case: Case, canary: CanaryReport, gates: Gates) -> Iterator[str]:
+def _unmet(case: Case, canary: CanaryReport, gates: Gates) -> Iterator[Unmet]:
     """Yield the gates that one replica does not pass. A standby needs the active replicas' time for a message."""
     if gates.max_p99_ratio and canary.p99_us is None and canary.own_p99_us is not None:
         times = [one.report.p99_us for one in case.old if one.report and one.report.p99_us is not None]
         if not times:
-            yield f"no replica of version {case.view.version} has reported its time for a message yet"
+            yield Unmet(f"no replica of version {case.view.version} has reported its time for a message yet")
         canary = msgspec.structs.replace(canary, p99_us=(canary.own_p99_us, max(times)) if times else None)
-    yield from unmet(canary, gates)
+    yield from find_unmet(canary, gates)
 
 
 def _has_failed(canary: CanaryReport) -> bool:

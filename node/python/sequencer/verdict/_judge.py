@@ -86,6 +86,7 @@ def judge(view: ServiceView, terms: Terms, gates: Gates) -> Verdict:
         reports=tuple(case.reports),
         catalogue_at=contract.catalogue_at,
         is_stale=contract.is_stale,
+        awaits_round=bool(obstacles) and all(one.awaits_round for one in obstacles),
     )
 
 

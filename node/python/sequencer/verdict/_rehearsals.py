@@ -7,7 +7,8 @@ replicas have converted the same state, and their digests must be equal.
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from sequencer.canary._report import NOT_TRIED, SKIPS_MESSAGES, CanaryReport, Round, unmet_for_rollback
+from sequencer._wordings import Wording
+from sequencer.canary._report import NOT_TRIED, CanaryReport, Round, Unmet, find_unmet_for_rollback
 from sequencer.verdict._values import Obstacle, ReplicaReport
 from sequencer.verdict.service_facts import REPORT_AGE_S_MAX
 
@@ -72,17 +73,17 @@ def judge_return(
         canary = report.canary
         trial = None if canary is None else canary.way_back
         if canary is None or (trial is not None and trial.position < since):
-            reasons = [NOT_TRIED]
+            reasons = [Unmet(NOT_TRIED, awaits_round=True)]
         elif trial is not None and trial.version != version:
-            reasons = [f"inside its process, it can return only to version {trial.version}"]
+            reasons = [Unmet(f"inside its process, it can return only to version {trial.version}")]
         else:
             # While trials follow each other, the newest finished one began up to two durations ago.
             age_s_max = REPORT_AGE_S_MAX + (0.0 if trial is None else 2 * trial.seconds)
-            reasons = list(unmet_for_rollback(canary, since=report.time_s - age_s_max))
+            reasons = list(find_unmet_for_rollback(canary, since=report.time_s - age_s_max))
         for why in reasons:
-            advice = by_transfer if why.endswith(SKIPS_MESSAGES) else ""
-            obstacles.append(Obstacle(f"replica {report.replica}: {why}", advice, why != NOT_TRIED))
-        if trial is not None and NOT_TRIED not in reasons:
+            advice = by_transfer if Wording.WOULD_SKIP_MESSAGES.is_in(why.text) else ""
+            obstacles.append(Obstacle(f"replica {report.replica}: {why.text}", advice, not why.awaits_round))
+        if trial is not None and not any(why.awaits_round for why in reasons):
             trials.append(trial)
     if len(trials) < len(reports):
         return Rehearsed(obstacles)

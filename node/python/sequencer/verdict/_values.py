@@ -181,6 +181,8 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
         reports: Reports of the replicas that would answer, by number.
         catalogue_at: Position of the catalogue for which the verdict holds; None if it holds for any.
         is_stale: Whether a replica has yet to check that catalogue, which takes about a second.
+        awaits_round: Whether all that is unmet is a comparison of the state, which the next round makes. None from a
+            leader up to release 0.3.0.
     """
 
     version: int
@@ -204,6 +206,7 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     reports: tuple[ReplicaReport, ...] = ()
     catalogue_at: int | None = None
     is_stale: bool = False
+    awaits_round: bool | None = None
 
 
 class Obstacle(NamedTuple):
@@ -213,8 +216,10 @@ class Obstacle(NamedTuple):
         text: The reason, as a sentence without a full stop.
         advice: The next step on the command line, as a sentence; empty for none.
         is_lasting: Whether somebody has to act; otherwise the reason may go away by waiting.
+        awaits_round: Whether the next round removes the reason, because it compares the state.
     """
 
     text: str
     advice: str = ""
     is_lasting: bool = False
+    awaits_round: bool = False

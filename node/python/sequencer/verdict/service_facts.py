@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from sequencer._native import decode_version
-from sequencer._problems import Step
+from sequencer._problems import Step, step_of
 from sequencer._switch_records import SwitchMethod
 from sequencer.node.service_view import OfferReport, ServiceView, SwitchEntry, SwitchOutcome
 from sequencer.node.status import ConnectedReplica, ServiceStatus
@@ -18,10 +18,6 @@ REPORT_AGE_S_MAX: Final = 5.0
 """Age above which a report is stale; a running replica sends one each second."""
 RECORD_METHODS: Final = (SwitchMethod.TRANSFER, SwitchMethod.IN_PROCESS)
 """Methods whose switch the log decides with `converted` or `void`. The others use a `promote` frame."""
-DISPUTED: Final = "a skip does not help, because replicas differ from the log"
-"""Prefix of the halt reason that a replica reports while it recomputes the state after a divergence."""
-STILL_RUN: Final = "a skip does not help, because a service that is not strict still runs the handler"
-"""Prefix of the halt reason for a handler that does not return, in a service that is not strict."""
 DISPUTED_ANSWERS: Final = "consistency with the log"
 """Loss that a switch reports if the state recomputed after a divergence contradicts an output in the log."""
 
@@ -75,7 +71,7 @@ def runner_of(service: ServiceStatus) -> int:
 def trusted_replicas(service: ServiceStatus) -> list[ConnectedReplica]:
     """Return the active replicas. A replica that has diverged counts only once it recomputes the state."""
     active = (one for one in service.connected or () if one.is_active)
-    return [one for one in active if one.replica not in service.diverged or one.reason.startswith(DISPUTED)]
+    return [one for one in active if one.replica not in service.diverged or one.is_disputed]
 
 
 def halt_of(service: ServiceStatus) -> int | None:
@@ -171,8 +167,7 @@ def start_words(service: ServiceStatus, version: int, *, verb: str = "canary sta
 def step(service: ServiceStatus, purpose: str, words: str) -> Step:
     """Build a `Step` from the arguments of `sequencer service`. NAME stands for the service."""
     given = [service.name if one == "NAME" else one for one in shlex.split(words + id_option(service))]
-    count = 2 if given[0] == "canary" else 1
-    return Step(purpose, " ".join(["service", *given[:count]]), tuple(given[count:]))
+    return step_of(["service", *given], purpose)
 
 
 def command(service: ServiceStatus, words: str) -> str:

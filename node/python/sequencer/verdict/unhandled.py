@@ -5,6 +5,7 @@ from collections.abc import Iterable
 
 from sequencer._problems import Problem, Step
 from sequencer._starts import STRICT_CLUSTER_VERSION
+from sequencer._wordings import Wording
 from sequencer.node.service_view import ServiceView
 from sequencer.node.status import ServiceStatus
 from sequencer.verdict._values import ReplicaReport, UnhandledInputs
@@ -43,7 +44,7 @@ def check_skip(service: ServiceStatus, position: int, timer: int) -> Problem | N
     if not failed:
         text = f"Service {service.name} has halted at the message at {position}, and not at a timer."
         return Problem("skip_not_timer", text, facts, (_skip_step("To drop the message", service, position),))
-    why = next(one.problem for one in halted if one.halted_timer == failed).partition("; fix the code")[0]
+    why = Wording.SKIP_ADVICE.cut(next(one.problem for one in halted if one.halted_timer == failed))
     text = (
         f"Nothing was skipped: timer {failed} has failed at position {position}, and no message ({why}). A skip drops "
         "this firing for good, so a timer that sets itself again would end."
@@ -74,8 +75,8 @@ def find_warnings(service: ServiceStatus) -> list[Problem]:
     # What an earlier version has dropped is still missing after the switch.
     earlier = [one for one in _reports(service) if one.version < runner_of(service)]
     found = [
-        _describe(service, "inputs_dropped", (one.dropped for one in (*active, *earlier))),
-        _describe(service, "inputs_unhandled", (one.unhandled for one in active)),
+        _describe(service, (one.dropped for one in (*active, *earlier)), code="inputs_dropped"),
+        _describe(service, (one.unhandled for one in active), code="inputs_unhandled"),
         _describe_lenient(service),
         find_waiting_code(service),
     ]
@@ -118,7 +119,7 @@ def _reports(service: ServiceStatus) -> list[ReplicaReport]:
 
 
 def _describe(
-    service: ServiceStatus, code: str, reported: Iterable[UnhandledInputs | None]
+    service: ServiceStatus, reported: Iterable[UnhandledInputs | None], *, code: str
 ) -> Problem | None:
     found = max(filter(None, reported), key=lambda one: (one.position, one.count), default=None)
     if found is None:

@@ -7,17 +7,17 @@ Members of the first release compute no digest, and as leaders append no checkpo
 
 from collections import Counter
 
+from sequencer_operator.plan.cluster.causes import Ailment, Cause
 from sequencer_operator.plan.cluster.member_set import template_hash
 from sequencer_operator.plan.facts import ClusterFacts
 
-UNCOMPARED = "its state has not been compared with that of the others yet"
-DIFFERS = "its state differs from that of the others"
+_UNCOMPARED = Ailment(Cause.UNCOMPARED, "its state has not been compared with that of the others yet")
 _WITH_CHECKPOINTS = 2
 """Members that support this cluster version compute digests."""
 
 
-def why_unproved(facts: ClusterFacts, member: int) -> str:
-    """Return why the state of a member that answers cannot be trusted, as a clause; empty if it can."""
+def why_unproved(facts: ClusterFacts, member: int) -> Ailment | None:
+    """Return why the state of a member that answers cannot be trusted; None if it can."""
     own = facts.nodes[member].checkpoint
     digests = {
         node.id: node.checkpoint.digest
@@ -26,7 +26,7 @@ def why_unproved(facts: ClusterFacts, member: int) -> str:
     }
     if own is None or len(digests) == 1:
         is_due = _has_restarted(facts, member) or (own is None and _is_on_trial(facts, member))
-        return UNCOMPARED if is_due and _can_compare(facts, member) else ""
+        return _UNCOMPARED if is_due and _can_compare(facts, member) else None
     counts = Counter(digests.values())
     # The majority decides. In a tie, the member that has just restarted is the suspect, and otherwise a follower.
     trusted = max(
@@ -38,8 +38,9 @@ def why_unproved(facts: ClusterFacts, member: int) -> str:
         ),
     )
     if own.digest == digests[trusted]:
-        return ""
-    return f"{DIFFERS}: digest {own.digest} instead of {digests[trusted]} at position {own.end[1]}"
+        return None
+    found = f"digest {own.digest} instead of {digests[trusted]} at position {own.end[1]}"
+    return Ailment(Cause.STATE_DIFFERS, f"its state differs from that of the others: {found}")
 
 
 def _is_on_trial(facts: ClusterFacts, member: int) -> bool:

@@ -2,11 +2,11 @@
 
 from dataclasses import dataclass
 
+from sequencer_operator.plan.cluster.causes import Ailment, Cause
 from sequencer_operator.plan.cluster.comparison import why_unproved
 from sequencer_operator.plan.cluster.objects import quorum
 from sequencer_operator.plan.facts import ClusterFacts, Identity, Member, NodeFacts
-
-NO_POD = "it has no pod"
+from sequencer_operator.plan.wordings import Wording
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -17,6 +17,8 @@ class Health:
     """Members that run, answer and have caught up."""
     reasons: dict[int, str]
     """Reason why each other member is unhealthy, as a clause."""
+    causes: dict[int, Cause]
+    """The same as a word."""
     voters: frozenset[int]
     """Members that vote: those that the leader or else another member lists, or all that have begun or have data."""
     leader: int | None
@@ -48,7 +50,7 @@ class Health:
 def judge_health(facts: ClusterFacts, identity: Identity) -> Health:
     """Determine the health of all members."""
     reasons = {member.id: _why_unhealthy(facts, identity, member) for member in identity.members}
-    healthy = frozenset(member for member, why in reasons.items() if not why)
+    healthy = frozenset(member for member, why in reasons.items() if why is None)
     leading = max((facts.nodes[member] for member in healthy), key=lambda node: node.term, default=None)
     newest = max(facts.nodes.values(), key=lambda node: (node.commit, node.term), default=None)
     present = roster(facts) or ({} if newest is None else newest.members)
@@ -61,7 +63,8 @@ def judge_health(facts: ClusterFacts, identity: Identity) -> Health:
     return Health(
         healthy=healthy,
         voters=voters,
-        reasons={member: why for member, why in reasons.items() if why},
+        reasons={member: why.text for member, why in reasons.items() if why},
+        causes={member: why.cause for member, why in reasons.items() if why},
         leader=None if leading is None else leading.leader,
         term=0 if leading is None else leading.term,
         quorum=quorum(len(voters)),
@@ -111,31 +114,37 @@ def _is_unknown_to_leader(facts: ClusterFacts, member: Member) -> bool:
     return pod is not None and pod.is_older(member.listed_at)
 
 
-def _why_unhealthy(facts: ClusterFacts, identity: Identity, member: Member) -> str:
+def _why_unhealthy(facts: ClusterFacts, identity: Identity, member: Member) -> Ailment | None:
     pod = facts.pods.get(member.id)
     node = facts.nodes.get(member.id)
     if pod is None:
         held = facts.sets.get(member.id)
-        return NO_POD + (f": {held.refused}" if held is not None and held.refused else "")
+        refused = f": {held.refused}" if held is not None and held.refused else ""
+        return Ailment(Cause.NO_POD, f"it has no pod{refused}")
     if pod.is_deleting:
-        return "its pod is being deleted"
+        return Ailment(Cause.POD_DELETING, "its pod is being deleted")
+    if pod.lacks_log:
+        return Ailment(Cause.DATA_LOST, pod.trouble)
     if pod.trouble:
-        return pod.trouble
+        lacks_object = Wording.OBJECT_MISSING.is_in(pod.trouble)
+        return Ailment(Cause.OBJECT_MISSING if lacks_object else Cause.POD_FAILS, pod.trouble)
     if pod.killed and not pod.is_ready:
-        return f"Kubernetes killed its container: {pod.killed}"
+        return Ailment(Cause.POD_FAILS, f"Kubernetes killed its container: {pod.killed}")
     if node is None:
         machine = next((one for one in facts.kube_nodes if one.name == pod.kube_node), None)
         if machine is not None and not machine.is_ready:
-            return f"its Kubernetes node {machine.name} is not ready"
+            return Ailment(Cause.KUBE_NODE_NOT_READY, f"its Kubernetes node {machine.name} is not ready")
         if member.id in facts.restoring:
-            return "it restores a backup"
-        return "its admin endpoint does not answer"
+            return Ailment(Cause.RESTORING, "it restores a backup")
+        return Ailment(Cause.SILENT, "its admin endpoint does not answer")
     if node.data != member.data:
-        return f"its data ({node.data}) is not the recorded data ({member.data})"
+        return Ailment(Cause.OTHER_DATA, f"its data ({node.data}) is not the recorded data ({member.data})")
     if node.leader is None and _is_unknown_to_leader(facts, member):
-        return "the leader knows only its former address"
+        return Ailment(Cause.ADDRESS_CHANGED, "the leader knows only its former address")
+    if not node.is_caught_up and node.leader is None:
+        return Ailment(Cause.NO_LEADER, "it has no leader")
     if not node.is_caught_up:
-        return "it has not caught up" if node.leader is not None else "it has no leader"
+        return Ailment(Cause.CATCHING_UP, "it has not caught up")
     if not pod.is_ready:
-        return "its pod is not ready"
+        return Ailment(Cause.POD_NOT_READY, "its pod is not ready")
     return why_unproved(facts, member.id)

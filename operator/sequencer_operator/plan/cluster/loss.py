@@ -6,13 +6,8 @@ Invariants:
 - Wrong evidence costs a copy of the log, and nothing else: see the invariants of `membership`.
 """
 
-from typing import Final
-
 from sequencer_operator.api.cluster import NetworkMode, SequencerClusterSpec
 from sequencer_operator.plan.facts import ClusterFacts, Identity, KubeNode, Member
-
-NO_LOG: Final = "contains no log"
-"""Part of the error with which a member ends on an empty disk."""
 
 
 def replaces_lost(spec: SequencerClusterSpec, identity: Identity) -> bool:
@@ -31,7 +26,7 @@ def why_lost(facts: ClusterFacts, member: Member) -> str:
     if member.id in facts.lost_volumes:
         return facts.lost_volumes[member.id]
     pod = facts.pods.get(member.id)
-    if member.is_initialised and pod is not None and NO_LOG in pod.trouble:
+    if member.is_initialised and pod is not None and pod.lacks_log:
         return "its disk is empty"
     if (address := node_address(facts, member)) != member.host:
         return f"its Kubernetes node {member.kube_node} has the new address {address}"

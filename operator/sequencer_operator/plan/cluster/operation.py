@@ -17,9 +17,8 @@ from typing import Literal
 
 from sequencer_operator.api.cluster import UpgradeFailure
 from sequencer_operator.api.cluster_status import OperationStatus, PastOperation, RejectedImage
-from sequencer_operator.plan.cluster.comparison import DIFFERS, UNCOMPARED
+from sequencer_operator.plan.cluster.causes import Cause
 from sequencer_operator.plan.cluster.health import Health, committed
-from sequencer_operator.plan.cluster.loss import NO_LOG
 from sequencer_operator.plan.cluster.member_set import template_hash
 from sequencer_operator.plan.cluster.membership import is_changing, joining_members
 from sequencer_operator.plan.cluster.preparation import PREPARING, why_unprepared
@@ -33,8 +32,8 @@ STUCK_S = 30.0
 """Time after which an image is rejected if its container cannot run, in s."""
 HISTORY_MAX = 10
 _OF_MEMBERSHIP = frozenset({"Replace", "Scale"})
-_NOT_OF_THE_IMAGE = (NO_LOG, UNCOMPARED, "CreateContainerConfigError")
-"""Parts of reasons that no image causes: a lost disk, a step that the operator owes, and a missing Secret."""
+_NOT_OF_THE_IMAGE = (Cause.DATA_LOST, Cause.UNCOMPARED, Cause.OBJECT_MISSING)
+"""Causes for which no image is to blame: a lost disk, a step that the operator owes, and a missing Secret."""
 
 State = Literal[
     "Checking", "Backup", "Pulling", "Restarting", "CatchingUp", "Comparing", "Transferring", "Waiting"
@@ -138,14 +137,10 @@ def judge_rejection(
     member = next(one for one in identity.members if one.id == operation.member)
     if why is None or pod is None or pod.template != template_hash(facts.spec, identity, member):
         return None
+    cause = health.causes[member.id]
     machine = next((one for one in facts.kube_nodes if one.name == pod.kube_node), None)
     # A pod without a working Kubernetes node, as during a drain, has not tried the image.
-    if (
-        machine is None
-        or not machine.is_ready
-        or pod.is_deleting
-        or any(one in why for one in _NOT_OF_THE_IMAGE)
-    ):
+    if machine is None or not machine.is_ready or pod.is_deleting or cause in _NOT_OF_THE_IMAGE:
         return None
     if not all(("ConfigMap", name) in facts.objects for name in _mounted(facts, pod)):
         return None
@@ -160,7 +155,7 @@ def judge_rejection(
     if (
         facts.spec.upgrade.on_failure is not UpgradeFailure.RETURN
         or not operation.previous_image
-        or (facts.now - since < timedelta(seconds=limit_s) and not why.startswith(DIFFERS))
+        or (facts.now - since < timedelta(seconds=limit_s) and cause is not Cause.STATE_DIFFERS)
     ):
         return None
     return RejectedImage(
@@ -270,7 +265,7 @@ def _rejection(facts: ClusterFacts) -> RejectedImage | None:
 
 def _step(facts: ClusterFacts, health: Health, member: int, *, is_current: bool) -> tuple[State, str]:
     why = health.reasons.get(member)
-    if is_current and why is not None and why.startswith((UNCOMPARED, DIFFERS)):
+    if is_current and health.causes.get(member) in (Cause.UNCOMPARED, Cause.STATE_DIFFERS):
         return "Comparing", f"Member {member} has restarted, and {why}."
     if is_current and why is not None and member in facts.nodes:
         return "CatchingUp", f"Member {member} has restarted and catches up with the log."

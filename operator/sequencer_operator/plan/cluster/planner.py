@@ -33,7 +33,7 @@ from sequencer_operator.plan.actions import (
 )
 from sequencer_operator.plan.cluster.backup import plan_backup
 from sequencer_operator.plan.cluster.budget import plan_budget
-from sequencer_operator.plan.cluster.comparison import UNCOMPARED
+from sequencer_operator.plan.cluster.causes import Cause
 from sequencer_operator.plan.cluster.deletion import plan_deletion
 from sequencer_operator.plan.cluster.external import plan_closing, plan_opening
 from sequencer_operator.plan.cluster.finalization import plan_finalization
@@ -101,7 +101,7 @@ def plan_cluster(facts: ClusterFacts) -> list[Action]:
     actions += _unused(facts, identity, templates)
     actions += plan_tls(facts, identity)
     # No member may be healthy before this comparison, not even the leader.
-    if UNCOMPARED in health.reasons.values() and (leader := proved_leader(facts)) is not None:
+    if Cause.UNCOMPARED in health.causes.values() and (leader := proved_leader(facts)) is not None:
         actions.append(CompareMembers(leader=leader.id, reason=Reason.CHANGED))
     return (
         actions

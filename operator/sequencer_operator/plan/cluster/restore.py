@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from typing import Final
 
 from sequencer_operator.api.cluster import Restore
+from sequencer_operator.plan.cluster.causes import Cause
 from sequencer_operator.plan.cluster.health import Health
 from sequencer_operator.plan.cluster.identity import cluster_id_of, wanted_restore
-from sequencer_operator.plan.cluster.loss import NO_LOG
 from sequencer_operator.plan.cluster.trial import trial_advice
 from sequencer_operator.plan.conditions import Claim
 from sequencer_operator.plan.facts import ClusterFacts, Identity
@@ -72,7 +72,7 @@ def quorum_advice(facts: ClusterFacts, identity: Identity, health: Health) -> tu
         f"bootstrap.restore set to {{cluster: {identity.cluster}, replace: true, assumeDead: true}}. Its services "
         "follow by themselves."
     )
-    lost = sorted(member for member in health.voters if NO_LOG in health.reasons.get(member, ""))
+    lost = sorted(member for member in health.voters if health.causes.get(member) is Cause.DATA_LOST)
     if len(health.voters) - len(lost) < health.quorum:
         names = " and ".join(f"member {member}" for member in lost)
         return "DataLost", f"No quorum can form without the data of {names}. {restore}"

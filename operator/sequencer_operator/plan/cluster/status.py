@@ -12,8 +12,9 @@ from sequencer_operator.api.cluster_status import (
     SequencerClusterStatus,
 )
 from sequencer_operator.api.common import Condition
-from sequencer_operator.plan.advice import Advice, advise_all
+from sequencer_operator.plan.advice import DATA_LOST, Advice, advise_all, find_advice
 from sequencer_operator.plan.cluster.backup import backup_claims, backup_state
+from sequencer_operator.plan.cluster.causes import Cause
 from sequencer_operator.plan.cluster.deletion import awaits_backup, deletes_data, is_overdue
 from sequencer_operator.plan.cluster.external import external_claims
 from sequencer_operator.plan.cluster.finalization import judge_versions
@@ -67,6 +68,18 @@ _ROLES: dict[str, Literal["Leader", "Follower", "Candidate", "Learner"]] = {
 
 
 _OF_MEMBERSHIP = {"Joining", "Leaving"}
+_REPLACE = {
+    Cause.DATA_LOST: DATA_LOST,
+    Cause.STATE_DIFFERS: Advice(
+        "StateDiffers", "Keep a copy of this member's data for analysis, and use `kubectl sequencer replace`."
+    ),
+    Cause.ADDRESS_CHANGED: Advice(
+        "AddressChanged",
+        "The others learn the new address only by restarts, which wait for this member. Use `kubectl sequencer "
+        "replace`; with spec.placement.replaceLost, the operator does that when an address changes.",
+    ),
+}
+"""Causes that only a replacement of the member removes, with their advice."""
 
 
 def judge_cluster(facts: ClusterFacts) -> SequencerClusterStatus:
@@ -160,6 +173,7 @@ def _member(facts: ClusterFacts, identity: Identity, health: Health, index: int)
             "leaving": member.is_leaving,
             "healthy": member.id in health.healthy,
             "reason": health.reasons.get(member.id, ""),
+            "cause": str(health.causes.get(member.id, "")),
         }
     )
 
@@ -320,8 +334,12 @@ def _ready(
             "Restarting" if is_expected else "MembersUnwell",
             "Inspect these pods with `kubectl describe pod`.",
         )
-        reason, next_steps = advise_all(health.reasons.values(), facts.owner.namespace, otherwise)
-        if health.quorum_is_lost and "kubectl sequencer replace" in next_steps:
+        advice = (
+            _REPLACE.get(health.causes[member]) or find_advice(why, facts.owner.namespace)
+            for member, why in health.reasons.items()
+        )
+        reason, next_steps = advise_all(advice, otherwise)
+        if health.quorum_is_lost and _REPLACE.keys() & health.causes.values():
             next_steps = "No member can be replaced without a quorum: see condition QuorumLost."
         return Claim("Ready", False, reason, f"{count}; {sick}. {next_steps}")
     if operation is not None:

@@ -6,12 +6,10 @@ from sequencer_operator.plan.advice import CODE_MISSING, find_advice
 from sequencer_operator.plan.facts import PodFacts, ServiceFacts
 from sequencer_operator.plan.log_facts import Halt
 from sequencer_operator.plan.service.versions import can_transfer
+from sequencer_operator.plan.wordings import Wording
 
 _ERROR_MAX: Final = 500
 _RUNBOOK: Final = "SequencerServiceStopped of docs/guides/alerts.md"
-_NO_SKIP: Final = "a skip does not help"
-"""Beginning of the error of a replica that a skip would not get going."""
-_DISPUTED: Final = f"{_NO_SKIP}, because replicas differ from the log"
 
 
 def service_command(facts: ServiceFacts, command: str, *words: str) -> str:
@@ -22,7 +20,7 @@ def service_command(facts: ServiceFacts, command: str, *words: str) -> str:
 
 def is_disputed(halt: Halt) -> bool:
     """Return whether replicas have stopped because they differ from the log."""
-    return halt.error.startswith(_DISPUTED)
+    return Wording.HALT_IS_DISPUTED.is_in(halt.error)
 
 
 def describe_divergence(facts: ServiceFacts, detail: str = "") -> str:
@@ -45,8 +43,9 @@ def describe_halt(facts: ServiceFacts, halt: Halt) -> str:
     log = facts.log
     assert log is not None  # noqa: S101  # it has the halt
     if is_disputed(halt):
-        return describe_divergence(facts, halt.error[len(_DISPUTED) : _ERROR_MAX])
-    if halt.error.startswith(_NO_SKIP) and find_advice(halt.error, facts.owner.namespace) == CODE_MISSING:
+        return describe_divergence(facts, Wording.HALT_IS_DISPUTED.pattern.sub("", halt.error[:_ERROR_MAX]))
+    needs_code = Wording.HALT_NEEDS_CODE.is_in(halt.error)
+    if needs_code and find_advice(halt.error, facts.owner.namespace) == CODE_MISSING:
         way = CODE_MISSING.next_step.removesuffix(".")
     elif can_transfer(facts) and (log.is_transferring or not log.is_switching):
         way = _ways_with_transfer(facts)
@@ -64,7 +63,7 @@ def describe_halt(facts: ServiceFacts, halt: Halt) -> str:
     skip = f", or skip the message with `{service_command(facts, 'skip', str(halt.position))}`"
     return (
         f"Version {log.version} has stopped at the message at position {halt.position}: "
-        f"{halt.error[:_ERROR_MAX].rstrip('.')}. {way}{'' if halt.error.startswith(_NO_SKIP) else skip}."
+        f"{halt.error[:_ERROR_MAX].rstrip('.')}. {way}{'' if needs_code else skip}."
     )
 
 

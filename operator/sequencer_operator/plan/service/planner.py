@@ -26,7 +26,7 @@ from sequencer_operator.plan.actions import (
     PatchObject,
     Reason,
 )
-from sequencer_operator.plan.advice import Advice, advise_all
+from sequencer_operator.plan.advice import Advice, advise_all, find_advice
 from sequencer_operator.plan.conditions import NOT_ANSWERING, Claim, merge_conditions, write_time
 from sequencer_operator.plan.facts import PodFacts, ServiceFacts
 from sequencer_operator.plan.names import CODE_ANNOTATION, SERVICE_LABEL, covers, members_name
@@ -60,7 +60,7 @@ from sequencer_operator.plan.service.image_canary import (
 from sequencer_operator.plan.service.inputs import judge_inputs
 from sequencer_operator.plan.service.objects import gateway_config, service_objects
 from sequencer_operator.plan.service.readers import plan_finalizer, plan_release, reader_outage
-from sequencer_operator.plan.service.replica_advice import replica_advice
+from sequencer_operator.plan.service.replica_advice import VOLUME_LOST, replica_advice
 from sequencer_operator.plan.service.rollback import judge_rollback
 from sequencer_operator.plan.service.rollout import (
     is_outdated,
@@ -334,15 +334,17 @@ def _claims(
         for pod in facts.pods
         if not pod.is_ready
     }
-    troubles |= {
+    lost = {
         pod.name: f"{claim.why}, so claim {claim.name} is lost" for pod, claim in facts.lost_claims if claim
     }
+    troubles |= lost
     if facts.set is not None and len(facts.pods) < facts.spec.replicas:
         troubles[f"{facts.spec.replicas - len(facts.pods)} without a pod"] = facts.set.refused
     troubles = {name: trouble for name, trouble in troubles.items() if trouble}
     unknown = Advice("ReplicasNotReady", "Fix the reported problem, or see `kubectl logs --previous`.")
-    otherwise = next(filter(None, map(replica_advice, troubles.values())), unknown)
-    reason, next_steps = advise_all(troubles.values(), facts.owner.namespace, otherwise)
+    own = (VOLUME_LOST if name in lost else replica_advice(trouble) for name, trouble in troubles.items())
+    known = (find_advice(trouble, facts.owner.namespace) for trouble in troubles.values())
+    reason, next_steps = advise_all(known, next(filter(None, own), unknown))
     said = "; ".join(f"{name}: {trouble}" for name, trouble in troubles.items())
     rest = f"; {said.rstrip('.')}. {next_steps}".rstrip(".") if troubles else ""
     if not is_updated and not troubles and len(ready) >= facts.spec.replicas:

@@ -4,7 +4,6 @@ The leader judges the reports of the replicas, for the operator as for the comma
 in Kubernetes: that all pods exist, and that they run one image.
 """
 
-import re
 from typing import Final
 from urllib.parse import urlencode
 
@@ -17,12 +16,10 @@ from sequencer_operator.plan.service.images import LoggedImage, image_ids, read_
 from sequencer_operator.plan.service.replica_advice import with_next_step
 from sequencer_operator.plan.service.stateful_set import service_template_hash
 from sequencer_operator.plan.service.versions import is_released
+from sequencer_operator.plan.wordings import Wording
 
 ALL: Final = ("*",)
 """Consent to every loss."""
-_EXPECT: Final = re.compile(r"`--expect '?([^.=`]+)\.?([^=`]*)=REASON'?`")
-"""Advice for the command line, which does not apply to pods."""
-_NO_WAY_BACK: Final = re.compile(r"there is no way back|a return to the previous version would lose")
 _WAY_BACK_ADVICE: Final = "; add `@migrates(to_version=...)`, or set spec.canary.requireWayBack to false"
 
 
@@ -97,7 +94,8 @@ def unmet_by_verdict(trial: ServiceFacts) -> list[str]:
         return ["the leader has given no verdict yet"]
     entry = r'`{message: "\1", field: "\2", reason: REASON}` in spec.canary.expected'
     return [
-        _EXPECT.sub(entry, reason) + (_WAY_BACK_ADVICE if _NO_WAY_BACK.search(reason) else "")
+        Wording.EXPECT_FLAG.pattern.sub(entry, reason)
+        + (_WAY_BACK_ADVICE if Wording.NO_WAY_BACK.is_in(reason) else "")
         for reason in verdict.unmet
     ]
 

@@ -4,29 +4,22 @@ Invariant: the plugin advises no command that it would refuse, unless it also sa
 command passes the same check as a command that the user runs.
 """
 
-import re
 import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import Any
+from typing import Any, NamedTuple
 
-from sequencer._problems import Step
+from sequencer._problems import Step, in_shell, respell
+from sequencer._wordings import Wording
 from sequencer.errors import FailedError
 from sequencer.kubernetes._ownership import Ownership
 
-_QUOTED = re.compile(
-    r"`sequencer (?!dev|node|new|lint|manifests|profile|stat\b|log verify|backup new-key|bench --sweep)([^`]+)`"
-)
-_REMEDY = re.compile(r"^( *(?:-> )?)(.+): sequencer (service [^`\n]+)$", re.MULTILINE)
-"""An indent, a case, and the command that repairs a service then. It ends its line, and has no quotes."""
-
-_PODS = "kubectl describe pods --selector sequencer.dev/service="
 _INSTEAD = {
     "member add": "kubectl scale seq/{cluster} --replicas NUMBER",
     "member promote": "kubectl sequencer status {cluster}",
     "member remove": "kubectl scale seq/{cluster} --replicas NUMBER",
-    "service run": _PODS + "{service}",
+    "service run": "kubectl describe pods --selector sequencer.dev/service={service}",
     "service canary start": "kubectl edit sms {service}",
     "service canary promote": "kubectl sequencer approve {service}",
     "service canary abort": "kubectl sequencer abort {service}",
@@ -35,9 +28,9 @@ _INSTEAD = {
 """Commands that replace refused ones. The others work after the step that their refusal names."""
 
 PHRASES = {
-    "`limits.retain_bytes`": "`spec.log.retainBytes`",
-    "Check that `sequencer backup archiver` runs": "Check that pod {cluster}-backup-0 runs",
-    "run `sequencer backup archiver`, and give its --store to the replicas too": "set `spec.backup`",
+    Wording.RETAIN_BYTES: "`spec.log.retainBytes`",
+    Wording.CHECK_ARCHIVER: "Check that pod {cluster}-backup-0 runs",
+    Wording.START_ARCHIVER: "set `spec.backup`",
 }
 """Parts of advice whose other parts hold everywhere."""
 
@@ -86,6 +79,19 @@ FINDINGS = {
 """Advice for those findings of `doctor` whose own advice is about processes and files that the operator manages."""
 
 
+class _Translation(NamedTuple):
+    """A step on Kubernetes.
+
+    Attributes:
+        first: What the user must do before the command works; empty for nothing.
+        purpose: What the command does, if that differs from the purpose of the step.
+    """
+
+    command: str
+    first: str = ""
+    purpose: str = ""
+
+
 @dataclass(frozen=True)
 class Advice:
     """Advice for one cluster.
@@ -110,67 +116,69 @@ class Advice:
     def adapt(self, text: str) -> str:
         """Return a text whose commands and settings refer to the cluster on Kubernetes."""
         for phrase, instead in PHRASES.items():
-            text = text.replace(phrase, instead.format(cluster=self.owner.cluster.name))
-        return _REMEDY.sub(self._remedy, _QUOTED.sub(lambda found: self._in_quotes(found[1]), text))
+            text = phrase.pattern.sub(instead.format(cluster=self.owner.cluster.name), text)
+        return respell(text, self.spell)
 
     def spell(self, step: Step) -> str:
         """Return the command that does the work of a step on Kubernetes, in quotes."""
-        return self._in_quotes(step.words)
-
-    def _in_quotes(self, words: str) -> str:
-        if words.startswith("backup archiver --store"):
+        if step.is_local:
+            return in_shell()(step)
+        if step.command == "backup archiver" and "--store" in step.arguments:
             return (
                 f"`kubectl edit seq {self.owner.cluster.name}{self.owner.kubectl.suffix}` and set spec.backup"
             )
-        command, first = self._command(words)
-        return f"`{command}` (not yet: {first})" if first else f"`{command}`"
+        found = self._translate(step)
+        return f"`{found.command}` (not yet: {found.first})" if found.first else f"`{found.command}`"
 
-    def _remedy(self, found: re.Match[str]) -> str:
-        indent, case, (command, first) = found[1], found[2], self._command(found[3])
-        if command.startswith(_PODS) and case.startswith("Correct"):
-            command = command.replace(_PODS, "kubectl edit sms ")
-        elif command.startswith(_PODS):
-            case = "Find out why its pods do not answer"
-        return f"{indent}{case}: {command}" + (first and f"  # Not yet: {first}")
+    def remedy(self, step: Step) -> str:
+        """Return a step that repairs a service as one line, which ends with its command."""
+        found = self._translate(step)
+        note = found.first and f"  # Not yet: {found.first}"
+        return f"{found.purpose or step.purpose}: {found.command}{note}"
 
-    def _command(self, words: str) -> tuple[str, str]:
-        """Return the command that does the work of `sequencer WORDS`, and the step before it; empty for none."""
+    def _translate(self, step: Step) -> _Translation:
         cluster, place = self.owner.cluster.name, self.owner.kubectl.suffix
         suffix = f" --cluster {cluster}" * self.is_selected + place
-        if words.split()[0] == "status":
-            return f"kubectl sequencer connect{suffix} -- sequencer {words}", ""
-        if words.split()[0] == "finalize":
-            return f"kubectl sequencer finalize {cluster}{place}", ""
+        if step.command == "status":
+            return _Translation(f"kubectl sequencer connect{suffix} -- sequencer {step.words}")
+        if step.command == "finalize":
+            return _Translation(f"kubectl sequencer finalize {cluster}{place}")
         # The last --cluster counts, and that must be the stored cluster which the command names.
-        start, flag, rest = words.partition(" --cluster ")
-        command = f"kubectl sequencer {start}{suffix}{flag}{rest}"
-        path = next((one for one in self.checks if f"{words} ".startswith(f"{one} ")), None)
-        if path is None or (given := self._values(path, words.removeprefix(path))) is None:
-            return command, ""
+        at = (*step.arguments, "--cluster").index("--cluster")
+        start, rest = Step("", step.command, step.arguments[:at]), shlex.join(step.arguments[at:])
+        command = f"kubectl sequencer {start.words}{suffix} {rest}".rstrip()
+        if step.command not in self.checks or (given := self._values(step)) is None:
+            return _Translation(command)
         try:
-            self.checks[path](self.owner, given)
+            self.checks[step.command](self.owner, given)
         except FailedError as refusal:
-            if path not in _INSTEAD:
-                return command, str(refusal)
+            if step.command not in _INSTEAD:
+                return _Translation(command, first=str(refusal))
             service = self.owner.service(given["name"], given["service_id"])
-            instead = _INSTEAD[path].format(cluster=cluster, service=service and service.name)
-            if "--may-lose" not in words.split():
-                return instead + place, ""
-            if path == "service canary rollback":
-                return f"{instead} --may-lose{place}", ""
-            return instead + place, "list status.canary.lost in spec.canary.mayLose"
-        return command, ""
+            return self._instead(step, service and service.name)
+        return _Translation(command)
 
-    def _values(self, path: str, arguments: str) -> dict[str, Any] | None:
+    def _instead(self, step: Step, service: object) -> _Translation:
+        """Return the replacement for a command that the plugin refuses."""
+        place = self.owner.kubectl.suffix
+        command = _INSTEAD[step.command].format(cluster=self.owner.cluster.name, service=service)
+        if step.needs_change:
+            return _Translation(f"kubectl edit sms {service}{place}")
+        if step.command == "service run":
+            return _Translation(command + place, purpose="Find out why its pods do not answer")
+        if "--may-lose" not in step.arguments:
+            return _Translation(command + place)
+        if step.command == "service canary rollback":
+            return _Translation(f"{command} --may-lose{place}")
+        return _Translation(command + place, first="list status.canary.lost in spec.canary.mayLose")
+
+    def _values(self, step: Step) -> dict[str, Any] | None:
         """Return the values that the checks need; None if the advice does not say which service it means."""
-        try:
-            words = shlex.split(arguments)
-        except ValueError:
-            return None
+        words = step.arguments
         options = dict(pairwise(words))
         first = next((word for word in words[:1] if not word.startswith("-") and ":" not in word), None)
         name, number = options.get("--name") or first or self.service, options.get("--service-id", "")
-        if path.startswith("service ") and name is None:
+        if step.command.split()[0] == "service" and name is None:
             return None
         service_id, version = int(number) if number.isdecimal() else None, options.get("--version", "")
         service = self.owner.service(name, service_id)

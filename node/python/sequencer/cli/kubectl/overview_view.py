@@ -1,18 +1,16 @@
 """Formats overviews as text: one screen for a cluster, or one line for each of several."""
 
-import re
 from collections.abc import Iterator, Sequence
 
 from rich.console import Group, RenderableType
 from rich.table import Table
 
+from sequencer._wordings import Wording
 from sequencer.cli.output import make_line, make_table
 from sequencer.kubernetes._operations import age, describe_operation, describe_past
 from sequencer.kubernetes._overview import Overview, ServicePart
 
 _REASON_MAX = 160
-_ADVICE = re.compile(r" [A-Z][^.`]* with `kubectl [^`]*`\.")
-"""Sentence that only names a command; the next line has the command with all arguments."""
 _STYLES = {
     "Ready": "bold green",
     "Restarting": "bold yellow",
@@ -151,7 +149,8 @@ def _attention(found: Overview) -> Iterator[RenderableType]:
         return
     yield make_line("Needs attention:", style="bold")
     for one in found.attention:
-        message = _ADVICE.sub("", one.message) or one.reason
+        # The next line has the command with all its arguments.
+        message = Wording.KUBECTL_ADVICE.cut(one.message) or one.reason
         # The next steps are at the end of a message, so it is not shortened.
         yield make_line(f"- {one.name}: {' '.join(message.split())}")
         # The terminal wraps a long command, so that it can be copied.

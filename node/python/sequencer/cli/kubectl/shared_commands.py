@@ -26,7 +26,7 @@ from sequencer.cli.kubectl.options import (
     NamespaceOption,
     StoreOption,
 )
-from sequencer.cli.output import Output, print_note, rewrite_advice
+from sequencer.cli.output import Output, advise_for, print_note
 from sequencer.errors import FailedError, SequencerError
 from sequencer.kubernetes import Kubectl, Service, read_cluster
 from sequencer.kubernetes._access import Access, open_access
@@ -166,7 +166,7 @@ def _on_kubernetes(command: Callable[..., None], path: str) -> Callable[..., Non
         if path not in {"subscribe", "query", "trace"} and not path.startswith("log "):
             # Those commands print the content of messages, which must stay as it is.
             advice = Advice(owner, CHECKS, is_selected=bool(selected), service=values.get("name"))
-            rewrite_advice(advice.adapt, advice.by_code(), advice.spell)
+            advise_for(advice)
         if "replica_address" in values:
             # The command needs an answer from each replica that it is given.
             owner = replace(owner, services=[found] if (found := _service(owner, values)) else [])

@@ -139,7 +139,7 @@ def take_over(
     Example: sequencer service take-over ledger
     """
 
-    def as_json(done: "TakeOver") -> object:
+    def as_json(done: "TakeOver") -> dict[str, object]:
         return {**done.request.as_json(), "end": None if done.end is None else done.end.position}
 
     def as_text(done: "TakeOver") -> list[str]:
@@ -222,7 +222,7 @@ def snapshot(
     # The default store of a local cluster does not count: the user asks for the wait by naming stores.
     stores = options.selection.settings.stores if wait else ()
 
-    def as_json(found: "ServiceSnapshot") -> object:
+    def as_json(found: "ServiceSnapshot") -> dict[str, object]:
         digest = None if found.digest is None else f"{found.digest:#018x}"
         fields: dict[str, object] = {"snapshot": found.position, "epoch": found.epoch}
         fields |= {"k": found.outputs, "digest": digest}

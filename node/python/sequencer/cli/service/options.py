@@ -1,12 +1,11 @@
 """Options and arguments that several commands for services share."""
 
-import re
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from sequencer._problems import ProblemError
+from sequencer._problems import Step, in_shell, problem_of, respell
 from sequencer.admin import Admin
 from sequencer.admin._selection import split_addresses
 from sequencer.cli.connection import ConnectionOptions
@@ -16,9 +15,6 @@ from sequencer.errors import SequencerError
 if TYPE_CHECKING:
     from sequencer.admin import Service
     from sequencer.state_machine import BadInputPolicy
-
-_ADVISED_COMMAND = re.compile(r"`(sequencer service (?:canary )?(?!canary)[a-z-]+ [^`]+)`")
-"""A command for a service in an error. With its arguments, it is meant to be run as it stands."""
 
 NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="Service name.")]
 ServiceIdOption = Annotated[
@@ -94,17 +90,20 @@ class ServiceOptions(ConnectionOptions):
     def with_advice(self, error: SequencerError) -> str:
         """Also add the flags to each advised command, which would otherwise reach another cluster."""
         text = super().with_advice(error)
-        return text if isinstance(error, ProblemError) else self.with_flags(text)
+        return text if problem_of(error) else self.with_flags(text)
 
     def with_flags(self, text: str) -> str:
         """Return a text in which each advised command selects the same cluster and service as this one."""
 
-        def complete(found: re.Match[str]) -> str:
-            lacks_id = self.service_id is not None and " --service-id " not in found[1]
-            takes_id = not found[1].startswith("sequencer service status ")
-            return f"`{found[1]}{f' --service-id {self.service_id}' if lacks_id and takes_id else ''}{self.flags()}`"
+        def complete(step: Step) -> str:
+            # Only a command with its arguments is meant to be run as it stands.
+            if step.command.split()[0] != "service" or not step.arguments:
+                return in_shell()(step)
+            has_id = "--service-id" in step.arguments or step.command == "service status"
+            number = "" if self.service_id is None or has_id else f" --service-id {self.service_id}"
+            return in_shell(number + self.flags())(step)
 
-        return _ADVISED_COMMAND.sub(complete, text)
+        return respell(text, complete)
 
 
 @dataclass(frozen=True)

@@ -1,10 +1,12 @@
 """Prints how far a change of a service has got: each step as text, or the last known one as JSON."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, TypeVar
 
-from sequencer.cli.output import Output, print_json, print_text, printing_refusal
+from sequencer._problems import problem_of
+from sequencer.cli.output import Output, print_json, print_text
+from sequencer.errors import RefusedError, SequencerError
 
 if TYPE_CHECKING:
     from sequencer.admin import EpochEnd, Switch
@@ -14,11 +16,12 @@ T = TypeVar("T")
 
 @contextmanager
 def printing_progress(
-    output: Output, as_json: Callable[[T], object], as_text: Callable[[T], list[str]]
+    output: Output, as_json: Callable[[T], Mapping[str, object]], as_text: Callable[[T], list[str]]
 ) -> Iterator[Callable[[T], None]]:
     """Yield the callback for `on_progress`.
 
-    JSON is printed once, at the end, also if the wait fails: the change is in the log by then.
+    JSON is printed once, at the end, also if the wait fails: the change is in the log by then. A failure that has a
+    code adds the field `problem`.
 
     Args:
         as_text: Returns the lines for the newest step.
@@ -30,12 +33,18 @@ def printing_progress(
         if output is Output.TEXT and (lines := as_text(step)):
             print_text(*lines)
 
+    failure: dict[str, object] = {}
     try:
-        with printing_refusal(output):
-            yield on_progress
+        yield on_progress
+    except SequencerError as error:
+        if output is Output.JSON and isinstance(error, RefusedError):
+            print_json(error.body)
+        if (problem := problem_of(error)) is not None:
+            failure["problem"] = problem
+        raise
     finally:
-        if output is Output.JSON and steps:
-            print_json(as_json(steps[-1]))
+        if output is Output.JSON and (steps or failure):
+            print_json({**(as_json(steps[-1]) if steps else {}), **failure})
 
 
 def switch_as_json(switch: "Switch") -> dict[str, object]:

@@ -15,6 +15,7 @@ from sequencer.cli.output import (
     print_text,
     spelling,
 )
+from sequencer.cli.verdict_text import health_lines
 from sequencer.errors import FailedError
 from sequencer.node.status import NodeStatus
 
@@ -64,7 +65,7 @@ def print_health(services: list[ServiceHealth], flags: str) -> None:
     print_table(make_table(columns[:shown], [row[:shown] for row in rows]))
     for one in services:
         for line in (
-            *one.lines(),
+            *health_lines(one),
             *(f"Service {one.name}: {news}" for news in (one.pending, one.last_void) if news),
             *(problem.render(spelling(flags)) for problem in one.warnings),
         ):

@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 
 import msgspec
 
+from sequencer._problems import Step
 from sequencer.admin import Connection
 from sequencer.environment import SYSTEM, Environment
 from sequencer.monitoring.doctor._bases import check_bases_for_trim
@@ -81,5 +82,10 @@ def judge(seen: Observations, checks: Iterable[Check] = tuple(Check)) -> Diagnos
         cluster=seen.cluster or None,
         is_healthy=all(verdict.holds for verdict in verdicts.values()),
         checks=verdicts,
-        findings=tuple(msgspec.structs.replace(one, checks=tuple(by)) for one, by in found.items()),
+        findings=tuple(_completed(one, by) for one, by in found.items()),
     )
+
+
+def _completed(finding: Finding, checks: list[Check]) -> Finding:
+    steps = finding.steps or tuple(map(Step, finding.advice.splitlines()))
+    return msgspec.structs.replace(finding, checks=tuple(checks), steps=steps)

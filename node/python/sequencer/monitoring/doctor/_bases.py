@@ -4,13 +4,14 @@ A large state crosses a switch in a store, and the log before it is released. If
 later snapshot, only the running replicas have the state.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
+from sequencer._problems import Step
 from sequencer.admin import Admin, Connection
 from sequencer.environment import Environment
 from sequencer.errors import SequencerError
-from sequencer.monitoring.doctor._findings import Finding, Verdict
+from sequencer.monitoring.doctor._findings import Finding, Verdict, advised
 from sequencer.monitoring.doctor._observations import BaseProbe, Observations
 from sequencer.node.status import ServiceStatus
 
@@ -68,15 +69,15 @@ def check_bases_for_trim(admin: Admin, floor: int, *, command_options: str = "")
         for one in leader.services
         if one.is_in_use and one.base and min(floor, one.base.position) > leader.retention.floor
     )
-    return list(_judge(probes, lambda words: f"`sequencer {words}{command_options}`"))
+    return list(_judge(probes, command_options))
 
 
 def judge_bases(seen: Observations) -> Iterator[Finding]:
     """Return a finding for each service whose base is missing, or was not checked."""
-    return _judge(seen.bases, seen.command)
+    return _judge(seen.bases, seen.options)
 
 
-def _judge(probes: Iterable[BaseProbe], command: Callable[[str], str]) -> Iterator[Finding]:
+def _judge(probes: Iterable[BaseProbe], options: str) -> Iterator[Finding]:
     for one in probes:
         if one.error:
             text = f"The exported state of service {one.service} was not checked: {one.error}."
@@ -87,10 +88,17 @@ def _judge(probes: Iterable[BaseProbe], command: Callable[[str], str]) -> Iterat
                 "Name the stores of its replicas, and repeat this check.",
             )
         elif one.problem:
-            yield Finding(
+            yield advised(
                 Verdict.FAILED,
                 "base_missing",
                 f"A new replica of service {one.service} cannot start. {one.problem}",
-                "Keep its replicas and their directories, which alone have the state, and run "
-                f"{command(f'service snapshot {one.service}')}. If they use another store, name that one.",
+                [
+                    Step(
+                        "Keep its replicas and their directories, which alone have the state, and run {command}.",
+                        "service snapshot",
+                        (one.service,),
+                    ),
+                    Step("If they use another store, name that one."),
+                ],
+                options=options,
             )

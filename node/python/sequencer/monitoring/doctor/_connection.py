@@ -2,9 +2,10 @@
 
 from collections.abc import Iterator, Sequence
 
+from sequencer._problems import Step
 from sequencer._units import size_text
 from sequencer.monitoring.doctor._certificates import certificate_failures
-from sequencer.monitoring.doctor._findings import Finding, Verdict, listed, nodes_text
+from sequencer.monitoring.doctor._findings import Finding, Verdict, advised, listed, nodes_text
 from sequencer.monitoring.doctor._observations import AdminProbe, Observations, PortProbe, Problem
 from sequencer.node.status import MemberRole, Role
 
@@ -31,19 +32,21 @@ def judge_connection(seen: Observations) -> Iterator[Finding]:
     # The ports of a member that is down are silent too. That is one finding, not three.
     explained = [ports for ports in (silent_admins, silent_logs) if len(ports) <= len(down)]
     yield from _membership(seen, down, [one for ports in explained for one in ports])
-    for ports, code, what, setting in (
-        (silent_admins, "admin_unreachable", "admin endpoint", "admin"),
-        (silent_logs, "log_unreachable", "log port", "listen"),
-    ):
-        if len(ports) > len(down):
-            yield Finding(
-                Verdict.FAILED,
-                code,
-                f"This host gets no answer from the {what} at {_addresses(ports)}. {_reason(ports[0])}",
-                f"Compare the address with `{setting}` in the node's configuration, and check the firewalls on "
-                "the way. If the node has just stopped, the others have not noticed it yet: repeat this check.",
-            )
+    if len(silent_admins) > len(down):
+        yield _silent(silent_admins, "admin endpoint", "admin", code="admin_unreachable")
+    if len(silent_logs) > len(down):
+        yield _silent(silent_logs, "log port", "listen", code="log_unreachable")
     yield from _coverage(seen, down)
+
+
+def _silent(ports: Sequence[PortProbe], what: str, setting: str, *, code: str) -> Finding:
+    return Finding(
+        Verdict.FAILED,
+        code,
+        f"This host gets no answer from the {what} at {_addresses(ports)}. {_reason(ports[0])}",
+        f"Compare the address with `{setting}` in the node's configuration, and check the firewalls on "
+        "the way. If the node has just stopped, the others have not noticed it yet: repeat this check.",
+    )
 
 
 def _refusals(seen: Observations) -> Iterator[Finding]:
@@ -155,11 +158,12 @@ def _membership(seen: Observations, down: list[int], silent: Sequence[PortProbe]
             "Start all members; the claim then ends by itself. Otherwise see docs/guides/give-up-claim.md.",
         )
     if newest.retention.is_replaced:
-        yield Finding(
+        yield advised(
             Verdict.FAILED,
             "replaced",
             "This cluster refuses all messages: a restored one has replaced it, or it is being deleted.",
-            f"Use the restored cluster. To return to this one instead, run {seen.command('backup activate')}.",
+            [Step("Use the restored cluster."), Step("To return to this one instead", "backup activate")],
+            options=seen.options,
         )
     if newest.insecure:
         yield Finding(
@@ -195,11 +199,12 @@ def _followers(seen: Observations, down: list[int]) -> Iterator[Finding]:
                 "Wait if it has just started. Otherwise look at its log, its disk and its network.",
             )
         elif member.role is MemberRole.LEARNER:
-            yield Finding(
+            yield advised(
                 Verdict.NOTE,
                 "learner",
                 f"Node {member.id} is a learner, and counts for no majority.",
-                f"To make it a voter, run {seen.command(f'member promote {member.id}')}.",
+                [Step("To make it a voter", "member promote", (str(member.id),))],
+                options=seen.options,
             )
 
 

@@ -1,31 +1,27 @@
 """Judges the free space of the nodes, the growth of the log, and the speed of syncs."""
 
-import shlex
 from collections.abc import Iterator
 
+from sequencer._problems import Step
 from sequencer._units import size_text, span_text
 from sequencer.admin._verdicts import node_verdicts
-from sequencer.monitoring.doctor._findings import Finding, Verdict, nodes_text
+from sequencer.monitoring.doctor._findings import Finding, Verdict, advised, nodes_text
 from sequencer.monitoring.doctor._observations import Observations
 from sequencer.node.config import Durability
 from sequencer.node.status import Holder, MemberRole, NodeStatus, Role
 from sequencer.performance.values import VerdictKind
 
-_SPACE = (
-    (
-        "is_full",
-        Verdict.FAILED,
-        "disk_full",
-        "The disk is full on {}. Nothing is stored there until there is space.",
+_SPACE = {
+    "is_full": Finding(
+        Verdict.FAILED, "disk_full", "The disk is full on {}. Nothing is stored there until there is space."
     ),
-    (
-        "is_low",
+    "is_low": Finding(
         Verdict.FAILED,
         "disk_low",
         "The disk has reached its reserve on {}. The cluster refuses messages while this holds for the leader or a "
         "majority.",
     ),
-)
+}
 """Flags in the status of a disk, the worst first, with their findings."""
 
 
@@ -35,10 +31,11 @@ def judge_disks(seen: Observations) -> Iterator[Finding]:
     if (newest := seen.newest) is None:
         return
     rest = seen.nodes
-    for flag, verdict, code, text in _SPACE:
+    for flag, kind in _SPACE.items():
         if found := [one for one in rest if getattr(one.disk, flag)]:
             where = f"{nodes_text(one.node for one in found)} ({_least_free(found)} free)"
-            yield Finding(verdict, code, text.format(where), _space_advice(seen, newest))
+            text, lines = kind.text.format(where), _space_advice(seen, newest)
+            yield advised(kind.verdict, kind.code, text, *lines, options=seen.options)
             rest = [one for one in rest if one not in found]
     filling = {
         one.node: found
@@ -48,11 +45,13 @@ def judge_disks(seen: Observations) -> Iterator[Finding]:
     }
     if filling:
         # A verdict whose cause is the log leaves its steps to this command.
-        steps = (
-            _space_advice(seen, newest) if one.is_log_the_cause else one.advice for one in filling.values()
-        )
+        lines = [
+            line
+            for one in filling.values()
+            for line in (_space_advice(seen, newest) if one.is_log_the_cause else [(Step(one.advice),)])
+        ]
         text = " ".join(one.text for one in filling.values())
-        yield Finding(Verdict.WARNING, "disk_filling", text, "\n".join(dict.fromkeys(steps)))
+        yield advised(Verdict.WARNING, "disk_filling", text, *dict.fromkeys(lines), options=seen.options)
     if rest := [one for one in rest if one.node not in filling]:
         text = f"At least {_least_free(rest)} are free on {nodes_text(one.node for one in rest)}."
         yield Finding(Verdict.OK, "disk_space", text)
@@ -65,20 +64,23 @@ def _least_free(nodes: list[NodeStatus]) -> str:
     return size_text(min(one.disk.free_bytes for one in nodes))
 
 
-def _space_advice(seen: Observations, newest: NodeStatus) -> str:
-    lines = ["Free space on the disk, or enlarge it; the nodes notice that by themselves."]
+def _space_advice(seen: Observations, newest: NodeStatus) -> list[tuple[Step, ...]]:
+    lines: list[tuple[Step, ...]] = [
+        (Step("Free space on the disk, or enlarge it; the nodes notice that by themselves."),)
+    ]
     with_space = [one.node for one in seen.nodes if one.is_voter and one.is_caught_up and not one.disk.is_low]
     voters = sum(one.role is MemberRole.VOTER for one in seen.members)
     if seen.leader is not None and seen.leader.disk.is_low and 2 * len(with_space) > voters:
-        lines.append(
-            f"Node {seen.leader.node} is the leader, so the cluster refuses messages now. It accepts them again "
-            f"after {seen.command(f'leader transfer {with_space[0]}')}."
-        )
+        refuses = Step(f"Node {seen.leader.node} is the leader, so the cluster refuses messages now.")
+        transfer = Step("It accepts them again after {command}.", "leader transfer", (str(with_space[0]),))
+        lines.append((refuses, transfer))
     if (holder := newest.retention.holder) is not None:
-        lines.append(f"{_holds(holder)} {_release_advice(seen, holder)}")
+        lines.append((Step(_holds(holder)), *_release_steps(holder)))
     if newest.process is None or newest.process.retain_bytes == 0:
-        lines.append("Set `limits.retain_bytes`, so that the leader trims the log that nobody holds.")
-    return "\n".join(lines)
+        lines.append(
+            (Step("Set `limits.retain_bytes`, so that the leader trims the log that nobody holds."),)
+        )
+    return lines
 
 
 def _growth(seen: Observations, newest: NodeStatus) -> Iterator[Finding]:
@@ -98,7 +100,7 @@ def _growth(seen: Observations, newest: NodeStatus) -> Iterator[Finding]:
     elif holder is not None and holder.held_bytes > 2 * limit:
         # A hold moves in steps, so it may exceed the limit a little in normal operation.
         text = f"{stored}, although its limit is {size_text(limit)}.{held}"
-        yield Finding(Verdict.WARNING, "trim_held", text, _release_advice(seen, holder))
+        yield advised(Verdict.WARNING, "trim_held", text, _release_steps(holder), options=seen.options)
     else:
         yield Finding(Verdict.OK, "log_limit", f"{stored}, and is trimmed to {size_text(limit)}.{held}")
 
@@ -107,31 +109,37 @@ def _holds(holder: Holder) -> str:
     return f"{holder.title} holds {size_text(holder.held_bytes)}, from position {holder.position} on."
 
 
-def _release_advice(seen: Observations, holder: Holder) -> str:
+def _release_steps(holder: Holder) -> tuple[Step, ...]:
     if holder.kind == "archive" and holder.name is not None:
         return (
-            "Check that `sequencer backup archiver` runs, and reaches this store. If the store is lost or no longer "
-            f"used, run {seen.command(f'backup release-hold {shlex.quote(holder.name)}')}."
+            Step("Check that `sequencer backup archiver` runs, and reaches this store."),
+            Step("If the store is lost or no longer used", "backup release-hold", (holder.name,)),
         )
     if holder.kind == "archive":
         return (
-            "Check that `sequencer backup archiver` runs. If you want no backup any more, run "
-            f"{seen.command('backup release-hold')}."
+            Step("Check that `sequencer backup archiver` runs."),
+            Step("If you want no backup any more", "backup release-hold"),
         )
     if holder.kind == "service":
-        name = shlex.quote(holder.name or str(holder.id))
+        name = holder.name or str(holder.id)
         return (
-            "To let the archive keep this log instead, run `sequencer backup archiver`, and give its --store to the "
-            "replicas too. If the service is no longer needed, stop its replicas, and run "
-            f"{seen.command(f'service delete {name}')}."
+            Step(
+                "To let the archive keep this log instead, run `sequencer backup archiver`, and give its --store to "
+                "the replicas too."
+            ),
+            Step(
+                "If the service is no longer needed, stop its replicas, and run {command}.",
+                "service delete",
+                (name,),
+            ),
         )
     if holder.kind == "reader":
-        name = shlex.quote(holder.name or "")
+        name = holder.name or ""
         return (
-            f"{seen.command(f'reader status {name}')} shows why its cursor does not move. If the reader is no longer "
-            f"needed, stop it, and run {seen.command(f'reader delete {name}')}."
+            Step("{command} shows why its cursor does not move.", "reader status", (name,)),
+            Step("If the reader is no longer needed, stop it, and run {command}.", "reader delete", (name,)),
         )
-    return "The program that has set this pin must move or release it."
+    return (Step("The program that has set this pin must move or release it."),)
 
 
 def _syncs(seen: Observations) -> Iterator[Finding]:

@@ -1,9 +1,11 @@
 """The result of a diagnosis, and the phrases that its findings share."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from enum import StrEnum
 
 from msgspec import Struct
+
+from sequencer._problems import Step, as_sentences, in_shell
 
 
 class Check(StrEnum):
@@ -56,6 +58,7 @@ class Finding(Struct, frozen=True):
         text: What was found, and where.
         advice: What to do; empty if nothing is needed. It may have several lines.
         checks: The checks that it concerns.
+        steps: The advice for programs: each step has a `purpose`, and may have a `command` with `arguments`.
     """
 
     verdict: Verdict
@@ -63,6 +66,13 @@ class Finding(Struct, frozen=True):
     text: str
     advice: str = ""
     checks: tuple[Check, ...] = ()
+    steps: tuple[Step, ...] = ()
+
+
+def advised(verdict: Verdict, code: str, text: str, *lines: Sequence[Step], options: str) -> Finding:
+    """Return a finding whose advice has these lines of steps; `options` select the cluster in its commands."""
+    advice = "\n".join(as_sentences(line, in_shell(options)) for line in lines)
+    return Finding(verdict, code, text, advice, steps=tuple(step for line in lines for step in line))
 
 
 class Diagnosis(Struct, frozen=True, kw_only=True):

@@ -189,10 +189,6 @@ class Observations(Struct, frozen=True, kw_only=True):
         """Members of the cluster, as `newest` knows them."""
         return () if self.newest is None else self.newest.members
 
-    def command(self, words: str) -> str:
-        """Return a command for this cluster, in backticks."""
-        return f"`sequencer {words}{self.options}`"
-
     def unchecked(self, *, needs_process: bool = True) -> Iterator[Finding]:
         """Name the members on which a check could not run. All checks use the same words, so they appear once."""
         if not self.nodes:

@@ -1,13 +1,17 @@
 """Reports the services that do not answer, as `sequencer service status` does, and the verdicts on the others."""
 
 from collections.abc import Iterator
+from typing import Final
 
-from sequencer._problems import in_shell
+from sequencer.admin._service_health import CODES
 from sequencer.admin._service_views import judge_with_view
-from sequencer.monitoring.doctor._findings import Finding, Verdict, listed
+from sequencer.monitoring.doctor._findings import Finding, Verdict, advised, listed
 from sequencer.monitoring.doctor._observations import NO_LEADER_STATUS, NO_STATUS, Observations
 from sequencer.node.gateway_status import HALTED, gateway_problems
 from sequencer.performance.values import OK, UNKNOWN, PerformanceVerdict
+
+REMEDIED: Final = frozenset({"replica_trouble", *CODES.values()})
+"""Findings whose advice has the form of remedies: each line ends with its command."""
 
 
 def judge_service_health(seen: Observations) -> Iterator[Finding]:
@@ -33,24 +37,23 @@ def judge_service_health(seen: Observations) -> Iterator[Finding]:
                 )
         elif one.state != "up" or one.remedies:
             text, *remedies = one.lines() or [f"Service {one.name}: {one.why}"]
+            steps = () if one.problem is None else one.problem.steps
             if one.state == "down":
                 own = [it for it in verdicts if it.service == one.name]
                 text = " ".join([text, *(it.text for it in own)])
                 # Another replica would run the same code.
-                remedies = [it.advice for it in own if it.handler] or remedies
-            verdict, code = (
-                (Verdict.WARNING, "replica_trouble")
-                if one.state == "up"
-                else (Verdict.FAILED, f"service_{one.state}")
-            )
-            yield Finding(verdict, code, text, "\n".join(line.strip() for line in remedies))
+                if of_handlers := [it.advice for it in own if it.handler]:
+                    remedies, steps = of_handlers, ()
+            verdict = Verdict.WARNING if one.state == "up" else Verdict.FAILED
+            code = "replica_trouble" if one.state == "up" else CODES[one.state]
+            yield Finding(verdict, code, text, "\n".join(line.strip() for line in remedies), steps=steps)
     for problem in (problem for one in services for problem in one.warnings):
         # A sender that has a notice knows what to do, and a service that is not strict may never drop a message.
         verdict = Verdict.NOTE if problem.code in ("inputs_unhandled", "not_strict") else Verdict.WARNING
-        yield Finding(verdict, problem.code, problem.text, problem.advice(in_shell(seen.options)))
+        yield advised(verdict, problem.code, problem.text, problem.steps, options=seen.options)
     for problem in gateway_problems(seen.leader.troubled_gateways):
         verdict = Verdict.FAILED if problem.code == HALTED else Verdict.WARNING
-        yield Finding(verdict, problem.code, problem.text, problem.advice(in_shell(seen.options)))
+        yield advised(verdict, problem.code, problem.text, problem.steps, options=seen.options)
     if up := {one.name for one in services if one.state == "up"}:
         yield from _pace(seen, up, verdicts)
 

@@ -3,9 +3,10 @@
 from collections.abc import Iterator
 from typing import Final
 
+from sequencer._problems import Step
 from sequencer._units import size_text, span_text
 from sequencer.monitoring.doctor._bases import judge_bases
-from sequencer.monitoring.doctor._findings import Finding, Verdict, listed
+from sequencer.monitoring.doctor._findings import Finding, Verdict, advised, listed
 from sequencer.monitoring.doctor._observations import NO_LEADER_STATUS, NO_STATUS, Observations, StoreProbe
 from sequencer.node.status import NodeStatus
 
@@ -37,7 +38,6 @@ def judge_stores(seen: Observations) -> Iterator[Finding]:
 
 def _judge_store(seen: Observations, store: StoreProbe) -> Iterator[Finding]:
     where, newest = store.location, seen.newest
-    start = f"Start {seen.command('backup archiver')}, and read its log if it runs already."
     if store.is_silent:
         advice = "Check the store's address and the network. A large store may need a longer --timeout."
         yield Finding(Verdict.UNKNOWN, "store_silent", f"{where} was not checked: {store.error}.", advice)
@@ -47,38 +47,57 @@ def _judge_store(seen: Observations, store: StoreProbe) -> Iterator[Finding]:
     elif not store.runs:
         if seen.cluster:
             others = f", only that of {listed(store.other_clusters)}" if store.other_clusters else ""
-            yield Finding(
+            yield advised(
                 Verdict.FAILED if others else Verdict.WARNING,
                 "store_of_other_cluster" if others else "store_empty",
                 f"{where} has no log of cluster {seen.cluster}{others}.",
-                f"Check the URL. If it is right: {start[0].lower()}{start[1:]}",
+                [
+                    Step("Check the URL."),
+                    Step(
+                        "If it is right: start {command}, and read its log if it runs already.",
+                        "backup archiver",
+                    ),
+                ],
+                options=seen.options,
             )
     else:
         if store.has_check_crashed:
-            yield Finding(
+            yield advised(
                 Verdict.UNKNOWN,
                 "store_check_crashed",
                 f"The archiver's last check of {where} has crashed, so it does not know whether a restore would work.",
-                f"Read the error in the archiver's log. {seen.command('backup verify')} checks the store meanwhile.",
+                [
+                    Step("Read the error in the archiver's log."),
+                    Step("{command} checks the store meanwhile.", "backup verify"),
+                ],
+                options=seen.options,
             )
         if not store.is_restorable:
-            yield Finding(
+            yield advised(
                 Verdict.FAILED,
                 "store_not_restorable",
                 f"{where} has the log without a gap only from {store.runs[-1][0]} on, and lacks a snapshot from "
                 "there on, so the present cluster cannot be restored from it.",
-                f"Run {seen.command('service snapshot NAME')} for each service, while its replicas use this store. "
-                f"{seen.command('backup verify')} names the missing snapshots.",
+                [
+                    Step(
+                        "Run {command} for each service, while its replicas use this store.",
+                        "service snapshot",
+                        ("NAME",),
+                    ),
+                    Step("{command} names the missing snapshots.", "backup verify"),
+                ],
+                options=seen.options,
             )
         elif len(store.runs) > 1:
-            yield Finding(
+            yield advised(
                 Verdict.WARNING,
                 "store_gap",
                 f"{where} lacks the log from {store.runs[-2][1]} to {store.runs[-1][0]}.",
-                "`sequencer backup verify` says which points can still be restored.",
+                [Step("{command} says which points can still be restored.", "backup verify")],
+                options=seen.options,
             )
         if seen.leader is not None:
-            yield _judge_lag(seen, store, seen.leader, start)
+            yield _judge_lag(seen, store, seen.leader)
             yield from _judge_hold(store, seen.leader)
         elif newest is not None:
             yield NO_LEADER_STATUS
@@ -98,7 +117,7 @@ def _judge_hold(store: StoreProbe, leader: NodeStatus) -> Iterator[Finding]:
         )
 
 
-def _judge_lag(seen: Observations, store: StoreProbe, leader: NodeStatus, start: str) -> Finding:
+def _judge_lag(seen: Observations, store: StoreProbe, leader: NodeStatus) -> Finding:
     where, (first, end) = store.location, store.runs[-1]
     has = f"{where} has the log from {first} to {end}"
     if end >= leader.positions.commit:
@@ -132,5 +151,6 @@ def _judge_lag(seen: Observations, store: StoreProbe, leader: NodeStatus, start:
     lag_s = max(0.0, log_s - store.waiting_since_s)
     text = f"{has}, and lags by {span_text(lag_s)} ({behind})."
     if lag_s > seen.thresholds.store_lag_s:
-        return Finding(Verdict.WARNING, "store_lags", text, start)
+        start = Step("Start {command}, and read its log if it runs already.", "backup archiver")
+        return advised(Verdict.WARNING, "store_lags", text, [start], options=seen.options)
     return Finding(Verdict.OK, "store_current", text)

@@ -3,7 +3,8 @@
 import re
 from collections.abc import Iterator
 
-from sequencer.monitoring.doctor._findings import Finding, Verdict, listed, nodes_text
+from sequencer._problems import Step
+from sequencer.monitoring.doctor._findings import Finding, Verdict, advised, listed, nodes_text
 from sequencer.monitoring.doctor._observations import Observations
 
 
@@ -53,11 +54,12 @@ def judge_versions(seen: Observations) -> Iterator[Finding]:
         and all(one.id in supported and one.is_connected for one in seen.members)
         and version < (possible := min(supported.values()))
     ):
-        yield Finding(
+        yield advised(
             Verdict.NOTE,
             "not_finalized",
             f"All members support cluster version {possible}, but the cluster is still at version {version}.",
-            f"When you no longer need a way back to an older release, run {seen.command('finalize')}.",
+            [Step("When you no longer need a way back to an older release", "finalize")],
+            options=seen.options,
         )
 
 

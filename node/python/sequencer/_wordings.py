@@ -1,0 +1,83 @@
+"""The one table of our own sentences that this package reads.
+
+Each row stands for a fact that arrives only as text: from a released node, replica or operator, or in a message that
+has no field for it. Do not add a row for a fact that a field can carry.
+
+Invariant: a row matches the wording of each release, so its writer keeps that wording.
+"""
+
+import re
+from enum import Enum
+from typing import Final
+
+NO_SKIP: Final = "a skip does not help"
+"""First words of a halted replica's reason, if only other code lets it continue."""
+DISPUTED: Final = f"{NO_SKIP}, because replicas differ from the log"
+"""The same, while it recomputes the state after a divergence."""
+STILL_RUN: Final = f"{NO_SKIP}, because a service that is not strict still runs the handler"
+"""The same, for a handler that does not return."""
+SKIPS_MESSAGES: Final = "so it would skip acknowledged messages"
+"""End of the reason against a version that reads only older schema versions than the log admits."""
+STATE_NOT_COMPARED: Final = "it has not compared the state yet"
+
+
+class Wording(Enum):
+    """A pattern for sentences of one kind."""
+
+    # The client protocol reports a halt as a position and a text.
+    HALT_NEEDS_CODE = f"^{NO_SKIP}"
+    HALT_IS_DISPUTED = f"^{DISPUTED}"
+    HALT_IN_HANDLER = f"^{STILL_RUN}"
+
+    # The report of a replica lists the obstacles of a rollback as texts.
+    WOULD_SKIP_MESSAGES = f"{SKIPS_MESSAGES}$"
+    # It also has losses and violated invariants only as texts.
+    LOST_MESSAGES = " messages of type "
+    BROKEN_BY_NEW_CODE = r" \(after inputs that the new code has handled\)$"
+    # A released leader does not send `Verdict.awaits_round`.
+    AWAITS_ROUND = STATE_NOT_COMPARED
+
+    # Native code knows neither the names of services nor the circumstances of a halt.
+    SERVICE_ID = r"(?<=\b[Ss]ervice )\d+\b"
+    LOGGED_VERSION = r"(?<=service )(\d+)( with version )(\d{1,20})\b"
+    SKIP_ADVICE = r"; fix the code, or skip the input$"
+
+    # A business reject of FIX has no code for a rate limit.
+    RATE_EXCEEDED = r" messages per second is exceeded\."
+
+    # Advice in the texts of errors, in the verdicts of nodes, and in the reports of readers.
+    COMMAND = r"`sequencer ([^`]+)`"
+    BEFORE_ADVICE = r"(?<=\. )(?=(?:(?!\. ).)*`sequencer )"
+    RETAIN_BYTES = r"`limits\.retain_bytes`"
+    CHECK_ARCHIVER = "Check that `sequencer backup archiver` runs"
+    START_ARCHIVER = "run `sequencer backup archiver`, and give its --store to the replicas too"
+
+    # A released operator does not write the `cause` of a member.
+    MEMBER_HAS_NO_LOG = "contains no log"
+    MEMBER_HAS_NO_POD = "^it has no pod"
+    KUBE_NODE_NOT_READY = "Kubernetes node"
+
+    # A condition has a reason and a message, but no facts.
+    LOST_MEMBER = r"\(member (\d+)\)"
+    BLOCKED_MEMBER = r"^Member (\d+) "
+    HALTED_VERSION = r"^Version (\d+) "
+    KUBECTL_COMMAND = r"`(kubectl [^`]+)`"
+    KUBECTL_ADVICE = r" [A-Z][^.`]* with `kubectl [^`]*`\."
+
+    @property
+    def pattern(self) -> re.Pattern[str]:
+        """The compiled pattern."""
+        return re.compile(self.value)
+
+    def is_in(self, text: str) -> bool:
+        """Return whether a text has this wording."""
+        return self.pattern.search(text) is not None
+
+    def read(self, text: str) -> str:
+        """Return the value that the first match contains; empty without a match."""
+        found = self.pattern.search(text)
+        return "" if found is None else found[1]
+
+    def cut(self, text: str) -> str:
+        """Return a text without this wording."""
+        return self.pattern.sub("", text)

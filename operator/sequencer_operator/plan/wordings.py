@@ -1,0 +1,78 @@
+"""The one table of sentences that the operator reads.
+
+Each row stands for a fact that arrives only as text: in the last words of a container, in an answer of a node, or in a
+message of Kubernetes. The operator never reads a sentence that it has written itself.
+
+Invariant: a row matches the wording of each release, because the images of all releases keep running.
+"""
+
+import re
+from enum import Enum
+from typing import Final
+
+NO_LOG: Final = "contains no log"
+_NO_SKIP: Final = "a skip does not help"
+
+
+class Wording(Enum):
+    """A pattern for sentences of one kind."""
+
+    # Members.
+    EMPTY_DISK = NO_LOG
+    EMPTY_DISK_WITH_ADVICE = r"(contains|holds) no log\. If this node is new.*"
+    RESTORE_STEP = "(?s)is restoring a backup: (.*)"
+
+    # Advice in the verdicts of the leader, which is meant for a shell.
+    COMMAND = r"`sequencer (?!bench|dev|lint)([^`]+)`"
+    RETAIN_BYTES = r"`limits\.retain_bytes`"
+    EXPECT_FLAG = r"`--expect '?([^.=`]+)\.?([^=`]*)=REASON'?`"
+    NO_WAY_BACK = "there is no way back|a return to the previous version would lose"
+
+    # Reasons of halted replicas.
+    HALT_NEEDS_CODE = f"^{_NO_SKIP}"
+    HALT_IS_DISPUTED = f"^{_NO_SKIP}, because replicas differ from the log"
+    CODE_MISSING = "lacks the code of version|with the code of that version"
+
+    # Last words of replicas, gateways and readers.
+    NO_STANDBY = r"No such option\W+--standby"
+    WRONG_PORT = "clients cannot reach it at port"
+    CODE_DIFFERS = "has changed, and differs from"
+    CODE_UNCHECKED = "has changed, and cannot be checked"
+    DIVERGED = "The service halts: |differs from the log in "
+    UNHANDLED_CLIENT_SCHEMA = "No state machine handles client schema"
+    SCHEMA_TAKEN = r"which belongs to service |belongs to the outputs of service |belongs to Service\("
+    NO_ENTRYPOINT = "There is no module | has no class |' has no '"
+    PACKAGE_MISSING = "cannot be imported: ModuleNotFoundError|, the extra `"
+    WRONG_KIND = " is not a (state machine|gateway|reader)| is no (StateMachine|Gateway)"
+    CONFIG_FILE = r"--config|/(gateway|reader)\.toml"
+    RECOMPUTE_FLAG = "--recompute"
+    STORE_FLAG = "--store"
+
+    # Messages of Kubernetes.
+    NAMESPACE_TERMINATING = "because it is being terminated"
+    POD_SECURITY = "violates PodSecurity"
+    SECURITY_CONTEXT_CONSTRAINT = "security context constraint"
+    NO_SERVICE_ACCOUNT = "error looking up service account"
+    NO_PRIORITY_CLASS = "no PriorityClass with name"
+    QUOTA_EXCEEDED = "exceeded quota"
+    WEBHOOK_FAILED = "failed calling webhook"
+    DENIED_BY_WEBHOOK = "admission webhook"
+    MISSING_RIGHT = '" cannot '
+    NOT_EXPANDABLE = "must support resize"
+    OOM_KILLED = "OOMKilled"
+    IMAGE_PULL_FAILED = "ErrImagePull|ImagePullBackOff"
+    OBJECT_MISSING = "CreateContainerConfigError"
+
+    @property
+    def pattern(self) -> re.Pattern[str]:
+        """The compiled pattern."""
+        return re.compile(self.value)
+
+    def is_in(self, text: str) -> bool:
+        """Return whether a text has this wording."""
+        return self.pattern.search(text) is not None
+
+    def read(self, text: str) -> str:
+        """Return the value that the first match contains; empty without a match."""
+        found = self.pattern.search(text)
+        return "" if found is None else found[1]

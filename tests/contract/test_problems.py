@@ -1,0 +1,165 @@
+"""Each code of a problem has its entry in the reference, and both programs accept the command of each step.
+
+Input: the source of the package, the errors page, and the parsers of both programs. No command runs.
+"""
+
+import ast
+import re
+import shlex
+from pathlib import Path
+
+import pytest
+from reference.command_tree import PROGRAM, commands
+from sequencer._problems import GROUPS, LOCAL, Step, in_shell, respell, step_of
+from sequencer.cli.connection import ConnectionOptions
+from sequencer.cli.kubectl.advice import Advice
+from sequencer.cli.kubectl.shared_commands import CHECKS
+from sequencer.kubernetes import Kubectl, _resources
+from sequencer.kubernetes._ownership import Ownership
+from sequencer.node.status import ServiceStatus
+from sequencer.performance.values import VerdictKind
+from sequencer.verdict.service_facts import start_words
+from support.command_lines import fault, in_prose
+
+ROOT = Path(__file__).parents[2]
+PACKAGE = ROOT / "node/python/sequencer"
+SOURCES = {path: path.read_text(encoding="utf-8") for path in sorted(PACKAGE.rglob("*.py"))}
+MODULES = {
+    path.relative_to(PACKAGE).as_posix(): ast.parse(source)
+    for path, source in SOURCES.items()
+    if "sequencer._problems" in source or path.parent.name == "doctor"
+}
+CODE_NAMES = {"code", "CODES", "HALTED"}
+"""Names of the variables, constants and keyword arguments through which a code may reach its problem."""
+
+
+def calls(tree, *names):
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Call) and ast.unparse(node.func).rpartition(".")[2] in names:
+            yield node
+
+
+def choices(node):
+    """Yield the expressions of which one is the value."""
+    if isinstance(node, ast.IfExp):
+        yield from (*choices(node.body), *choices(node.orelse))
+    elif isinstance(node, ast.Dict):
+        yield from node.values
+    else:
+        yield node
+
+
+def codes_in(name, tree):
+    places = [one.args[0] for one in calls(tree, "Problem", "problem") if one.args]
+    if name.startswith("monitoring/doctor/"):
+        places += [one.args[1] for one in calls(tree, "Finding", "advised")]
+    if not places:
+        return
+    for one in (one for place in places for one in choices(place)):
+        named = re.match(r"\w*", ast.unparse(one))[0] in CODE_NAMES
+        is_passed_on = isinstance(one, ast.Attribute) and one.attr in ("code", "kind")
+        assert isinstance(one, ast.Constant) or named or is_passed_on, f"{name}:{one.lineno}: a computed code"
+    for node in ast.walk(tree):
+        match node:
+            case (
+                ast.keyword(arg=key, value=value)
+                | ast.Assign(targets=[ast.Name(id=key)], value=value)
+                | ast.AnnAssign(target=ast.Name(id=key), value=value)
+            ) if key in CODE_NAMES:
+                places.append(value)
+    yield from (one.value for place in places for one in choices(place) if isinstance(one, ast.Constant))
+
+
+def test_the_reference_has_each_code_once_and_no_other():
+    page = (ROOT / "docs/reference/errors.md").read_text(encoding="utf-8").partition("\n### ")[2]
+    tables, _, fine = page.partition("These codes have the verdict `ok`:")
+    listed = re.findall(r"^\| `(\w+)` +\|", tables, re.MULTILINE) + re.findall(r"`(\w+)`", fine)
+    codes = {code for name, tree in MODULES.items() for code in codes_in(name, tree)}
+    assert sorted(listed) == sorted(codes | {one.value for one in VerdictKind})
+
+
+def as_text(node):
+    """Return the text of an expression. A computed word is a placeholder, and computed flags are left out."""
+    if isinstance(node, ast.Constant):
+        return node.value
+    if isinstance(node, ast.BinOp):
+        return as_text(node.left) + as_text(next(choices(node.right)))
+    if not isinstance(node, ast.JoinedStr):
+        assert ast.unparse(node).startswith("start_words("), f"line {node.lineno}: a computed command"
+        return start_words(ServiceStatus(id=1, name="risk", epoch=1, version=1, k=0), 2)
+    text = ""
+    for part in node.values:
+        text += part.value if isinstance(part, ast.Constant) else "1" * text.endswith(" ")
+    return text
+
+
+def steps_in(name, tree):
+    for call in calls(tree, "Step"):
+        if len(call.args) > 1 and name not in ("_problems.py", "cli/kubectl/advice.py"):
+            given = next(choices(call.args[2])).elts if len(call.args) > 2 else ()
+            arguments = [
+                one.value if isinstance(one, ast.Constant) else "1"
+                for one in given
+                if not isinstance(one, ast.Starred)
+            ]
+            is_whole = len(arguments) == len(given)
+            yield f"{name}:{call.lineno}", Step("", call.args[1].value, tuple(arguments)), is_whole
+    for call in calls(tree, "step"):
+        for words in choices(call.args[2]):
+            given = shlex.split(as_text(words).replace("NAME", "risk"))
+            yield f"{name}:{call.lineno}", step_of(["service", *given]), True
+
+
+STEPS = [one for name, tree in MODULES.items() for one in steps_in(name, tree)]
+
+
+def plugin():
+    risk = _resources.Service(
+        _resources.Metadata("risk"),
+        _resources.ServiceSpec(version=2),
+        _resources.ServiceStatus(active=_resources.ActiveVersion(1)),
+    )
+    owner = Ownership(Kubectl("trading"), _resources.Cluster(_resources.Metadata("main")), [risk])
+    return Advice(owner, CHECKS, is_selected=True).spell
+
+
+@pytest.mark.parametrize("spell", [in_shell(" --profile prod"), plugin()], ids=["shell", "kubernetes"])
+def test_the_command_of_each_step_is_accepted(spell):
+    wrong = []
+    for place, step, is_whole in STEPS:
+        shown = spell(step)
+        assert shown.startswith(("`sequencer ", "`kubectl ")), place
+        for index, one in enumerate(in_prose(shown)):
+            if why := fault(one.text, is_whole=is_whole and index == 0):
+                wrong.append(f"{place}: {one.text}: {why}")
+    assert not wrong, "\n".join(wrong)
+    assert len(STEPS) > 30
+
+
+def test_steps_know_the_tree_of_commands():
+    found = commands(PROGRAM)
+    assert {one.path.rpartition(" ")[0] for one in found} - {""} == GROUPS
+    connected = {
+        one.path
+        for one in found
+        if ConnectionOptions.__dataclass_fields__.keys() <= {it.name for it in one.parameters}
+    }
+    assert {one.path for one in found} - connected == LOCAL - GROUPS
+
+
+@pytest.mark.parametrize(
+    ("said", "shown"),
+    [
+        ("Run `sequencer trace 8`.", "Run `sequencer trace 8 --profile prod`."),
+        ("`sequencer service skip 'a b' 8`", "`sequencer service skip 'a b' 8 --profile prod`"),
+        (
+            "`sequencer service canary start --expect 'A=b'`",
+            "`sequencer service canary start --expect 'A=b' --profile prod`",
+        ),
+        ("`sequencer service status it's`", "`sequencer service status it's --profile prod`"),
+        ("`sequencer bench --sweep`, `sequencer dev`", "`sequencer bench --sweep`, `sequencer dev`"),
+        ("`sequencer  `", "`sequencer  `"),
+    ],
+)
+def test_a_command_in_a_sentence_keeps_its_words(said, shown):
+    assert respell(said, in_shell(" --profile prod")) == shown
