@@ -397,16 +397,6 @@ def test_a_refusal_has_its_code_and_its_steps_in_json(desk):
     assert desk.deposit(1) == 1
 
 
-def test_a_failure_after_some_progress_adds_its_code_to_the_one_json_value(desk):
-    desk.start(Till, 1, 1)
-    desk.deposit(1)
-    desk.stop(1)
-    printed = desk.run("snapshot till --wait 1 -o json", ExitCode.UNAVAILABLE)
-    found, end = json.JSONDecoder().raw_decode(printed)
-    assert (found["problem"]["code"], found["outcome"]) == ("snapshot_not_reported", "admitted")
-    assert "{" not in printed[end:]
-
-
 def test_the_routes_skip_the_halting_message_and_record_the_image(desk):
     desk.start(FragileTill, 1, 1)
     position = desk.bank.deposit(13)

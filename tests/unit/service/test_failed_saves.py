@@ -138,6 +138,14 @@ def test_the_command_names_the_replicas_that_have_saved(world, capsys):
     assert (world.directory / "1" / f"snapshot-{told['snapshot']:020d}-marker").exists()
 
 
+def test_a_failure_adds_its_problem_to_the_one_json_value(world, capsys):
+    world.full = {1}
+    world.start(1)
+    assert run(["service", "snapshot", "till", f"--service-id={SERVICE}", "-o", "json"]) == ExitCode.FAILED
+    told = json.loads(capsys.readouterr().out)
+    assert (told["problem"]["code"], told["snapshot"] > 0) == ("snapshot_not_saved", True)
+
+
 @pytest.mark.parametrize("cause", ["disk", "state"])
 def test_the_command_fails_until_a_replica_saves(world, cause):
     world.full = {1} if cause == "disk" else set()
