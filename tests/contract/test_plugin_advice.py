@@ -9,6 +9,7 @@ import pytest
 import typer
 from sequencer import performance
 from sequencer._problems import Step, step_of
+from sequencer.cli.doctor import _adapted
 from sequencer.cli.kubectl.advice import FINDINGS, PHRASES, Advice
 from sequencer.cli.kubectl.plugin import make_app
 from sequencer.cli.kubectl.shared_commands import CHECKS
@@ -130,6 +131,14 @@ def test_a_refused_command_is_replaced(said, shown):
 def test_a_replica_that_needs_other_code_is_changed_in_its_resource_whatever_the_purpose_says():
     step = Step("Any words", "service run", ("MODULE:CLASS", "--name", "risk"), needs_change=True)
     assert advice().remedy(step) == "Any words: kubectl edit sms risk --namespace trading"
+
+
+def test_doctor_spells_the_remedies_of_a_service_from_their_steps():
+    step = Step("Then", "service canary promote", ("risk", "--version", "2"))
+    halted = doctor.Finding(doctor.Verdict.FAILED, "service_halted", "", "any words", steps=(step,))
+    assert _adapted(halted, advice()).advice == "Then: kubectl sequencer approve risk --namespace trading"
+    replaced = _adapted(doctor.Finding(doctor.Verdict.NOTE, "learner", "", steps=(step,)), advice())
+    assert replaced.steps == (Step(replaced.advice),) == (Step(advice().by_code()["learner"]),)
 
 
 @pytest.mark.parametrize("path", sorted(CHECKS.keys() - {"gateway"}))
