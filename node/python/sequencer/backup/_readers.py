@@ -160,7 +160,9 @@ class Readers:
                 raise newest
         for service, name, _ in state.services():
             if not self._is_ignored(name) and (error := self._missing_key(service, state.position)):
-                raise ConfigError(f"Replicas of service {name} would not start. {error}", path=error.path)
+                raise ConfigError(
+                    f"Replicas of service {name} would not start. {error}", path=error.path
+                ) from error
 
     def _missing_key(self, service: int, position: Position) -> ConfigError | None:
         """Return the error if the key of a service's newest snapshot up to a position is missing."""

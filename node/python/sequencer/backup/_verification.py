@@ -228,14 +228,12 @@ class _Errors:
         """Note the error of a block. A store that does not answer ends the verification."""
         try:
             yield
-        except MissingKeyError as error:
-            # The keys are listed apart, so one object of each missing key is enough.
-            if error.key_id not in self._missing_keys:
-                self._missing_keys.add(error.key_id)
-                self.texts.append(str(error))
         except (ConfigError, CorruptionError, StorageError, UnsupportedError) as error:
-            if str(error) not in self.texts[:_SHOWN_MAX]:
+            # The keys are listed apart, so one object of each missing key is enough.
+            keys = {one.key_id for one in (error, error.__cause__) if isinstance(one, MissingKeyError)}
+            if not keys & self._missing_keys and str(error) not in self.texts[:_SHOWN_MAX]:
                 self.texts.append(str(error))
+            self._missing_keys |= keys
 
     def extend(self, other: "_Errors") -> None:
         self.texts += other.texts

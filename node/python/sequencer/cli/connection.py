@@ -199,8 +199,7 @@ class ConnectionOptions:
         if (problem := problem_of(error)) is not None:
             return problem.render(spelling(self.flags()))
         text = str(error)
-        is_default = isinstance(error, ConfigError) and error.path == str(DEFAULT_DIRECTORY / CLUSTER_FILE)
-        if is_default and isinstance(error.__cause__, FileNotFoundError) and (name := Profiles().default()):
+        if _lacks_default_cluster(error) and (name := Profiles().default()):
             return (
                 f"{text} The default profile does not apply to this command; select it with --profile {name}."
             )
@@ -266,6 +265,13 @@ def _as_usage_error() -> Iterator[None]:
         if error.path != CONTRADICTION:
             raise
         raise typer.BadParameter(str(error)) from error
+
+
+def _lacks_default_cluster(error: BaseException) -> bool:
+    """Return whether the first cause of an error is that the default directory has no cluster."""
+    while error.__cause__ is not None:
+        error = error.__cause__
+    return isinstance(error, FileNotFoundError) and error.filename == str(DEFAULT_DIRECTORY / CLUSTER_FILE)
 
 
 def _is_typed() -> bool:
