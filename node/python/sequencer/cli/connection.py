@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from sequencer._cluster_file import CLUSTER_FILE, DEFAULT_DIRECTORY, default_stores
-from sequencer._problems import ProblemError
+from sequencer._problems import problem_of
 from sequencer._text_files import marked_encoding
 from sequencer.admin import Admin, Connection, Profile, Profiles
 from sequencer.admin._selection import (
@@ -196,12 +196,10 @@ class ConnectionOptions:
 
     def with_advice(self, error: SequencerError) -> str:
         """Return the message of an error, with a sentence on credentials or a default profile that did not apply."""
-        if isinstance(error, ProblemError):
-            return error.problem.render(spelling(self.flags()))
+        if (problem := problem_of(error)) is not None:
+            return problem.render(spelling(self.flags()))
         text = str(error)
-        if text.startswith(f"{DEFAULT_DIRECTORY / CLUSTER_FILE} does not exist") and (
-            name := Profiles().default()
-        ):
+        if _lacks_default_cluster(error) and (name := Profiles().default()):
             return (
                 f"{text} The default profile does not apply to this command; select it with --profile {name}."
             )
@@ -267,6 +265,13 @@ def _as_usage_error() -> Iterator[None]:
         if error.path != CONTRADICTION:
             raise
         raise typer.BadParameter(str(error)) from error
+
+
+def _lacks_default_cluster(error: BaseException) -> bool:
+    """Return whether the first cause of an error is that the default directory has no cluster."""
+    while error.__cause__ is not None:
+        error = error.__cause__
+    return isinstance(error, FileNotFoundError) and error.filename == str(DEFAULT_DIRECTORY / CLUSTER_FILE)
 
 
 def _is_typed() -> bool:
