@@ -39,11 +39,6 @@ NAMES = {
     *("EXECUTOR_THREAD", "_MARK", "_EXEMPTION", "_UNKNOWN", "_PREFIX"),
 }
 """Constants of several words that are names: of losses and attributes, and of marks within a process."""
-NOT_YET = {
-    "capacity/_scratch.py",
-    "monitoring/doctor/_probes.py",
-    "service/_canary_objections.py",
-}
 
 _PROSE = re.compile(
     r"(?<!\\)[A-Za-z]{2}[,:;]? [a-z]{2}|^[a-z]{4,}: $|^\(?[A-Za-z]{4,} \{\}|`(sequencer|kubectl) "
@@ -144,7 +139,7 @@ def test_only_the_table_reads_sentences(package):
     shared = {
         name: texts for tree in trees.values() for name, texts in constants_of(tree, {}).items() if texts
     }
-    excused = NO_SENTENCES.union(NOT_YET, *FOREIGN.values())
+    excused = NO_SENTENCES.union(*FOREIGN.values())
     found = [
         f"{name}:{node.lineno}: {ast.unparse(node)}"
         for name, tree in trees.items()

@@ -41,6 +41,8 @@ class Wording(Enum):
     SERVICE_ID = r"(?<=\b[Ss]ervice )\d+\b"
     LOGGED_VERSION = r"(?<=service )(\d+)( with version )(\d{1,20})\b"
     SKIP_ADVICE = r"; fix the code, or skip the input$"
+    # The native client reports a failure of TLS with the kind of any lost connection.
+    TLS_FAILURE = "TLS"
 
     # A business reject of FIX has no code for a rate limit.
     RATE_EXCEEDED = r" messages per second is exceeded\."

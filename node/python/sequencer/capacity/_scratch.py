@@ -23,6 +23,7 @@ from sequencer.capacity._values import Cores, HandlerCost, Sweep
 from sequencer.environment import SYSTEM
 from sequencer.errors import ConfigError, FailedError
 from sequencer.local import ClusterSettings, RunningCluster, cpu_s, run_cluster
+from sequencer.node.logs import has_event
 from sequencer.performance import HandlerFigures
 from sequencer.types import FrameKind, service_id
 
@@ -132,7 +133,8 @@ class ScratchService:
 
     def _is_ready(self) -> bool:
         self._check(None)
-        return all(b"ready: " in one.log.read_bytes() for one in self._replicas)
+        logs = (one.log.read_text(encoding="utf-8", errors="replace") for one in self._replicas)
+        return all(any(has_event(line, "ready") for line in log.splitlines()) for log in logs)
 
     def _check(self, generator: LoadGenerator | None) -> None:
         leader = self._cluster.leader()

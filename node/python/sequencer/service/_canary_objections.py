@@ -8,8 +8,9 @@ from typing import Final
 
 from sequencer._backoff import Backoff
 from sequencer._switch_records import Objection
+from sequencer._wordings import Wording
 from sequencer.canary import CanaryReport
-from sequencer.canary._findings import BROKEN, invariant_of
+from sequencer.canary._findings import invariant_of
 
 UNACCEPTABLE: Final = 2**32 - 1
 """Count of a finding that no gate accepts."""
@@ -24,7 +25,7 @@ def objection_of(report: CanaryReport, code: str) -> Objection | None:
         return None
     if report.mismatches:
         count, cause, text = UNACCEPTABLE, report.mismatches[0].position, str(report.mismatches[0])
-    elif broken := [invariant_of(one) for one in report.violations if one.endswith(BROKEN)]:
+    elif broken := [invariant_of(one) for one in filter(Wording.BROKEN_BY_NEW_CODE.is_in, report.violations)]:
         count, cause, text = UNACCEPTABLE, report.position, f"it violates the invariant {broken[0]}"
     elif report.differences:
         names = ", ".join(one.name for one in report.messages.values() if one.differing)

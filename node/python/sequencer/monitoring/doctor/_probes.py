@@ -21,6 +21,7 @@ import msgspec
 
 from sequencer import _native
 from sequencer._certificate_dates import read_validities
+from sequencer._wordings import Wording
 from sequencer._wrong_protocol import speaks_no_http, speaks_no_tls
 from sequencer.admin import Admin, Connection
 from sequencer.admin._nodes import OtherClusterError, UnidentifiedNodeError
@@ -281,7 +282,8 @@ def _probe_log(connection: Connection, environment: Environment, address: str, t
                     case ("connected", _, node, _):
                         return LogProbe(address=address, node=node)
                     case ("disconnected", _, _, kind, message):
-                        otherwise = Problem.CERTIFICATE if "TLS" in message else Problem.SILENT
+                        is_tls = Wording.TLS_FAILURE.is_in(message)
+                        otherwise = Problem.CERTIFICATE if is_tls else Problem.SILENT
                         return LogProbe(
                             address=address, problem=_LOG_PROBLEMS.get(kind, otherwise), error=message
                         )
