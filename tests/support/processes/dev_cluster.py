@@ -26,11 +26,11 @@ T = TypeVar("T")
 
 
 def wait_for(look: Callable[[], T | None], what: str) -> T:
-    """Poll `look` until it returns a value other than None."""
+    """Poll `look` until it returns a value other than None and False."""
     deadline = time.monotonic() + WAIT_S
     while time.monotonic() < deadline:
         found = look()
-        if found is not None:
+        if found is not None and found is not False:
             return found
         time.sleep(LOOK_EVERY_S)
     raise AssertionError(f"{what}: not within {WAIT_S:.0f} s")
