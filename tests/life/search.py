@@ -20,6 +20,8 @@ from life.story import Story, Violation
 
 _MEMORY = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None  # noqa: S108  # only the parent of a private directory
 """Snapshots are synced, which takes no time there."""
+_ROUND = 10
+"""Histories for each process between two looks at the budget."""
 
 
 class Outcome(NamedTuple):
@@ -70,6 +72,18 @@ def play_steps(setting, steps, *, tells=False, make=None):
         log = hashlib.sha256(ground.cluster.log.data).hexdigest()
     told = f"{setting}\n{story}" if broken or tells else ""
     return Outcome(setting.seed, (), broken, text, told, history.counts, log, time.process_time() - began_s)
+
+
+def play_for(seconds, first, play, each, jobs):
+    """Play the seeds from `first` on, until each of `jobs` processes has used about `seconds` of CPU time.
+
+    The budget is CPU time, so that a busy host plays as many seeds as an idle one.
+    """
+    outcomes = []
+    while sum(one.cpu_s for one in outcomes) < seconds * jobs:
+        seed = first + len(outcomes)
+        outcomes += each(play, range(seed, seed + _ROUND * jobs))
+    return outcomes
 
 
 def _site(setting):

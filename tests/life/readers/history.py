@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 import msgspec
 from life.fix.ground import dice_of
+from life.fix.steps import Step
 from life.readers.cluster import NAME, TIMEOUT_S, Cluster, Connection
 from life.readers.world import Paid, Process, Table, Target, Topic, Webhook
 from life.story import Violation
@@ -44,7 +45,7 @@ def plan(seed):
     dice = dice_of(seed)
     setting = Setting(seed, dice.choice(list(_KINDS)), dice.choice((0.001, 0.02)), dice.random() < 0.7)
     names = dice.choices(list(_STEPS), list(_STEPS.values()), k=dice.randint(8, 30))
-    return setting, [(name, dice.getrandbits(16)) for name in names]
+    return setting, [Step(name, dice.getrandbits(16)) for name in names]
 
 
 class History:
@@ -250,7 +251,9 @@ class History:
             for paid in self.outputs.get(entry.at, ()):
                 if paid not in kept:
                     self._emit(entry.at, paid)
-        self.may_stop |= {"ahead"} if source is old else {"ahead", "another restore"}
+        # A point before the source's own restore belongs to an earlier cluster too.
+        continues_old = source is old and new.ledger.restores[:-1] == old.ledger.restores
+        self.may_stop |= {"ahead"} if continues_old else {"ahead", "another restore"}
         before, self.instances = self.instances, []
         self.start()
         self.start()

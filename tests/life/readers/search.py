@@ -17,17 +17,22 @@ def play(seed, kept=None, *, tells=False):
     """Play the history of a seed, or some of its steps."""
     setting, steps = plan(seed)
     kept = tuple(range(len(steps))) if kept is None else tuple(kept)
+    return play_steps(setting, [steps[index] for index in kept], tells=tells)._replace(kept=kept)
+
+
+def play_steps(setting, steps, *, tells=False):
+    """Play any steps."""
     story, began_s, broken, text = Story(), time.process_time(), "", ""
     ground = Ground(setting, None, story, is_verbose=tells)
     try:
         with patch.multiple(logging.getLogger("sequencer"), handlers=[story], propagate=False):
-            ground.play(History(ground).play([steps[index] for index in kept]))
+            ground.play(History(ground).play(steps))
     except Violation as violation:
         broken, text = violation.name, str(violation)
     except Exception as error:  # noqa: BLE001  # the other seeds go on
         broken, text = "no crash", "".join(traceback.format_exception(error, limit=-8))
     told = f"{setting}\n{story}" if broken or tells else ""
-    return Outcome(seed, kept, broken, text, told, ground.counts, "", time.process_time() - began_s)
+    return Outcome(setting.seed, (), broken, text, told, ground.counts, "", time.process_time() - began_s)
 
 
 shrink = partial(search.shrink, tries=60, play=play)

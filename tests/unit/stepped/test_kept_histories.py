@@ -1,0 +1,53 @@
+"""The histories in `tests/data/histories`, each of which once failed; and how a run finds and saves such a history."""
+
+import re
+import shlex
+import sys
+from importlib import import_module
+from types import SimpleNamespace
+
+import pytest
+from life import kept_histories
+from life.__main__ import main
+from life.readers import mutations
+from life.search import play_for
+
+KEPT = sorted(kept_histories.FOLDER.glob("*/*.txt"))
+
+
+@pytest.mark.parametrize("file", KEPT, ids=lambda file: f"{file.parent.name}/{file.stem}")
+def test_a_history_that_once_failed(file):
+    outcome = kept_histories.play(file)
+    assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
+
+
+@pytest.mark.parametrize("package", ["", ".application", ".backups", ".fix", ".operator", ".readers"])
+def test_a_saved_history_is_that_of_its_seed(package, tmp_path):
+    search = import_module(f"life{package}.search")
+    saved = kept_histories.play(kept_histories.save(tmp_path / f"life{package}" / "it.txt", 3, [0, 2]))
+    played = search.play(3, [0, 2])
+    assert (saved.broken, saved.counts, saved.log) == ("", played.counts, played.log)
+
+
+def test_the_printed_command_makes_a_test_that_fails_until_the_fault_is_fixed(tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr(kept_histories, "FOLDER", tmp_path)
+    monkeypatch.setattr("life.search._prepare", lambda: None)
+    name = "outputs-of-one-cause-share-a-key"
+    with mutations.planted(name):
+        monkeypatch.setattr(sys, "argv", ["life", "--first", str(mutations.MUTATIONS[name].hint)])
+        assert main("life.readers") == 1
+        printed = capsys.readouterr().out
+        seed, options = re.search(
+            r"named test with: make life-readers FIRST=(\d+) LIFE='(.*)'", printed
+        ).groups()
+        monkeypatch.setattr(sys, "argv", ["life", "--first", seed, *shlex.split(options)])
+        assert main("life.readers") == 0
+        (file,) = tmp_path.glob("*/*.txt")
+        assert kept_histories.play(file).broken == "different messages have different keys"
+    assert not kept_histories.play(file).broken
+
+
+@pytest.mark.parametrize(("jobs", "count"), [(1, 50), (2, 100)])
+def test_a_budget_plays_consecutive_seeds_until_each_process_has_used_it(jobs, count):
+    outcomes = play_for(25, 700, lambda seed: SimpleNamespace(seed=seed, cpu_s=0.5), map, jobs)
+    assert [one.seed for one in outcomes] == list(range(700, 700 + count))
