@@ -1,6 +1,6 @@
 """`make e2e`: runs the end-to-end tests on a Kubernetes cluster, if this host supports one.
 
-    python -m e2e [PYTEST OPTION...]
+    python -m e2e [PYTEST OPTION...] [e2e/FILE[::TEST]...]
     python -m e2e --build
 
 Tests with the marker `alone` run one after another, and before them all others, several at a time. `--build` only
@@ -8,7 +8,7 @@ builds the programs and images that a run needs.
 
 The exit status is 0 if tests ran and all passed. If no provider can run, the status is 1 and the reason is printed. If
 the variable SUITE_NOT_RUN names a file, the status is 0 instead and the reason is written to that file, so that `make
-test` continues and reports it. With CI=true this case is a failure too, and missing Debian packages are installed.
+test` continues and reports it. With CI=true this case is a failure too. Root gets missing Debian packages installed.
 """
 
 import functools
@@ -20,9 +20,10 @@ from pathlib import Path
 import pytest
 
 from e2e.bring_up import PREPARED, build, cluster_for_tests
-from e2e.cluster import ClusterError, choose_provider
+from e2e.cluster import ClusterError, Provider, choose_provider
 from e2e.cluster.__main__ import install_packages
 from e2e.cluster.cache import REPOSITORY
+from e2e.cluster.requirements import may_install
 from e2e.images import IMAGES
 from e2e.images.build import docker_or_buildah
 
@@ -32,14 +33,27 @@ AT_ONCE = 3
 say = functools.partial(print, flush=True)
 
 
+def choose_tools() -> tuple[Provider, str]:
+    """Return the provider and the image builder. If the host lacks one, root installs those that need no Docker.
+
+    Raises:
+        ClusterError: The host cannot run the tests. The message lists the missing requirements.
+    """
+    try:
+        return choose_provider(), docker_or_buildah()
+    except ClusterError:
+        if not may_install() or os.environ.get("E2E_PROVIDER") not in (None, "local"):
+            raise
+    install_packages()
+    return choose_provider(), docker_or_buildah()
+
+
 def main(words: list[str]) -> int:
     """Run the tests, and return the exit status."""
     is_ci = os.environ.get("CI") == "true"
     try:
-        if is_ci and os.environ.get("E2E_PROVIDER") in (None, "local"):
-            install_packages()
-        provider = choose_provider()
-        say(f"cluster provider: {provider.name}; image builder: {docker_or_buildah()}")
+        provider, builder = choose_tools()
+        say(f"cluster provider: {provider.name}; image builder: {builder}")
     except ClusterError as error:
         note = os.environ.get("SUITE_NOT_RUN")
         if is_ci or not note:
@@ -59,7 +73,9 @@ def main(words: list[str]) -> int:
 
 
 def _pytest(*words: str) -> int:
-    command = [sys.executable, "-m", "pytest", "e2e", "tests/unit/operator/test_chart.py", *words]
+    names_tests = any(word.startswith("e2e/") for word in words)
+    paths = () if names_tests else ("e2e", "tests/unit/operator/test_chart.py")
+    command = [sys.executable, "-m", "pytest", *paths, *words]
     # helm is available by now, so the tests of the chart must not skip it.
     environment = os.environ | {PREPARED: "1", "REQUIRE_HELM": "1"}
     return subprocess.run(command, cwd=REPOSITORY, env=environment, check=False).returncode

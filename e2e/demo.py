@@ -8,7 +8,6 @@ leaves everything running for inspection. A second `up` continues with the exist
 
 import argparse
 import functools
-import shutil
 import subprocess
 import sys
 import time
@@ -19,7 +18,7 @@ from e2e.canaries import try_images, try_versions
 from e2e.cluster import ClusterError, Kubectl, Provider, choose_provider, default_name, programs
 from e2e.cluster.__main__ import install_packages
 from e2e.cluster.provider import DEFAULT_NODES
-from e2e.cluster.requirements import is_root
+from e2e.cluster.requirements import may_install
 from e2e.exchange import GATEWAY, NAMESPACE, SERVICES, TRADERS, Exchange, Trading
 from e2e.exchange_loss import lose_and_restore
 from e2e.images import IMAGES, image_named
@@ -56,7 +55,7 @@ def provider_for_demo() -> Provider:
     try:
         return choose_provider(cluster=name_of_cluster())
     except ClusterError:
-        if not is_root() or not shutil.which("apt-get"):
+        if not may_install():
             raise
         install_packages()
         return choose_provider(cluster=name_of_cluster())

@@ -52,6 +52,11 @@ def is_root() -> bool:
     return sys.platform == "linux" and os.geteuid() == 0
 
 
+def may_install() -> bool:
+    """Return whether tests install the Debian packages that they need: as root on Debian, and always in CI."""
+    return os.environ.get("CI") == "true" or (is_root() and shutil.which("apt-get") is not None)
+
+
 def can_make_namespaces() -> bool:
     """Return whether the kernel allows new namespaces. In unprivileged containers, even root may create none."""
     command = ["unshare", "--net", "--mount", "--pid", "--fork", "true"]

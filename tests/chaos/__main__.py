@@ -4,8 +4,8 @@
 
 It needs Linux, `ip`, and root or the right to create user namespaces. Where it cannot run, the exit status is 1 and the
 reason is printed. If the variable SUITE_NOT_RUN names a file, the exit status is 0 and the reason is written to that
-file, so that `make test` continues and reports it. With CI=true, missing packages are installed, and a run that is
-still impossible counts as a failure.
+file, so that `make test` continues and reports it. As root, missing packages are installed. With CI=true, a run that
+is still impossible counts as a failure.
 """
 
 import argparse

@@ -19,9 +19,8 @@ def environment() -> dict[str, str]:
 
 def missing() -> str | None:
     """Return the reason why this host cannot run such a command, or None."""
-    is_ci = os.environ.get("CI") == "true"
     lacking = requirements.missing({"ip": "iproute2", "unshare": "util-linux"})
-    if lacking and is_ci:
+    if lacking and requirements.may_install():
         requirements.install(list(lacking.values()), print)
         lacking = {}
     if lacking:

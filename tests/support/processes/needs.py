@@ -1,4 +1,4 @@
-"""Finds programs that tests need on the host; if one is missing, CI installs it, and elsewhere the test is skipped."""
+"""Finds programs that tests need on the host; root installs a missing one, and other users skip the test."""
 
 import os
 import shutil
@@ -15,7 +15,7 @@ PACKAGES: Final = {"chromium": "chromium", "ip": "iproute2", "nft": "nftables"}
 def need(program: str, *others: str, package: str = "") -> str:
     """Return the path of a program, or skip the calling test if the program is missing.
 
-    If the variable CI is `true`, the package is installed instead, so that an incomplete host does not skip tests.
+    As root on Debian, or if the variable CI is `true`, the package is installed instead.
 
     Args:
         others: Alternative names of the program.
@@ -25,11 +25,11 @@ def need(program: str, *others: str, package: str = "") -> str:
         Path of the program.
 
     Raises:
-        ClusterError: The program is missing in continuous integration, and cannot be installed.
+        ClusterError: The installation has failed.
     """
     package = package or PACKAGES[program]
     found = _find(program, *others)
-    if found is None and os.environ.get("CI") == "true":
+    if found is None and requirements.may_install():
         requirements.install([package], print)
         found = _find(program)
         assert found is not None, f"{package} was installed, and there is no {program}"
