@@ -8,7 +8,8 @@ Each measurement prints one line of JSON, and fails if it misses its target:
 - `growing`: the state of a service grows by 4 MB per second.
 - `cost`: the CPU time that samples and verdicts take in a replica and in the leader, beside all of their time.
 
-Usage: python -m bench verdicts [healthy] [slowing] [stuck] [growing] [cost] [--minutes N] [--runs N] [--record FILE]
+Usage: python -m bench verdicts [healthy] [slowing] [stuck] [growing] [cost] [--minutes N] [--runs N] [--seed N]
+       [--record FILE]
 """
 
 import argparse
@@ -43,7 +44,8 @@ BID_S = 0.001
 class Stage:
     """A cluster with a session, and the looks of its leaders."""
 
-    def __init__(self, cluster: RunningCluster, session: Session) -> None:
+    def __init__(self, cluster: RunningCluster, session: Session, seed: int) -> None:
+        self.seed = seed
         self.cluster = cluster
         self.session = session
         self.looks: dict[float, Look] = {}
@@ -107,12 +109,12 @@ _SCHEMAS = {"Auctions": (401, 402), "Ledger": (403,), "Audit": (405,)}
 
 
 @contextlib.contextmanager
-def stage_for(record: Path | None) -> Iterator[Stage]:
+def stage_for(record: Path | None, seed: int) -> Iterator[Stage]:
     """Run a cluster of three nodes, and write the looks of its leaders to a file, as lines of JSON."""
     with run_cluster(settings=ClusterSettings()) as cluster:
         cluster.wait_for_leader()
         with cluster.connection.client() as client, client.open_session("load") as session:
-            stage = Stage(cluster, session)
+            stage = Stage(cluster, session, seed)
             try:
                 yield stage
             finally:
@@ -141,7 +143,7 @@ def healthy(stage: Stage, minutes: float, _: int) -> Figures:
     stage.start("Audit", "audit", 2)
     stage.wait_for(3)
     stage.session.publish(Tune(0, steps_for(BID_S)))
-    rng, end_s = random.Random(1), time.monotonic() + 60 * minutes  # noqa: S311
+    rng, end_s = random.Random(stage.seed), time.monotonic() + 60 * minutes  # noqa: S311
     events = {"elections": 0, "restarts": 0, "bursts": 0}
     looks = unknown = 0
     while time.monotonic() < end_s:
@@ -334,6 +336,7 @@ def main() -> int:
     parser.add_argument("what", nargs="*", default=list(MEASUREMENTS))
     parser.add_argument("--minutes", type=float, help="length of a run; 60 for healthy, and 10 for slowing")
     parser.add_argument("--runs", type=int, default=10)
+    parser.add_argument("--seed", type=int, default=1, help="chooses the traffic and the events of healthy")
     parser.add_argument(
         "--record", type=Path, help="file for the looks of the leaders, such as healthy.jsonl.gz"
     )
@@ -341,7 +344,7 @@ def main() -> int:
     is_ok = True
     for what in wishes.what:
         measure, minutes = MEASUREMENTS[what]
-        with stage_for(wishes.record) as stage:
+        with stage_for(wishes.record, wishes.seed) as stage:
             figures = measure(stage, wishes.minutes or minutes, wishes.runs)
         print(json.dumps({"what": what, **figures}), flush=True)
         is_ok &= bool(figures["ok"])

@@ -1,10 +1,12 @@
-"""A plugin of pytest that appends the duration of each test to the file that SUITE_DURATIONS names.
+"""A plugin of pytest that reports to `suites.py`: the duration of each test, and the tests that it has skipped.
 
-A line has seconds and the test's id, with a tab between them. Setup and teardown count, also those of shared fixtures.
+It appends to the files that two variables name. A line of SUITE_DURATIONS has seconds, a tab, and the test's id. Setup
+and teardown count, also those of shared fixtures. A line of SUITE_SKIPPED has the test's id, a tab, and the reason.
 """
 
 import os
 from collections import defaultdict
+from collections.abc import Iterable
 from pathlib import Path
 
 import pytest
@@ -13,21 +15,36 @@ import pytest
 class Durations:
     """Adds up the phases of each test, and writes them at the end of the run."""
 
-    def __init__(self, file: Path) -> None:
-        self._file = file
+    def __init__(self, durations_file: str, skipped_file: str) -> None:
+        self._durations_file, self._skipped_file = durations_file, skipped_file
         self._seconds: defaultdict[str, float] = defaultdict(float)
+        self._skipped: dict[str, str] = {}
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         """Count one phase of a test."""
         self._seconds[report.nodeid] += report.duration
+        self.pytest_collectreport(report)
+
+    def pytest_collectreport(self, report: pytest.CollectReport | pytest.TestReport) -> None:
+        """Note a skipped test or module. An expected failure counts as skipped in pytest, but has no such reason."""
+        if report.skipped and isinstance(report.longrepr, tuple):
+            self._skipped[report.nodeid] = " ".join(report.longrepr[2].removeprefix("Skipped: ").split())
 
     def pytest_sessionfinish(self) -> None:
-        """Append all tests to the file."""
-        with self._file.open("a", encoding="utf-8") as file:
-            file.write("".join(f"{seconds:.2f}\t{test}\n" for test, seconds in self._seconds.items()))
+        """Append all tests to the files."""
+        ran = (test for test in self._seconds if test not in self._skipped)
+        _append(self._durations_file, (f"{self._seconds[test]:.2f}\t{test}\n" for test in ran))
+        _append(self._skipped_file, (f"{test}\t{reason}\n" for test, reason in self._skipped.items()))
+
+
+def _append(file: str, lines: Iterable[str]) -> None:
+    if file:
+        with Path(file).open("a", encoding="utf-8") as opened:
+            opened.write("".join(lines))
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Record this run only: neither its workers nor a pytest that a test starts see the variable."""
-    if file := os.environ.pop("SUITE_DURATIONS", None):
-        config.pluginmanager.register(Durations(Path(file)))
+    """Record this run only: neither its workers nor a pytest that a test starts see the variables."""
+    files = os.environ.pop("SUITE_DURATIONS", ""), os.environ.pop("SUITE_SKIPPED", "")
+    if any(files):
+        config.pluginmanager.register(Durations(*files))

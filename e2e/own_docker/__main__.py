@@ -1,9 +1,10 @@
 """`make soak-kind`: runs the demo and the end-to-end tests with Docker and kind, as users do.
 
-    python -m e2e.own_docker [COMMAND...]
+    python -m e2e.own_docker [[--release] COMMAND...]
 
 It uses the Docker and the kind of the host if they are usable, and otherwise starts an engine of its own. A command,
-such as `bash` or `make e2e K=word`, runs in place of the demo and the tests.
+such as `bash` or `make e2e K=word`, runs in place of the demo and the tests. With `--release`, a release is built
+for it first, since a command in the temporary engine can download nothing.
 """
 
 import functools
@@ -77,22 +78,30 @@ def step(*words: str, enter: Sequence[str] = ()) -> None:
     say(f"`{text}` took {time.monotonic() - began_s:.0f} s")
 
 
-def run_all(enter: Sequence[str]) -> None:
-    """Build a release, and run the demo and the tests."""
+@contextmanager
+def built_release() -> Iterator[None]:
+    """Build a release in a temporary folder, which E2E_RELEASE names."""
     cache_root().mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=cache_root(), prefix="release-") as release:
         step("make", "release", f"DIST={release}")
         os.environ["E2E_RELEASE"] = release
-        step("make", "demo", enter=enter)
-        step("make", "demo-down", enter=enter)
-        step(sys.executable, "-m", "e2e", "-m", TESTS, enter=enter)
+        yield
 
 
 def main(command: list[str]) -> None:
     """Run the command, or else everything; remove the clusters in any case."""
     with docker_and_kind() as enter:
         try:
-            step(*command, enter=enter) if command else run_all(enter)
+            if not command:
+                with built_release():
+                    step("make", "demo", enter=enter)
+                    step("make", "demo-down", enter=enter)
+                    step(sys.executable, "-m", "e2e", "-m", TESTS, enter=enter)
+            elif command[0] == "--release":
+                with built_release():
+                    step(*command[1:], enter=enter)
+            else:
+                step(*command, enter=enter)
         finally:
             step("make", "demo-down", "e2e-down")
 

@@ -37,7 +37,26 @@ def test_one_that_cannot_run_here_is_counted_apart_with_its_reason() -> None:
     lines = report([Outcome("check", True, 0.5), Outcome("e2e", True, 0, "Docker is missing.")]).splitlines()
     assert lines[3] == "e2e       0.00  not run"
     assert lines[-2] == "Not supported on this host: e2e. Docker is missing."
-    assert lines[-1] == "1 passed, 0 failed, 1 skipped"
+    assert lines[-1].startswith("1 passed, 0 failed, 1 skipped. NOT RUN: e2e. ")
+    assert lines[-1].endswith('run `make test SUITES="e2e"`.')
+
+
+def test_the_last_line_names_the_tests_that_no_suite_has_run(tmp_path, monkeypatch, capfd):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PYTHONPATH", str(Path(suites.__file__).parent))
+    Path("test_module.py").write_text("import pytest\npytest.skip('no java', allow_module_level=True)\n")
+    Path("test_it.py").write_text(
+        "import os, pytest\ndef test_page(): pytest.skip('no\\nbrowser')\n"
+        "@pytest.mark.skipif('WITH_HELM' not in os.environ, reason='no helm')\ndef test_chart(): pass\n"
+        "@pytest.mark.xfail\ndef test_known(): assert False\n"
+    )
+    run = f"{sys.executable} -m pytest -p durations -c /dev/null --rootdir ."
+    Path("Makefile").write_text(f"unit: ; {run} -n 1\nchart: ; WITH_HELM=1 {run} test_it.py -k chart\n")
+    assert main("make", ["unit", "chart"]) == 0
+    *_, module, test, last = capfd.readouterr().out.splitlines()
+    assert (module, test) == ("Skipped 1 test of unit: no java", "Skipped 1 test of unit: no browser")
+    assert last.startswith("2 passed, 0 failed. NOT RUN: 2 tests of unit. ")
+    assert last.endswith('run `make test SUITES="unit"`.')
 
 
 def test_a_failure_in_the_background_fails_the_run_and_is_shown(
@@ -46,11 +65,12 @@ def test_a_failure_in_the_background_fails_the_run_and_is_shown(
     monkeypatch.chdir(tmp_path)
     Path("Makefile").write_text(
         "e2e e2e-programs: ; @true\nsim: ; @touch ended; echo priority $$(nice); false\n"
-        "second-opinion: ; @test -e ended\n"
+        "second-opinion: ; @test -e ended && printf 'one\\tno root\\n' >> $$SUITE_SKIPPED\n"
     )
     assert main("make", ["sim", "second-opinion", "e2e"]) == 1
     printed = capfd.readouterr().out
     assert "priority 19" in printed and "Failed: sim." in printed and "2 passed, 1 failed" in printed
+    assert "NOT RUN: 1 test of second-opinion." in printed
 
 
 def test_a_suite_without_cargo_runs_beside_the_others_of_the_background(tmp_path, monkeypatch):
