@@ -28,9 +28,8 @@ RUST_READY := .cache/rust-ready
 CARGO := cd node && cargo
 # Excludes the Python binding: maturin builds it into .venv, and tests in Python cover it.
 RUST_PACKAGES := --workspace --exclude sequencer-python
-SIMULATOR_AS_SHIPPED := --locked --profile sim -p sequencer-sim --bin sequencer-sim
 # The known bugs are compiled in, but off unless a run activates one, so that all suites share one build.
-SIMULATOR := --features mutations $(SIMULATOR_AS_SHIPPED)
+SIMULATOR := --features mutations --locked --profile sim -p sequencer-sim --bin sequencer-sim
 # Crates that the Python module links: all except the simulator.
 NATIVE_CRATES := $(filter-out sim,$(patsubst node/crates/sequencer-%,%,$(wildcard node/crates/sequencer-*)))
 NATIVE_SOURCES := $(foreach crate,$(NATIVE_CRATES),$(wildcard $(addprefix node/crates/sequencer-$(crate)/,\
@@ -48,37 +47,14 @@ WORLD ?= messages
 STREAM_SEEDS ?= 150
 # Options of `make life`, such as LIFE=--story. By default it also plants the known faults.
 LIFE ?= --mutations
-LIFE_SEEDS := $(if $(filter file,$(origin SEEDS)),200,$(SEEDS))
-BACKUP_SEEDS := $(if $(filter file,$(origin SEEDS)),50,$(SEEDS))
-# Histories of backups that `make life` plays; these are known to pass.
-LIFE_BACKUP_FIRST ?= 20000
-LIFE_BACKUP_SEEDS ?= 50
-OPERATOR_SEEDS := $(if $(filter file,$(origin SEEDS)),200,$(SEEDS))
-# The same for histories of the operator.
-LIFE_OPERATOR_FIRST ?= 1
-LIFE_OPERATOR_SEEDS ?= 80
-SOAK_OPERATOR_SEEDS ?= 5000
-FIX_SEEDS := $(if $(filter file,$(origin SEEDS)),200,$(SEEDS))
-# The same for histories of FIX sessions.
-LIFE_FIX_FIRST ?= 1
-LIFE_FIX_SEEDS ?= 30
-SOAK_FIX_SEEDS ?= 3000
-READER_SEEDS := $(if $(filter file,$(origin SEEDS)),200,$(SEEDS))
-LIFE_READER_FIRST ?= 1
-LIFE_READER_SEEDS ?= 60
-SOAK_READER_SEEDS ?= 5000
-APPLICATION_SEEDS := $(if $(filter file,$(origin SEEDS)),200,$(SEEDS))
-# Histories of the application that `make life` plays. Each commit tests new ones.
-LIFE_APPLICATION_SEEDS ?= 100
-SOAK_APPLICATION_SEEDS ?= 5000
-SOAK_LIFE_SEEDS ?= 5000
-SOAK_BACKUP_SEEDS ?= 2000
-SOAK_SEEDS ?= 50000
-SOAK_FUZZ_SECONDS ?= 600
-SOAK_MUTATIONS_FROM ?= 1 10001 20001 30001 40001
-SOAK_CHAOS ?= 1 2 3 4 5 6
-SOAK_EXCHANGES ?= 1 2 3 4 5 6 7 8 9 10
-SUITES ?= test-python test-process chaos test-released e2e test-rust check sim second-opinion sim-mutations life
+# A kind of history plays new seeds for this many seconds on each core. SEEDS=N plays a number of them instead.
+LIFE_SECONDS ?= $(if $(filter life,$1),50,$(if $(filter life-application life-backups,$1),30,15))
+PLAY = PYTHONPATH=.:tests $(BIN)/python -m $(subst -,.,$1) --first $(FIRST) \
+	$(if $(filter file,$(origin SEEDS)),--seconds $(LIFE_SECONDS),--seeds $(SEEDS)) $(LIFE)
+OTHER_LIVES := life-application life-backups life-operator life-fix life-readers
+# The suites of `make test`. `make soak` runs all of its own, unless SUITES is given.
+SUITES ?= test-python test-process chaos test-released e2e test-rust check sim second-opinion sim-mutations life docs
+SOAK_SUITES := $(if $(filter file,$(origin SUITES)),,$(patsubst %,'%',$(SUITES)))
 
 PROCESS_TESTS ?= tests/process
 QUICK_PROCESS_TESTS := $(addprefix tests/process/,node/test_durability.py service/test_service.py service/test_promotion.py \
@@ -102,8 +78,8 @@ K ?=
 # Command that `make soak-kind` runs in place of its tests, such as RUN='make e2e K=word'.
 RUN ?=
 
-.PHONY: help setup build check fix gen unit quick test rust-tests released-builds test-rust test-python test-process test-released chaos chaos-released sim \
-	second-opinion sim-mutations life life-application life-backups life-operator life-fix life-readers sim-teeth bench-core soak soak-kind replay run demo story demo-down bench e2e e2e-programs e2e-down images release push audit clean
+.PHONY: help setup build check docs fix gen unit quick test rust-tests released-builds test-rust test-python test-process test-released chaos chaos-released sim \
+	second-opinion sim-mutations life $(OTHER_LIVES) sim-teeth bench-core soak soak-list soak-kind replay run demo story demo-down bench e2e e2e-programs e2e-down images release push audit clean
 
 help:  ## List the targets.
 	@echo "usage: make TARGET [NAME=value]"
@@ -111,21 +87,26 @@ help:  ## List the targets.
 	@sed -nE 's/^([a-z0-9-]+):.*  ## (.*)$$/\1\t\2/p' Makefile | while IFS=$$'\t' read -r target text; do \
 		printf '  %-16s %s\n' "$$target" "$$text"; done
 	@echo
-	@echo "Start with 'make test'. It installs missing tools, but only in this directory and in $(CARGO_HOME)."
+	@echo "Start with 'make test'. It installs missing tools in this directory and in $(CARGO_HOME); as root, also Debian packages."
 
 setup: $(INSTALLED)  ## Install the tools and both packages into .venv, and Rust if it is missing.
 
 build: setup  ## Build the Rust workspace. `make setup` builds the packages in .venv.
 	$(CARGO) build $(RUST_PACKAGES) --locked
 
-check: setup  ## Check format, lint, types and import order of Python and Rust; changes no file.
+check: setup  ## Check format, lint, types and import order of Python and Rust, and the workflows; changes no file.
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
 	$(BIN)/mypy
 	MYPYPATH=$(PAYMENTS) $(BIN)/mypy $(filter-out $(PAYMENTS)/test_%,$(wildcard $(PAYMENTS)/*.py))
+	$(BIN)/mypy tests/typing/*.py
 	$(BIN)/lint-imports --no-cache --no-logo
+	$(BIN)/python -m scripts.check_workflows
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --features sequencer-sim/mutations --all-targets --locked -- -D warnings
+
+docs: setup  ## Build the documentation as a site; fails at a broken link.
+	$(UV) run --quiet --locked --inexact --group docs --python "$(PYTHON)" python -m scripts.site
 
 fix: setup  ## Format the code, and fix what the linter can fix.
 	$(BIN)/ruff check --fix .
@@ -186,28 +167,16 @@ second-opinion: setup  ## Check traces of the simulator with an independent chec
 sim-mutations: setup  ## Mutation testing: inject each known bug in turn; the simulator must find every one.
 	$(CARGO) run $(SIMULATOR) -- mutations --hints
 
-life: setup  ## Play SEEDS=200 lives of a service against an oracle, and plant the known faults. Each commit tests new seeds; FIRST=1 sets the first.
-	PYTHONPATH=.:tests $(BIN)/python -m life --first $(FIRST) --seeds $(LIFE_SEEDS) $(LIFE)
-	$(if $(filter file,$(origin LIFE)),PYTHONPATH=.:tests $(BIN)/python -m life.application --first $(FIRST) --seeds $(LIFE_APPLICATION_SEEDS) $(LIFE))
-	$(if $(filter file,$(origin LIFE)),PYTHONPATH=.:tests $(BIN)/python -m life.backups --first $(LIFE_BACKUP_FIRST) --seeds $(LIFE_BACKUP_SEEDS) $(LIFE))
-	$(if $(filter file,$(origin LIFE)),PYTHONPATH=.:tests $(BIN)/python -m life.operator --first $(LIFE_OPERATOR_FIRST) --seeds $(LIFE_OPERATOR_SEEDS) $(LIFE))
-	$(if $(filter file,$(origin LIFE)),PYTHONPATH=.:tests $(BIN)/python -m life.fix --first $(LIFE_FIX_FIRST) --seeds $(LIFE_FIX_SEEDS) $(LIFE))
-	$(if $(filter file,$(origin LIFE)),PYTHONPATH=.:tests $(BIN)/python -m life.readers --first $(LIFE_READER_FIRST) --seeds $(LIFE_READER_SEEDS) $(LIFE))
+life: setup  ## Play all kinds of histories against their oracles for four minutes, and plant the known faults. Each commit tests new seeds; FIRST=1 sets the first. With LIFE=..., only those of a service.
+	status=0; $(foreach one,life $(if $(filter file,$(origin LIFE)),$(OTHER_LIVES)),$(call PLAY,$(one)) || status=1;) exit $$status
 
-life-application: setup  ## Play SEEDS=200 histories of three services, a reader and a client against an oracle, and plant the known faults. Each commit tests new seeds; FIRST=1 sets the first.
-	PYTHONPATH=.:tests $(BIN)/python -m life.application --first $(FIRST) --seeds $(APPLICATION_SEEDS) $(LIFE)
-
-life-backups: setup  ## Play SEEDS=50 histories of backups and restores against an oracle, and plant the known faults. Each commit tests new seeds; FIRST=1 sets the first.
-	PYTHONPATH=.:tests $(BIN)/python -m life.backups --first $(FIRST) --seeds $(BACKUP_SEEDS) $(LIFE)
-
-life-operator: setup  ## Play SEEDS=200 histories of clusters on a model of Kubernetes, and plant the known faults. Each commit tests new seeds; FIRST=1 sets the first.
-	PYTHONPATH=.:tests $(BIN)/python -m life.operator --first $(FIRST) --seeds $(OPERATOR_SEEDS) $(LIFE)
-
-life-readers: setup  ## Play SEEDS=200 histories of readers and sinks against an oracle, and plant the known faults. Each commit tests new seeds; FIRST=1 sets the first.
-	PYTHONPATH=.:tests $(BIN)/python -m life.readers --first $(FIRST) --seeds $(READER_SEEDS) $(LIFE)
-
-life-fix: setup  ## Play SEEDS=200 histories of FIX sessions against a reference counterparty, and plant the known faults. Each commit tests new seeds; FIRST=1 sets the first.
-	PYTHONPATH=.:tests $(BIN)/python -m life.fix --first $(FIRST) --seeds $(FIX_SEEDS) $(LIFE)
+life-application:  ## Play only the histories of three services, a reader and a client. LIFE_SECONDS=600 or SEEDS=2000 plays more.
+life-backups:  ## The same for backups and restores.
+life-operator:  ## The same for clusters on a model of Kubernetes.
+life-fix:  ## The same for FIX sessions with a reference counterparty.
+life-readers:  ## The same for readers and sinks.
+$(OTHER_LIVES): setup
+	$(call PLAY,$@)
 
 sim-teeth: sim-mutations  ## Old name of sim-mutations.
 
@@ -218,32 +187,11 @@ bench: setup  ## Measure this project beside others, and write docs/reference/be
 	$(UV) sync --locked --inexact --group bench --python "$(PYTHON)" --quiet
 	$(BIN)/python -m bench $(BENCH)
 
-soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first seeds, 5,000 lives of a service, SOAK_FUZZ_SECONDS=600 of fuzzing, ten exchanges, failing gateways, a backup of 2 GiB, an hour without false verdicts, half an hour of chaos, canaries and upgrades on Kubernetes, a whole release, soak-kind.
-	$(CARGO) run $(SIMULATOR_AS_SHIPPED) -- run --seeds $(SOAK_SEEDS)
-	$(CARGO) run $(SIMULATOR_AS_SHIPPED) -- run --world streams --seeds $(SOAK_SEEDS)
-	cd node && for first in $(SOAK_MUTATIONS_FROM); do \
-		cargo run $(SIMULATOR) -- mutations --first "$$first" --bound 10000; done
-	cd node && FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS) cargo test --release --locked -p sequencer-wire --test suite fuzz_
-	cd node && FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS) cargo test --release --locked -p sequencer-protocol --test 'fuzz_*'
-	cd node && FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS) cargo test --release --locked -p sequencer-fix --test suite fuzz_
-	"$(MAKE)" life SEEDS=$(SOAK_LIFE_SEEDS) LIFE_BACKUP_FIRST=$(COMMIT_SEED) LIFE_BACKUP_SEEDS=$(SOAK_BACKUP_SEEDS) LIFE_OPERATOR_FIRST=$(COMMIT_SEED) LIFE_OPERATOR_SEEDS=$(SOAK_OPERATOR_SEEDS) \
-		LIFE_FIX_FIRST=$(COMMIT_SEED) LIFE_FIX_SEEDS=$(SOAK_FIX_SEEDS) \
-		LIFE_READER_FIRST=$(COMMIT_SEED) LIFE_READER_SEEDS=$(SOAK_READER_SEEDS) LIFE_APPLICATION_SEEDS=$(SOAK_APPLICATION_SEEDS)
-	$(BIN)/pytest -n auto --hypothesis-profile=soak tests/property
-	FUZZ_EXAMPLES=50000 $(BIN)/pytest tests/property/test_parsers.py
-	for seed in $(SOAK_EXCHANGES); do \
-		PYTHONPATH=examples/exchange $(BIN)/python -m exchange.run --orders 200000 --rate 4000 --kills 8 --seed "$$seed" || exit 1; done
-	GATEWAY_ROUNDS=20 $(BIN)/pytest -s tests/process/exchange/test_gateway.py
-	$(BIN)/pytest -m soak tests --ignore=tests/released
-	$(BIN)/python -m bench backup transfer --mib 2048
-	$(BIN)/python -m bench connectors outage --outage 600
-	$(BIN)/python -m bench verdicts healthy slowing stuck growing
-	for seed in $(SOAK_CHAOS); do "$(MAKE)" chaos CHAOS="--seconds 300 --seed $$seed" || exit 1; done
-	"$(MAKE)" released-builds
-	$(BIN)/pytest -n 2 --dist loadfile -m soak tests/released
-	for release in 0.1.0 0.2.0 0.3.0; do "$(MAKE)" chaos-released CHAOS="--released $$release --seconds 300" || exit 1; done
-	$(BIN)/python -m e2e -m soak
-	"$(MAKE)" soak-kind
+soak: setup  ## Run the long suites that have not passed on this code; all take a day. SUITES='sim e2e-*' selects some.
+	@FIRST=$(FIRST) "$(PYTHON)" scripts/soak.py run "$(MAKE)" $(SOAK_SUITES)
+
+soak-list:  ## List the suites of `make soak`, each with the commit on which it last passed.
+	@"$(PYTHON)" scripts/soak.py list $(SOAK_SUITES)
 
 soak-kind: setup  ## Run the demo, the end-to-end tests and a release with Docker and kind. Without them, root gets a temporary engine. RUN=bash runs another command there.
 	@PYTHONPATH=tests exec $(BIN)/python -m e2e.own_docker $(RUN)
