@@ -92,7 +92,10 @@ def calling(directory, seed=0):
 def test_each_call_gets_its_own_answer_however_many_acknowledgements_are_lost(tmp_path, seed):
     chance = random.Random(seed)  # noqa: S311  # a seeded story
     with calling(tmp_path, seed) as (cluster, caller):
-        for burst in range(12):
+        for burst in range(100):
+            # A restart may lose a whole burst, so some seeds need more until enough acknowledgements are lost.
+            if burst >= 12 and caller.without_position > 80:
+                break
             for _ in range(chance.choice([0, 5, 40, 100]) if burst else 100):
                 caller.call(chance.choice([CALL, CALL, QUERY]))
                 if chance.random() < 0.2:
