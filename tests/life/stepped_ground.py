@@ -61,6 +61,11 @@ def chaining_small_tables():
     )
 
 
+def ignoring_real_time():
+    """Return a patch with which the slices of the log keep their size, however long native code really takes."""
+    return mock.patch.object(_unread_parts, "_SLICE_S", float("inf"))
+
+
 class Replica:
     """A replica as a program of the stepped cluster.
 
@@ -167,7 +172,7 @@ class SteppedGround:
         self.listen_to(logging.getLogger("sequencer"), logging.WARNING)
         self._stack.enter_context(mock.patch("sequencer.cli.service.run.start_logging"))
         self._stack.enter_context(mock.patch("sequencer.admin._service.rollback_body", self._delay_rewind))
-        for patch in chaining_small_tables():
+        for patch in (*chaining_small_tables(), ignoring_real_time()):
             self._stack.enter_context(patch)
         if self.setting.has_small_limits:
             self._stack.enter_context(mock.patch.object(exports, "SMALL_BYTES_MAX", 1000))

@@ -14,7 +14,7 @@ from unittest import mock
 from life import shell
 from life.backups import stamps
 from life.backups.system import System
-from life.stepped_ground import chaining_small_tables, machines_of
+from life.stepped_ground import chaining_small_tables, ignoring_real_time, machines_of
 from life.story import Violation, require
 from sequencer import _stop_requests
 from sequencer.environment import SYSTEM, Response
@@ -46,6 +46,7 @@ class Ground:
         for patch in (
             mock.patch.dict(vars(SYSTEM), vars(system.environment)),
             *chaining_small_tables(),
+            ignoring_real_time(),
             mock.patch.dict(os.environ),
             mock.patch("os.urandom", system.dice.randbytes),
             mock.patch.multiple(logger, handlers=[self.story], propagate=False),

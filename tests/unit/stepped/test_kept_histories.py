@@ -11,6 +11,7 @@ from life import kept_histories
 from life.__main__ import main
 from life.readers import mutations
 from life.search import play_for
+from sequencer.service._unread_parts import UnreadParts
 
 KEPT = sorted(kept_histories.FOLDER.glob("*/*.txt"))
 
@@ -27,6 +28,13 @@ def test_a_saved_history_is_that_of_its_seed(package, tmp_path):
     saved = kept_histories.play(kept_histories.save(tmp_path / f"life{package}" / "it.txt", 3, [0, 2]))
     played = search.play(3, [0, 2])
     assert (saved.broken, saved.counts, saved.log) == ("", played.counts, played.log)
+
+
+def test_a_host_that_stalls_in_native_code_plays_the_same_history(monkeypatch):
+    search, note = import_module("life.backups.search"), UnreadParts.note
+    usual = search.play(3, [0, 1, 2])
+    monkeypatch.setattr(UnreadParts, "note", lambda parts, size, took_s: note(parts, size, took_s + 1))
+    assert search.play(3, [0, 1, 2]).log == usual.log
 
 
 def test_the_printed_command_makes_a_test_that_fails_until_the_fault_is_fixed(tmp_path, monkeypatch, capsys):
