@@ -270,6 +270,29 @@ def test_a_cluster_that_was_restored_from_the_lost_log_continues_the_branch(back
     assert read_origin(store, early[0]).cluster == backup.uuid
 
 
+@pytest.mark.parametrize("moves", [("one",), ("one", "two")])
+def test_a_restore_that_a_move_overtakes_continues_the_branch_with_all_founders(backup, moves):
+    cluster, copy = backup.cluster, str(UUID(int=100))
+    stores = [one.archive.store for one in backup.start("one", "two", report_bytes=1 << 30)]
+    backup.publish(b"common")
+    image = cluster.disk_image()
+    backup.publish(b"lost")
+    backup.program.kill()
+    lost = backup.stored("one")
+
+    def lose_the_log():
+        cluster.put_disk(image)
+        writer = Requester(cluster.connect(), "other")
+        at = [writer.publish(b"kept") for _ in range(10)][-1]
+        backup.start(*moves)
+        cluster.run_until(lambda: all(backup.has_all(name, at) for name in moves))
+
+    first = restore_cluster(stores, cluster=copy, source=backup.uuid, on_checked=lose_the_log)
+    assert [backup.stored(name, copy)[: len(lost)] for name in ("one", "two")] == [lost, lost]
+    second = restore_cluster(stores, cluster=copy, source=backup.uuid)
+    assert second.origin.state == first.origin.state
+
+
 @pytest.mark.parametrize("kept", [b"kept", b"longer than the lost one"])
 def test_a_store_without_the_lost_log_gives_its_copy_no_other_history(backup, kept):
     cluster, copy = backup.cluster, str(UUID(int=100))

@@ -10,6 +10,8 @@ Invariants:
    lost frame, so an interrupted move is found and repeated.
 3. Before that, each cluster that was restored from the lost log names the branch as its ancestor. Otherwise its
    services would compute their state from the frames that replace the lost ones.
+4. A move and a restore may overlap. Each writes first, and then looks for the other: the move for origins, and the
+   restore for a branch. So at least one of them redirects the origin.
 """
 
 import logging
@@ -24,11 +26,18 @@ from sequencer._native import Frame, decode_frames
 from sequencer.backup._core_states import CoreStates
 from sequencer.backup._log_archive import LogArchive
 from sequencer.backup._log_parts import LogPart
-from sequencer.backup._origin import Origin, create_origin, redirect_origins
+from sequencer.backup._origin import (
+    Origin,
+    create_origin,
+    readable_origins,
+    redirect_origin,
+    redirect_origins,
+)
 from sequencer.backup._points import time_of
 from sequencer.backup._repair import ReadLog
 from sequencer.backup._snapshots import StoredSnapshot, snapshot_stores
 from sequencer.errors import CorruptionError, StorageError
+from sequencer.object_store import ObjectStore
 from sequencer.types import Position, Term
 
 _LOG = logging.getLogger(__name__)
@@ -94,6 +103,40 @@ def branch_off(archive: LogArchive, end: Position, nodes: ReadLog, commit: Posit
     facts = {"store": str(store.location), "position": position, "end": end, "branch": name}
     _LOG.error("the cluster has lost stored log, which was moved to a branch", extra={"facts": facts})
     return name
+
+
+def follow_branch(store: ObjectStore, cluster: str, origin: Origin) -> None:
+    """Let a restored cluster name the branch that has its restored log, if a move has missed its origin.
+
+    Raises:
+        UnavailableError, NotAuthorizedError, ConfigError: The store does not answer, or does not take the origin.
+    """
+    end = Position(origin.position)
+    for branch, fork in _branches_before(store, origin.cluster, end):
+        # A branch with a gap is still being written, and its move has yet to look for origins.
+        last = list(branch.chain(fork, end))[-1:]
+        frames = (frame for part in last for frame in _frames(branch, part) or ())
+        if any((frame.end, frame.timestamp_ns) == (end, origin.time_ns) for frame in frames):
+            redirect_origin(store, cluster, origin, branch.cluster)
+            return
+
+
+def may_be_lost(store: ObjectStore, cluster: str, end: Position) -> bool:
+    """Return whether a branch of a cluster reaches a position, so that a log with this end may be moving there.
+
+    Raises:
+        UnavailableError, NotAuthorizedError: The store does not answer.
+    """
+    return any(branch.end() >= end for branch, _ in _branches_before(store, cluster, end))
+
+
+def _branches_before(
+    store: ObjectStore, cluster: str, end: Position
+) -> Iterator[tuple[LogArchive, Position]]:
+    """Yield each branch of a cluster whose fork lies before a position, with that fork."""
+    for name, origin in readable_origins(store):
+        if origin.is_branch and origin.cluster == cluster and origin.position < end:
+            yield LogArchive(store, cluster=name), Position(origin.position)
 
 
 def _frames(archive: LogArchive, part: LogPart) -> list[Frame] | None:

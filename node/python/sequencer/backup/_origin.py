@@ -118,17 +118,29 @@ def redirect_origins(store: ObjectStore, branch: str, fork: Origin, *, lost_befo
     Raises:
         UnavailableError, NotAuthorizedError, ConfigError: The store does not answer, or does not take an object.
     """
+    for cluster, origin in readable_origins(store):
+        is_behind_fork = origin.cluster == fork.cluster and origin.position > fork.position
+        if is_behind_fork and origin.time_ns < lost_before_ns:
+            redirect_origin(store, cluster, origin, branch)
+
+
+def redirect_origin(store: ObjectStore, cluster: str, origin: Origin, branch: str) -> None:
+    """Name a branch as the ancestor of a cluster. It raises as `redirect_origins` does."""
+    store.replace(_name(cluster), encode_manifest(msgspec.structs.replace(origin, cluster=branch)))
+
+
+def readable_origins(store: ObjectStore) -> Iterator[tuple[str, Origin]]:
+    """Yield each cluster or branch of a store whose origin can be used, with that origin.
+
+    Raises:
+        UnavailableError, NotAuthorizedError: The store does not answer.
+    """
     for cluster in store.folders("clusters"):
         origin = None
         with suppress(ConfigError, CorruptionError, UnsupportedError):
             origin = read_origin(store, cluster)
-        if (
-            origin is not None
-            and origin.cluster == fork.cluster
-            and origin.position > fork.position
-            and origin.time_ns < lost_before_ns
-        ):
-            store.replace(_name(cluster), encode_manifest(msgspec.structs.replace(origin, cluster=branch)))
+        if origin is not None:
+            yield cluster, origin
 
 
 def supersede(store: ObjectStore, cluster: str, *, by: str) -> str | None:

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
 from sequencer._native import CoreState
+from sequencer.backup._branches import may_be_lost
 from sequencer.backup._checkpoint import Checkpoint
 from sequencer.backup._core_log import OnProgress, newest_state
 from sequencer.backup._core_states import CoreStates
@@ -23,6 +24,8 @@ from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
 _LOOK_EVERY_S: Final = 0.5
+_MOVE_LOOKS: Final = 3
+"""Times that a restore reads again while the archiver may be moving the end of the log to a branch."""
 _COPY_START_MAX: Final = 1 << 52
 """Ids of services reach 2^63 at twice this position. The upper half is left to replacements."""
 
@@ -59,8 +62,7 @@ class Restore:
     def check(self, checkpoint: Checkpoint, folders: frozenset[str]) -> Found:
         """Read the log up to the point, and raise every refusal that can be known before anything is written."""
         empty = [one.read_aside(LogArchive(one, cluster=self.source).empty_objects) for one in self.stores]
-        stored = self._list()
-        state = self._read(stored, checkpoint)
+        stored, state = self._list_and_read(checkpoint)
         last = state if state.position == stored.end else last_state(self.stores, self.source)
         found = self._with_family(state, stored.end, last)
         if not self.is_drill:
@@ -138,6 +140,18 @@ class Restore:
 
     def _list(self) -> StoredCluster:
         return StoredCluster(self.stores, self.source, is_ignored=self.ignored.__contains__)
+
+    def _list_and_read(self, checkpoint: Checkpoint) -> tuple[StoredCluster, CoreState]:
+        for _ in range(_MOVE_LOOKS):
+            stored = self._list()
+            try:
+                return stored, self._read(stored, checkpoint)
+            except (ConfigError, CorruptionError):
+                if not any(may_be_lost(store, self.source, stored.end) for store in self.stores):
+                    raise
+            self.stores[0].environment.clock.sleep(_LOOK_EVERY_S)
+        stored = self._list()
+        return stored, self._read(stored, checkpoint)
 
     def _read(self, stored: StoredCluster, checkpoint: Checkpoint) -> CoreState:
         limit = stored.end if self.point.position is None else min(self.point.position, stored.end)

@@ -20,6 +20,9 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
+from sequencer.backup._branches import follow_branch
 from sequencer.backup._checkpoint import Checkpoint
 from sequencer.backup._core_log import OnProgress, no_progress
 from sequencer.backup._core_states import CoreStates, StoredState
@@ -141,7 +144,7 @@ def restore_cluster(
         kept.remove()
         facts = {"cluster": origin.cluster, "position": origin.position, "start": origin.start}
         _LOG.info("restoring a cluster", extra={"facts": facts})
-    elif source not in {None, origin.cluster}:
+    elif source not in {None, origin.cluster} and not _is_branch_of(stores, origin.cluster, source):
         raise ConfigError(
             f"Cluster {cluster} was restored from {origin.cluster}, so it cannot begin again with {source}. Give all "
             "founders the same new UUID.",
@@ -151,6 +154,9 @@ def restore_cluster(
         on_checked()
     with _writing():
         _spread(lacking, cluster, origin)
+        for store in stores:
+            if not is_among(store, origin.skipped):
+                follow_branch(store, cluster, origin)
     return Restored(origin, snapshot or _fetch(stores, cluster, origin))
 
 
@@ -197,6 +203,11 @@ def only_cluster(stores: Sequence[ObjectStore], *, but: str = "") -> str:
     )
 
 
+def _is_branch_of(stores: Sequence[ObjectStore], cluster: str, trunk: str | None) -> bool:
+    origins = (read_origin(store, cluster) for store in stores)
+    return any(one is not None and one.is_branch and one.cluster == trunk for one in origins)
+
+
 def _is_branch(store: ObjectStore, cluster: str) -> bool:
     with suppress(ConfigError, CorruptionError, UnsupportedError):
         return (origin := read_origin(store, cluster)) is not None and origin.is_branch
@@ -231,7 +242,10 @@ def _writing() -> Iterator[None]:
 def _spread(stores: Sequence[ObjectStore], cluster: str, origin: Origin) -> None:
     """Store the origin in these stores, in their order. A founder begins only if they all agree."""
     for store in stores:
-        if not is_among(store, origin.skipped) and create_origin(store, cluster, origin) != origin:
+        if is_among(store, origin.skipped):
+            continue
+        # Each store names a branch as the ancestor at its own time. The name of the state identifies the restore.
+        if replace(create_origin(store, cluster, origin), cluster=origin.cluster) != origin:
             raise FailedError(
                 f"{store.location} has another origin of cluster {cluster} than the other stores, because its "
                 "founders were given different stores. Give all of them the same options, and repeat the restore. If "
