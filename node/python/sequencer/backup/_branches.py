@@ -112,7 +112,7 @@ def follow_branch(store: ObjectStore, cluster: str, origin: Origin) -> None:
         UnavailableError, NotAuthorizedError, ConfigError: The store does not answer, or does not take the origin.
     """
     end = Position(origin.position)
-    for branch, fork in _branches_before(store, origin.cluster, end):
+    for branch, fork in _branches_before(store, origin.cluster, end, cluster):
         # A branch with a gap is still being written, and its move has yet to look for origins.
         last = list(branch.chain(fork, end))[-1:]
         frames = (frame for part in last for frame in _frames(branch, part) or ())
@@ -131,10 +131,10 @@ def may_be_lost(store: ObjectStore, cluster: str, end: Position) -> bool:
 
 
 def _branches_before(
-    store: ObjectStore, cluster: str, end: Position
+    store: ObjectStore, cluster: str, end: Position, *but: str
 ) -> Iterator[tuple[LogArchive, Position]]:
     """Yield each branch of a cluster whose fork lies before a position, with that fork."""
-    for name, origin in readable_origins(store):
+    for name, origin in readable_origins(store, cluster, *but):
         if origin.is_branch and origin.cluster == cluster and origin.position < end:
             yield LogArchive(store, cluster=name), Position(origin.position)
 

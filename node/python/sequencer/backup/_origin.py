@@ -129,13 +129,13 @@ def redirect_origin(store: ObjectStore, cluster: str, origin: Origin, branch: st
     store.replace(_name(cluster), encode_manifest(msgspec.structs.replace(origin, cluster=branch)))
 
 
-def readable_origins(store: ObjectStore) -> Iterator[tuple[str, Origin]]:
-    """Yield each cluster or branch of a store whose origin can be used, with that origin.
+def readable_origins(store: ObjectStore, *but: str) -> Iterator[tuple[str, Origin]]:
+    """Yield each cluster or branch of a store whose origin can be used, with that origin; except those in `but`.
 
     Raises:
         UnavailableError, NotAuthorizedError: The store does not answer.
     """
-    for cluster in store.folders("clusters"):
+    for cluster in (one for one in store.folders("clusters") if one not in but):
         origin = None
         with suppress(ConfigError, CorruptionError, UnsupportedError):
             origin = read_origin(store, cluster)
