@@ -22,7 +22,9 @@ def _files(*files: str) -> str:
 
 
 MARKED = {
-    "python": "tests/unit tests/property",
+    "unit": "tests/unit",
+    "kafka-marks": "tests/property/test_kafka_marks.py",
+    "message-forms": "tests/property/test_message_forms.py",
     "process": "tests/process/connectors tests/process/fix tests/process/local",
     "guides": "tests/process/docs",
     "released": "tests/released",
