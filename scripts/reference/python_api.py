@@ -77,11 +77,22 @@ def pages() -> dict[str, str]:
 
 def _module_page(module: ModuleType) -> str:
     names = {name: find(module.__name__, name) for name in module.__all__}
-    rows = [(f"[`{name}`]({anchor(name)})", _summary(_text(forms))) for name, forms in names.items()]
+    homes = {name: _home_page(module, name) for name in names}
+    rows = [
+        (f"[`{name}`]({homes[name]}{anchor(name)})", _summary(_text(forms))) for name, forms in names.items()
+    ]
     parts = [_docstring(inspect.getdoc(module) or ""), table(("name", "summary"), rows)]
     for name, forms in names.items():
-        parts += [f"## `{name}`", _signatures(forms), _docstring(_text(forms)), *_class_parts(forms[0])]
+        if not homes[name]:
+            parts += [f"## `{name}`", _signatures(forms), _docstring(_text(forms)), *_class_parts(forms[0])]
     return page(f"`{module.__name__}`", _SOURCE, *parts)
+
+
+def _home_page(module: ModuleType, name: str) -> str:
+    """Return the page of the subpackage from which the root takes a name; empty if the module's own page has it."""
+    package = ".".join(find(module.__name__, name)[0].module.split(".")[:2])
+    is_elsewhere = module is sequencer and hasattr(import_module(package), "__path__")
+    return f"{package}.md" if is_elsewhere else ""
 
 
 def _class_parts(owner: Definition) -> Iterator[str]:
