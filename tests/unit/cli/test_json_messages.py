@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import sys
 from decimal import Decimal
 from typing import Annotated, Literal
 
@@ -51,7 +52,8 @@ def test_fields_are_read_at_every_depth():
         ("7", "is no object"),
         ('{"count":\xa01}', r"column 10, which is '\xa0'"),
         ("{\u201ccount\u201d: 1}", r"column 2, which is '\u201c'"),
-        ('{\n  "count": 1,\n}', "line 3, column 1"),
+        # From Python 3.13 on, the parser points at the comma, and not at the bracket behind it.
+        ('{\n  "count": 1,\n}', "line 2, column 13" if sys.version_info >= (3, 13) else "line 3, column 1"),
         ('{"count": 1} {"count": 2}', "a line of its own"),
         ('{"count": 1', "ends before its object is closed"),
         (b'{"legs": [{"symbol": "Z\xfcrich"}]}', "byte 0xfc, which is not UTF-8"),

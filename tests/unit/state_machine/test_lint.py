@@ -23,6 +23,7 @@ FOUND = {
     "from datetime import date\ndate.today()": "datetime.date.today",
     "import random\nrandom.choice([1])": "random.choice",
     "from uuid import uuid4\nuuid4()": "uuid.uuid4",
+    "from uuid import uuid7\nuuid7()": "uuid.uuid7",
     "import os\nos.environ['X']": "os.environ",
     "import threading\nthreading.Lock()": "threading.Lock",
     "import urllib.request\nurllib.request.urlopen('x')": "urllib.request.urlopen",
