@@ -32,6 +32,10 @@ _WITHOUT_OPTION = {
         "`1` serves the metrics also to clients without a certificate. Otherwise, a process with TLS answers only "
         "their probes.",
     ),
+    "SEQUENCER_PORTABLE": (
+        "all processes",
+        "`1` makes a process on Linux [work as on macOS](../guides/laptop.md), for tests. It needs `psutil`.",
+    ),
     "SEQUENCER_PUBLISH": (
         "replicas, gateways",
         "Schema ids that the code may send, separated by commas; the operator sets it from `spec.publish`. The process "

@@ -14,6 +14,7 @@ import struct
 from dataclasses import dataclass
 from pathlib import Path
 
+from sequencer._platform import process_start_s
 from sequencer.errors import SequencerError
 
 COUNTERS_FILE = "counters"
@@ -108,24 +109,5 @@ def is_counting(counters: Counters) -> bool:
         return False
     except PermissionError:
         pass
-    began_s = _process_start_s(counters.pid)
+    began_s = process_start_s(counters.pid)
     return began_s is None or began_s <= counters.start_ns / 1e9 + 1
-
-
-def _process_start_s(pid: int) -> float | None:
-    """Start time of a process, in seconds since the Unix epoch; None if the system does not report it."""
-    try:
-        # The second field is the program name in parentheses, which may itself contain parentheses.
-        fields = (
-            Path(f"/proc/{pid}/stat").read_text(encoding="utf-8", errors="replace").rpartition(")")[2].split()
-        )
-        boot = next(
-            line
-            for line in Path("/proc/stat").read_text(encoding="ascii").splitlines()
-            if line.startswith("btime ")
-        )
-        if fields[0] in "ZX":
-            return float("inf")  # a zombie or dead process, which its parent has not reaped yet
-        return int(boot.split()[1]) + int(fields[19]) / os.sysconf("SC_CLK_TCK")
-    except (OSError, StopIteration, IndexError, ValueError):
-        return None

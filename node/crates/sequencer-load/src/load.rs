@@ -3,7 +3,6 @@
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
-use rustix::event::{PollFd, PollFlags, Timespec};
 use sequencer_client::{Client, ClientError, Event, Filter, Record, SessionSettings, Settings, SubscribeAt};
 use sequencer_wire::Position;
 use serde::Deserialize;
@@ -345,13 +344,7 @@ impl Runner {
         if timeout.is_zero() || timeout > FINE {
             return timeout;
         }
-        let left = Timespec { tv_sec: 0, tv_nsec: i64::from(timeout.subsec_nanos()) };
-        // An interruption ends the wait like any other event.
-        let _ready = rustix::event::poll(
-            &mut [PollFd::from_borrowed_fd(self.client.as_fd(), PollFlags::IN)],
-            Some(&left),
-        );
-        Duration::ZERO
+        sequencer_platform::wait_finely(self.client.as_fd(), timeout)
     }
 
     fn now_ns(&self) -> u64 {

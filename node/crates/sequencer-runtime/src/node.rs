@@ -122,7 +122,8 @@ impl Node {
     /// [`NodeError`]: the node is not running.
     pub fn start(config: &[u8]) -> Result<Self, NodeError> {
         let config = NodeConfig::parse(config)?;
-        raise_descriptor_limit();
+        // The initial limit is often 1024, for programs that use `select`. The default `limits.connections` alone would use that up.
+        sequencer_platform::raise_descriptor_limit();
         let keys = config.keys()?;
         let access = config.access.clone().map(Access::load).transpose()?;
         let seed = u64::from_le_bytes(hot_loop::nonce()[..8].try_into().expect("the nonce has 32 bytes"));
@@ -311,17 +312,6 @@ impl Drop for Node {
             // The panic hook has reported a panic already.
             let _ended = thread.join();
         }
-    }
-}
-
-/// Raises the limit of open files of this process to the maximum. The initial limit is often 1024, for programs that use `select`. The default
-/// `limits.connections` alone would use that up.
-fn raise_descriptor_limit() {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    if current != maximum {
-        // If the system refuses, the node runs with the present limit.
-        let _refused = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
     }
 }
 

@@ -7,11 +7,11 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net;
 
 use mio::net::{UnixListener, UnixStream};
 use mio::{Interest, Registry, Token};
+use sequencer_platform::{abstract_address, has_shortcuts, is_same_user};
 
 use crate::Socket;
 
@@ -44,9 +44,10 @@ impl LocalListener {
     }
 }
 
-/// Whether the environment allows shortcuts between processes of one host.
+/// Whether the system and the environment allow shortcuts between processes of one host.
 pub fn is_local_enabled() -> bool {
-    std::env::var_os("SEQUENCER_TCP_ONLY").is_none_or(|value| value.is_empty() || value == "0")
+    has_shortcuts()
+        && std::env::var_os("SEQUENCER_TCP_ONLY").is_none_or(|value| value.is_empty() || value == "0")
 }
 
 pub(crate) fn connect(to: SocketAddr) -> Option<UnixStream> {
@@ -54,10 +55,5 @@ pub(crate) fn connect(to: SocketAddr) -> Option<UnixStream> {
 }
 
 fn name_of(address: SocketAddr) -> Option<net::SocketAddr> {
-    net::SocketAddr::from_abstract_name(format!("sequencer/{address}")).ok()
-}
-
-fn is_same_user(stream: &UnixStream) -> bool {
-    use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
-    getsockopt(stream, PeerCredentials).is_ok_and(|peer| peer.uid() == rustix::process::geteuid().as_raw())
+    abstract_address(&format!("sequencer/{address}"))
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use mio::event::Event;
 use mio::net::{TcpStream, UnixStream};
 use mio::{Interest, Registry, Token};
-use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, recv, sendmsg, sockopt};
+use rustix::net::{RecvFlags, recv, sockopt};
 
 use crate::{Certificates, Connection, Network, Ready, Stream, local};
 
@@ -94,9 +94,7 @@ impl Write for Socket {
     }
 
     fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-        // Unlike `writev`, this skips the checks for files, and a closed connection raises no SIGPIPE.
-        let mut control = SendAncillaryBuffer::default();
-        Ok(either!(self, stream => sendmsg(stream, slices, &mut control, SendFlags::NOSIGNAL))?)
+        either!(self, stream => sequencer_platform::send(stream, slices))
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -9,7 +9,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
-use rustix::fs::{FallocateFlags, FlockOperation, fallocate, flock};
+use rustix::fs::{FlockOperation, flock};
 
 use crate::disk::{Disk, DiskError, Operation, Save, SyncId};
 use crate::file_worker::{Chores, Closer, Job, Made, Saved};
@@ -101,13 +101,7 @@ impl FileHandle {
     pub(crate) fn check(&self, check: &mut Check) {
         check.run(|offset, into| {
             self.read(offset, into)?;
-            #[cfg(target_os = "linux")]
-            {
-                let bytes = std::num::NonZeroU64::new(into.len() as u64);
-                // This is only a hint. If it fails, the page cache decides by itself.
-                let _ignored =
-                    rustix::fs::fadvise(self.0.file(), offset, bytes, rustix::fs::Advice::DontNeed);
-            }
+            sequencer_platform::forget_cached(self.0.file(), offset, into.len() as u64);
             Ok(())
         });
     }
@@ -248,16 +242,8 @@ pub(crate) fn make_file(name: &str, path: &Path, bytes: u64) -> Made {
 
 /// Reserves the file's space and makes its size durable.
 fn reserve(file: &File, bytes: u64) -> io::Result<()> {
-    loop {
-        match fallocate(file, FallocateFlags::empty(), 0, bytes) {
-            Ok(()) => break,
-            Err(rustix::io::Errno::INTR) => {}
-            Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS) => {
-                write_zeros(file, bytes)?;
-                break;
-            }
-            Err(error) => return Err(error.into()),
-        }
+    if !sequencer_platform::reserve_space(file, bytes)? {
+        write_zeros(file, bytes)?;
     }
     file.sync_all()
 }

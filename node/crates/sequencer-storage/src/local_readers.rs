@@ -12,30 +12,28 @@
 //!   stores the start before the end, and the reader loads the end before the start, and stops if it is below the start.
 //! - A restarted node has new memory, so the end that its old readers see never moves again.
 
+#[cfg(not(target_os = "linux"))]
+mod absent;
+#[cfg(target_os = "linux")]
 mod page;
+#[cfg(target_os = "linux")]
 mod shared_log;
+#[cfg(target_os = "linux")]
 mod tail;
 
-use std::io;
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::net::{SocketAddr, UnixStream};
-
-pub use shared_log::SharedLog;
-pub use tail::{Tail, TailRequest};
+#[cfg(not(target_os = "linux"))]
+pub use absent::{SharedLog, Tail, TailRequest};
+#[cfg(target_os = "linux")]
+pub use {
+    shared_log::SharedLog,
+    tail::{Tail, TailRequest},
+};
 
 /// Name of the socket in a node's data directory, for readers in other network namespaces.
 pub const SOCKET_FILE: &str = "readers";
 
 /// Name of the abstract socket of the node with this token.
+#[cfg(target_os = "linux")]
 fn socket_name(token: u64) -> String {
     format!("sequencer/log/{token:016x}")
-}
-
-fn abstract_address(token: u64) -> io::Result<SocketAddr> {
-    SocketAddr::from_abstract_name(socket_name(token))
-}
-
-fn is_same_user(stream: &UnixStream) -> bool {
-    use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
-    getsockopt(stream, PeerCredentials).is_ok_and(|peer| peer.uid() == rustix::process::geteuid().as_raw())
 }

@@ -9,9 +9,6 @@ use std::sync::atomic::{Ordering, fence};
 
 use memmap2::{Advice, MmapRaw};
 
-/// Magic numbers of ext4, XFS and tmpfs; see statfs(2).
-const IN_PLACE: [u32; 3] = [0xEF53, 0x5846_5342, 0x0102_1994];
-
 /// A whole file, mapped for writing. Unmapping takes milliseconds, so the thread for files drops it.
 #[derive(Debug)]
 pub(crate) struct Mapping(MmapRaw);
@@ -19,8 +16,8 @@ pub(crate) struct Mapping(MmapRaw);
 impl Mapping {
     /// Maps a file; `None` if that is not safe or not possible.
     pub(crate) fn of(file: &File) -> Option<Self> {
-        let (system, metadata) = (rustix::fs::fstatfs(file).ok()?, file.metadata().ok()?);
-        if !IN_PLACE.contains(&(system.f_type as u32)) || metadata.blocks() * 512 < metadata.len() {
+        let metadata = file.metadata().ok()?;
+        if !sequencer_platform::overwrites_in_place(file) || metadata.blocks() * 512 < metadata.len() {
             return None;
         }
         let map = MmapRaw::map_raw(file).ok()?;

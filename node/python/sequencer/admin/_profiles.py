@@ -14,6 +14,7 @@ from pathlib import Path
 
 import msgspec
 
+from sequencer._platform import sync
 from sequencer._text_files import EncodingError, parse_toml, read_text_file
 from sequencer.errors import ConfigError
 
@@ -180,7 +181,7 @@ def _replace(path: Path, text: str) -> None:
         with os.fdopen(descriptor, "w", encoding="utf-8") as file:
             file.write(text)
             file.flush()
-            os.fsync(descriptor)
+            sync(descriptor)
         Path(temporary).replace(path)
     finally:
         Path(temporary).unlink(missing_ok=True)

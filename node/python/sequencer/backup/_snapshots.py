@@ -17,7 +17,6 @@ POSITION has 20 digits, and HASH is the start of the data's BLAKE2b hash. Invari
 """
 
 import hashlib
-import os
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
@@ -30,6 +29,7 @@ from typing import Annotated, Final, NamedTuple
 import msgspec
 
 from sequencer._anchors import Anchor
+from sequencer._platform import sync
 from sequencer.backup._listing import Listed, newest_first, oldest_first
 from sequencer.backup._manifests import decode_manifest, encode_manifest
 from sequencer.backup._origin import line_of
@@ -270,7 +270,7 @@ class SnapshotStore:
             with into.open("wb") as file:
                 found = _hash(_written(self._data(snapshot), file.write))
                 file.flush()
-                os.fsync(file.fileno())
+                sync(file.fileno())
             self._check(snapshot, found)
         except OSError as error:
             into.unlink(missing_ok=True)

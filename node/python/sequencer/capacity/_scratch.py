@@ -8,12 +8,12 @@ import contextlib
 import os
 import time
 from collections.abc import Iterator, Sequence
-from pathlib import Path
 from typing import Final
 
 from sequencer import _native
 from sequencer._bodies import OwnerKind, schema_body
 from sequencer._http import TUNNEL_VARIABLE
+from sequencer._platform import host_cpu_s
 from sequencer.admin import wait_for
 from sequencer.capacity._figures import Measured
 from sequencer.capacity._generator import LoadGenerator
@@ -154,7 +154,7 @@ class ScratchService:
         self._cluster.check()
 
     def _cpu_s(self) -> list[float]:
-        return [_host_cpu_s(), *(cpu_s(one.pid) for one in (*self._replicas, *self._cluster.nodes.values()))]
+        return [host_cpu_s(), *(cpu_s(one.pid) for one in (*self._replicas, *self._cluster.nodes.values()))]
 
 
 @contextlib.contextmanager
@@ -165,12 +165,3 @@ def run_scratch_service(
     settings = ClusterSettings(nodes=sweep.nodes, durability=sweep.durability)
     with run_cluster(None, settings, parent=sweep.parent, isolated=True) as cluster:
         yield ScratchService(cluster, machines, name, messages, sweep, probes_always=probes_always)
-
-
-def _host_cpu_s() -> float:
-    """Return the time for which the cores of this process were not idle."""
-    own = {f"cpu{core}" for core in os.sched_getaffinity(0)}
-    rows = (line.split() for line in Path("/proc/stat").read_text(encoding="utf-8").splitlines())
-    # The columns are user, nice, system, idle, iowait, irq, softirq and steal.
-    ticks = sum(int(row[column]) for row in rows if row[0] in own for column in (1, 2, 3, 6, 7, 8))
-    return ticks / os.sysconf("SC_CLK_TCK")

@@ -8,7 +8,6 @@
 """
 
 import math
-import os
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -18,6 +17,7 @@ from typing import Final
 
 import msgspec
 
+from sequencer._platform import own_cores
 from sequencer.capacity._figures import Measured, drift_of, points_of
 from sequencer.capacity._findings import find_all
 from sequencer.capacity._law import fit_scalability, require_scipy
@@ -97,7 +97,7 @@ def sweep_service(
         nodes=sweep.nodes,
         durability=sweep.durability,
         replicas=sweep.replicas,
-        cores=len(os.sched_getaffinity(0)),
+        cores=len(own_cores()),
         points=points,
         law=fit_scalability({one.in_flight: one.rounds_per_s for one in points}),
         handlers=handlers,

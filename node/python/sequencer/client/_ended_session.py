@@ -10,6 +10,7 @@ from typing import Final
 import msgspec
 
 from sequencer._native import Client as NativeClient
+from sequencer._platform import MEMORY_DIRECTORY
 from sequencer._tls import FILES
 from sequencer.client._session import Session
 from sequencer.client.refusals import ConnectionErrors
@@ -57,8 +58,8 @@ def _directory_of(certificates: tuple[bytes, ...]) -> Iterator[str]:
     if not certificates:
         yield ""
         return
-    # In memory, so that the key reaches no disk.
-    with tempfile.TemporaryDirectory(dir="/dev/shm") as directory:
+    # In memory if the system allows, so that the key reaches no disk.
+    with tempfile.TemporaryDirectory(dir=MEMORY_DIRECTORY) as directory:
         for name, content in zip(FILES, certificates, strict=False):
             Path(directory, name).write_bytes(content)
         yield directory

@@ -1,6 +1,7 @@
 """Checks that clients of other hosts can reach a gateway at the port to which a load balancer routes them.
 
 It reads the kernel's list of listening sockets. A trial connection would look like a client to the gateway's server.
+Only Linux has that list; elsewhere the check passes.
 """
 
 import ipaddress
@@ -10,7 +11,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-_TABLES: Final = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
+from sequencer._platform import proc_path
+
+_TABLES: Final = [path for name in ("net/tcp", "net/tcp6") if (path := proc_path(name))]
 _LISTENS: Final = "0A"
 
 
@@ -23,7 +26,7 @@ class PortCheck:
 
     def __init__(self, port: int) -> None:
         self._port = port
-        self._has_passed = not port or not _TABLES[0].exists()
+        self._has_passed = not port or not any(map(Path.exists, _TABLES))
 
     def trouble(self) -> str:
         """Return why clients cannot reach the port, as a clause; empty if they can."""

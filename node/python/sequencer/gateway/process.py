@@ -1,10 +1,9 @@
 """Runs one gateway as the work of a whole process: with its own event loop, signal handlers and metrics."""
 
 import asyncio
-import contextlib
-import resource
 import signal
 
+from sequencer._platform import raise_descriptor_limit
 from sequencer._stop_requests import stop_requests
 from sequencer.gateway._gateway import Gateway
 from sequencer.gateway._host import GatewayHost, run_gateway
@@ -40,8 +39,6 @@ def run_gateway_process(
             await run_gateway(settings, gateway, stopping, on_start=on_start)
 
     # The usual soft limit of 1,024 descriptors is too low for 500 relayed clients, which need two each.
-    with contextlib.suppress(ValueError, OSError):
-        _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-        resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    raise_descriptor_limit()
     with asyncio.Runner(loop_factory=new_event_loop) as runner:
         runner.run(run())

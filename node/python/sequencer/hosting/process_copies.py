@@ -17,11 +17,9 @@ This module uses the operating system directly. No copy is made in an environmen
 """
 
 import contextlib
-import ctypes
 import fcntl
 import gc
 import logging
-import mmap
 import os
 import re
 import signal
@@ -34,6 +32,7 @@ from typing import Final, Literal
 
 import msgspec
 
+from sequencer import _platform
 from sequencer.errors import StorageError
 from sequencer.state_machine import MisuseError
 
@@ -46,7 +45,6 @@ _LONGEST_S: Final = 3600.0
 """A copy that needs longer is ended."""
 NICENESS: Final = 10
 """Added to the niceness of a copy. More would shorten no wait, and could starve the copy."""
-_PR_SET_PDEATHSIG: Final = 1
 _FIRST_PLAIN: Final = 3
 """Descriptors below this one are standard input, output and error."""
 
@@ -93,7 +91,7 @@ class _Copy:
         self.received = bytearray()
         self.is_done = False
         self.began_s = time.monotonic()
-        self.resident_bytes = _resident_bytes()
+        self.resident_bytes = _platform.resident_bytes()
 
     def read(self) -> bool:
         """Read what the copy has sent; return whether it has ended."""
@@ -150,7 +148,9 @@ class ProcessCopies:
     @property
     def is_worth_it(self) -> bool:
         """Whether encoding the state takes long, or its duration is unknown."""
-        may_be_slow = self._quick_bytes is None or _resident_bytes() - self._quick_bytes >= _GROWTH_BYTES
+        may_be_slow = (
+            self._quick_bytes is None or _platform.resident_bytes() - self._quick_bytes >= _GROWTH_BYTES
+        )
         return may_be_slow and not self.is_quick()
 
     def begin(self, position: int) -> Literal["here", "original", "copy", "omitted"]:
@@ -175,7 +175,7 @@ class ProcessCopies:
 
     def note(self, cpu_s: float, resident_bytes: int | None = None) -> None:
         """Note the CPU time for encoding the state, and the size of the process then; by default its size now."""
-        self._quick_bytes = None if cpu_s >= _WORTH_IT_S else resident_bytes or _resident_bytes()
+        self._quick_bytes = None if cpu_s >= _WORTH_IT_S else resident_bytes or _platform.resident_bytes()
 
     @contextlib.contextmanager
     def measuring(self) -> Iterator[None]:
@@ -270,7 +270,11 @@ class ProcessCopies:
             os.nice(NICENESS)
         except BaseException:  # noqa: BLE001  # a copy must not continue as a replica
             os._exit(1)
-        self._position, self._began_s, self._forked_bytes = position, time.thread_time(), _resident_bytes()
+        self._position, self._began_s, self._forked_bytes = (
+            position,
+            time.thread_time(),
+            _platform.resident_bytes(),
+        )
         return "copy"
 
     def _finish(self, outcome: CopyOutcome) -> None:
@@ -283,30 +287,19 @@ class ProcessCopies:
             os._exit(1)
 
 
-def _resident_bytes() -> int:
-    """Return the memory of this process; 0 on a system that does not tell."""
-    try:
-        return int(Path("/proc/self/statm").read_bytes().split()[1]) * mmap.PAGESIZE
-    except OSError:
-        return 0
-
-
 def _unshared_bytes() -> int:
     """Return the pages that only this copy has, and what it has freed since its peak; 0 if that is unknown."""
     try:
-        text = Path("/proc/self/smaps_rollup").read_bytes() + Path("/proc/self/status").read_bytes()
+        text = _platform.read_proc("self/smaps_rollup") + _platform.read_proc("self/status")
         kib = {name: int(size) for name, size in re.findall(rb"^(\w+):\s+(\d+) kB", text, re.MULTILINE)}
         return (kib[b"Private_Dirty"] + kib[b"VmHWM"] - kib[b"VmRSS"]) << 10
-    except (OSError, KeyError):
+    except KeyError:
         return 0
 
 
 def prepare_copy(writer: int, replica: int) -> int:
     """Separate a copy from its replica; return the new descriptor of the pipe."""
-    if hasattr(libc := ctypes.CDLL(None), "prctl"):
-        libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
-    if os.getppid() != replica:
-        os._exit(1)
+    _platform.end_with_parent(replica)
     # A signal to the whole group, such as Ctrl-C, must not end a copy whose snapshot the replica waits for.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, signal.SIG_DFL)

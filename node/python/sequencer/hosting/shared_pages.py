@@ -8,8 +8,9 @@ import ctypes
 import mmap
 import re
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Final
+
+from sequencer._platform import read_proc
 
 _MADV_POPULATE_WRITE: Final = 23
 _STEP_BYTES: Final = 4 << 20
@@ -34,10 +35,6 @@ def take_back_pages() -> None:
 
 def _parts() -> Iterator[tuple[int, int]]:
     """Yield address and size of each part of the private memory."""
-    try:
-        maps = Path("/proc/self/maps").read_bytes()
-    except OSError:
-        return
-    for found in _PRIVATE.finditer(maps):
+    for found in _PRIVATE.finditer(read_proc("self/maps")):
         end = int(found[2], 16)
         yield from ((at, min(_STEP_BYTES, end - at)) for at in range(int(found[1], 16), end, _STEP_BYTES))

@@ -33,6 +33,7 @@ from typing import NamedTuple, Self
 import msgspec
 
 from sequencer._anchors import Anchor
+from sequencer._platform import sync
 from sequencer.errors import ConfigError, CorruptionError, StorageError
 from sequencer.state_machine._snapshot import has_tables
 from sequencer.types import Position
@@ -187,11 +188,11 @@ class SnapshotDirectory:
                     size += file.write(piece)
                     if size % _SYNC_BYTES < len(piece) < _SYNC_BYTES:
                         file.flush()
-                        os.fsync(file.fileno())
+                        sync(file.fileno())
                 file.seek(0)
                 file.write(_HEAD.pack(_MAGIC, crc, len(encoded)))
                 file.flush()
-                os.fsync(file.fileno())
+                sync(file.fileno())
             temporary.replace(path)
             self._sync_directory()
             paths = self._paths()
@@ -333,7 +334,7 @@ class SnapshotDirectory:
     def _sync_directory(self) -> None:
         descriptor = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
         try:
-            os.fsync(descriptor)
+            sync(descriptor)
         finally:
             os.close(descriptor)
 
@@ -426,7 +427,7 @@ def change_cluster(path: Path, cluster: str) -> None:
         file.seek(0)
         file.write(_HEAD.pack(_MAGIC, crc, head_bytes) + encoded)
         file.flush()
-        os.fsync(file.fileno())
+        sync(file.fileno())
 
 
 def check_belongs(snapshot: Snapshot, *, cluster: str, service: int) -> None:

@@ -24,6 +24,7 @@ from pathlib import Path
 
 import msgspec
 
+from sequencer._platform import MEMORY_DIRECTORY
 from sequencer.errors import FailedError
 from sequencer.kubernetes import _relay
 from sequencer.kubernetes._calls import ForbiddenError, missing
@@ -36,7 +37,6 @@ _START_S = 15.0
 _SILENCE_S = 6 * _relay.HEARTBEAT_S
 _RETRY_S = 1.0
 _LINE_BYTES_MAX = 300
-_MEMORY = Path("/dev/shm")  # noqa: S108  # only the parent of a private directory
 _BOOTSTRAP = "import sys; exec(sys.stdin.buffer.read({size}))"
 """Reads the relay's text. Nothing else is sent before its first heartbeat, so the buffer takes no packet."""
 
@@ -177,7 +177,7 @@ def _serve(request: Request, cleanup: contextlib.ExitStack) -> None:
     except FailedError as error:
         _reply(Reply(error=str(error), is_forbidden=isinstance(error, ForbiddenError)))
         return
-    parent = _MEMORY if os.access(_MEMORY, os.W_OK) else None
+    parent = MEMORY_DIRECTORY if os.access(MEMORY_DIRECTORY or "", os.W_OK) else None
     directory = cleanup.enter_context(tempfile.TemporaryDirectory(prefix="sequencer-", dir=parent))
     named = socket.socket(socket.AF_UNIX)
     named.bind(f"{directory}/{SOCKET}")

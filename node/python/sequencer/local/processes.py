@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import IO, Final
 
+from sequencer._platform import anonymous_bytes, process_cpu_s
 from sequencer.errors import FailedError
 
 STOP_WAIT_S: Final = 30.0
@@ -164,14 +165,9 @@ def stop_all(processes: Iterable[Process], *, wait_s: float = 15.0) -> list[Proc
 
 def cpu_s(pid: int) -> float:
     """Return the CPU time of a process so far, in seconds."""
-    fields = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    return process_cpu_s(pid)
 
 
 def rss_kib(pid: int) -> int:
     """Return the anonymous memory of a process, in KiB; 0 after it has ended."""
-    try:
-        text = Path(f"/proc/{pid}/status").read_text(encoding="utf-8")
-    except (FileNotFoundError, ProcessLookupError):
-        return 0
-    return next((int(line.split()[1]) for line in text.splitlines() if line.startswith("RssAnon:")), 0)
+    return anonymous_bytes(pid) >> 10

@@ -15,6 +15,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
+from sequencer._platform import sync
 from sequencer._store_provider import RETRY_AFTER_S, Content, StoredObject
 from sequencer.errors import ConfigError, NotAuthorizedError, SequencerError, StorageError, UnavailableError
 
@@ -60,7 +61,7 @@ class Directory:
                     data = content()
                     file.writelines([data] if isinstance(data, bytes) else data)
                     file.flush()
-                    os.fsync(file.fileno())
+                    sync(file.fileno())
                 (os.replace if may_replace else os.link)(unfinished, path)
             except FileExistsError:
                 is_written = False
@@ -71,7 +72,7 @@ class Directory:
         for directory in path.parents:
             descriptor = os.open(directory, os.O_RDONLY)
             try:
-                os.fsync(descriptor)
+                sync(descriptor)
             finally:
                 os.close(descriptor)
             if directory == self._existing:

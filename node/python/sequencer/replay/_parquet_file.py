@@ -10,6 +10,7 @@ from pathlib import Path
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from sequencer._platform import sync
 from sequencer.errors import StorageError
 from sequencer.replay._tables import HEAD
 
@@ -41,7 +42,7 @@ def write_parquet(path: Path, batches: pa.RecordBatchReader) -> int:
                         group, size = [], 0
                 writer.write_table(pa.Table.from_batches(group, batches.schema))
             file.flush()
-            os.fsync(file.fileno())
+            sync(file.fileno())
             incomplete.replace(target)
         finally:
             incomplete.unlink(missing_ok=True)

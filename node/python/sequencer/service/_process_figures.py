@@ -1,4 +1,4 @@
-"""What Linux says about this process: its memory, its limit, and the time that a thread has waited for a core.
+"""What the system says about this process: its memory, its limit, and the time that a thread has waited for a core.
 
 Each figure is 0 where the system does not report it.
 """
@@ -8,6 +8,8 @@ import threading
 import time
 from pathlib import Path
 from typing import Final
+
+from sequencer._platform import read_proc, resident_bytes
 
 _PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 _GROUPS: Final = Path("/sys/fs/cgroup")
@@ -21,17 +23,18 @@ class ProcessFigures:
     """
 
     def __init__(self) -> None:
-        self._schedule = f"/proc/self/task/{threading.get_native_id()}/schedstat"
-        self.memory_limit_bytes = memory_limit_bytes(_read("/proc/self/cgroup"), _GROUPS)
+        self._schedule = f"self/task/{threading.get_native_id()}/schedstat"
+        self.memory_limit_bytes = memory_limit_bytes(
+            read_proc("self/cgroup").decode(errors="replace"), _GROUPS
+        )
 
     def memory_bytes(self) -> int:
         """Return the resident memory without files, such as the mapped log of a node."""
-        pages = _read("/proc/self/statm").split()
-        return max(0, int(pages[1]) - int(pages[2])) * _PAGE_BYTES if pages else 0
+        return resident_bytes(with_files=False)
 
     def waited_s(self) -> float:
         """Return the time for which the thread could have run and had no core."""
-        times = _read(self._schedule).split()
+        times = read_proc(self._schedule).split()
         return int(times[1]) / 1e9 if times else 0.0
 
 
@@ -42,15 +45,14 @@ def memory_limit_bytes(membership: str, groups: Path) -> int:
         _, controllers, path = line.split(":", 2)
         if not controllers or "memory" in controllers.split(","):
             name, own = "memory.limit_in_bytes" if controllers else "memory.max", Path(path.lstrip("/"))
-            texts = (_read(str(groups / controllers / one / name)).strip() for one in (own, *own.parents))
+            texts = (_read(groups / controllers / one / name).strip() for one in (own, *own.parents))
             limits += [int(text) for text in texts if text.isdigit()]
     return min(limits)
 
 
-def _read(path: str) -> str:
+def _read(path: Path) -> str:
     try:
-        with open(path, "rb", buffering=0) as file:  # noqa: PTH123  # `Path` costs more than the reading
-            return file.read(1 << 16).decode(errors="replace")
+        return path.read_text(encoding="ascii", errors="replace")
     except OSError:
         return ""
 

@@ -283,9 +283,9 @@ pub(crate) fn resolve(address: &str) -> Option<SocketAddr> {
 
 /// Returns an id that changes when the host restarts.
 fn read_boot_id() -> Result<[u8; 16], NodeError> {
-    const FILE: &str = "/proc/sys/kernel/random/boot_id";
-    let text =
-        std::fs::read_to_string(FILE).map_err(|source| NodeError::Io { what: FILE.to_owned(), source })?;
+    use sequencer_platform::BOOT_ID;
+    let text = sequencer_platform::read_boot_id()
+        .map_err(|source| NodeError::Io { what: BOOT_ID.to_owned(), source })?;
     parse_uuid(text.trim())
-        .ok_or_else(|| NodeError::config("boot_id", format!("{FILE} contains no UUID: {text:?}.")))
+        .ok_or_else(|| NodeError::config("boot_id", format!("{BOOT_ID} contains no UUID: {text:?}.")))
 }

@@ -1,12 +1,11 @@
 //! The thread that owns a node. It waits for sockets, deadlines and other threads according to the idle strategy, and runs the turns of [`Hot`].
 
 use std::io::ErrorKind;
-use std::num::NonZeroU64;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
 use mio::{Events, Poll, Waker};
-use rustix::event::{PollFd, PollFlags, Timespec};
 use sequencer_sockets::Ready;
 use sequencer_storage::FileDisk;
 
@@ -37,8 +36,8 @@ impl EventLoop {
     /// Runs until the node is asked to stop, or fails.
     pub(crate) fn run(mut self) -> Result<(), ReplicaError> {
         self.hot.waits = Waits::of_this_thread(self.clock);
-        // By default, the kernel may end a wait 50 µs late. If it refuses, waits for replicas that run ahead are longer by that.
-        let _refused = rustix::thread::set_current_timer_slack(NonZeroU64::new(1000));
+        // For the waits for replicas that run ahead.
+        sequencer_platform::sharpen_timers();
         let idle = self.hot.config.idle;
         let mut events = Events::with_capacity(EVENTS_MAX);
         let mut wants_more = false;
@@ -85,15 +84,12 @@ impl EventLoop {
             Duration::ZERO
         };
         if !timeout.is_zero() && self.hot.held_until_ns().is_some() {
-            // `epoll_wait` counts in milliseconds, so `ppoll` waits on its descriptor. An interruption only ends the wait early.
-            let limit = Timespec::try_from(std::mem::take(&mut timeout)).unwrap_or_default();
-            let _ready =
-                rustix::event::poll(&mut [PollFd::new(self.poll.registry(), PollFlags::IN)], Some(&limit));
+            timeout = sequencer_platform::wait_finely(self.poll.registry().as_fd(), timeout);
         }
         match self.poll.poll(events, Some(timeout)) {
             Ok(()) => !events.is_empty(),
             Err(error) if error.kind() == ErrorKind::Interrupted => false,
-            Err(error) => panic!("epoll failed in the event loop, which is a bug: {error}"),
+            Err(error) => panic!("the poll failed in the event loop, which is a bug: {error}"),
         }
     }
 }

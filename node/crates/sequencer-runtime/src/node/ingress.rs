@@ -174,11 +174,10 @@ pub(crate) fn take_in<D: Disk>(
                     Err(refusal) => desk.answers.answer(asker, refused_at_once(refusal), None),
                 }
             }
-            Ask::Command(command)
-                if permitted.is_ok()
-                    && let Some(trouble) = gateway_reports::of(&command) =>
-            {
-                desk.gateways.note(&trouble, desk.now);
+            Ask::Command(command) if permitted.is_ok() && gateway_reports::of(&command).is_some() => {
+                if let Some(trouble) = gateway_reports::of(&command) {
+                    desk.gateways.note(&trouble, desk.now);
+                }
                 match service_view::confirm(desk.replica) {
                     Ok(answer) => desk.answers.answer_read(asker, answer, Ok(json!({"outcome": "found"}))),
                     Err(refusal) => desk.answers.answer(asker, refused_at_once(refusal), None),

@@ -7,10 +7,9 @@ use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use mio::net::{TcpListener, TcpStream};
+use mio::net::TcpListener;
 use mio::unix::SourceFd;
 use mio::{Interest, Registry, Token};
-use rustix::net::sockopt;
 use sequencer_sockets::{
     Certificates, Connection, Listener, LocalListener, Network, Socket, Sockets, is_local_enabled,
 };
@@ -60,7 +59,7 @@ impl Network for NodeSockets {
 
     fn watch(&mut self, stream: &mut Connection, token: usize) -> io::Result<()> {
         if let Socket::Tcp(stream) = stream.socket() {
-            notice_when_gone(stream)?;
+            sequencer_platform::close_when_gone(stream, KEEP_ALIVE.0, KEEP_ALIVE.1, GONE_AFTER)?;
         }
         self.sockets.watch(stream, token)
     }
@@ -117,14 +116,6 @@ pub(crate) fn share_log(config: &NodeConfig, registry: &Registry) -> Option<Shar
         registry.register(&mut SourceFd(&listener.as_raw_fd()), Token(LISTENER), Interest::READABLE).ok()?;
     }
     Some(shared)
-}
-
-/// Makes the system close the connection when the other host has vanished.
-fn notice_when_gone(stream: &TcpStream) -> rustix::io::Result<()> {
-    sockopt::set_socket_keepalive(stream, true)?;
-    sockopt::set_tcp_keepidle(stream, KEEP_ALIVE.0)?;
-    sockopt::set_tcp_keepintvl(stream, KEEP_ALIVE.1)?;
-    sockopt::set_tcp_user_timeout(stream, GONE_AFTER.as_millis() as u32)
 }
 
 #[cfg(test)]

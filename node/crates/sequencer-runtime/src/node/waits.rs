@@ -70,7 +70,7 @@ impl Waits {
     pub(crate) fn of_this_thread(clock: Clock) -> Self {
         Self {
             clock: Some(clock),
-            statistics: File::open("/proc/thread-self/schedstat").ok(),
+            statistics: sequencer_platform::open_scheduler_statistics(),
             ..Self::default()
         }
     }

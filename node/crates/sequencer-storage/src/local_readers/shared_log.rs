@@ -9,10 +9,11 @@ use std::path::Path;
 
 use rustix::event::{EventfdFlags, epoll, eventfd};
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
+use sequencer_platform::{abstract_address, is_same_user};
 use sequencer_wire::Position;
 
 use super::page::{Field, Page};
-use super::{abstract_address, is_same_user};
+use super::socket_name;
 
 /// Largest number of readers that one call of [`SharedLog::accept`] serves on a socket.
 const ACCEPTS_MAX: usize = 64;
@@ -35,12 +36,13 @@ impl SharedLog {
     /// # Errors
     /// The system lacks a feature or a descriptor. Readers then need a subscription.
     pub fn create(directory: &Path, token: u64, socket: Option<&Path>) -> io::Result<Self> {
+        let address = abstract_address(&socket_name(token)).ok_or(io::ErrorKind::Unsupported)?;
         let (page, memory) = Page::create()?;
         let metadata = directory.metadata()?;
         page.store(Field::Token, token);
         page.store(Field::Device, metadata.dev());
         page.store(Field::Inode, metadata.ino());
-        let mut listeners = vec![UnixListener::bind_addr(&abstract_address(token)?)?];
+        let mut listeners = vec![UnixListener::bind_addr(&address)?];
         if let Some(socket) = socket {
             let _missing = std::fs::remove_file(socket);
             listeners.push(UnixListener::bind(socket)?);

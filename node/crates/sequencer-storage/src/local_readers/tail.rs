@@ -11,10 +11,11 @@ use rustix::net::{
     AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SocketAddrUnix, SocketFlags,
     SocketType, connect, recvmsg, socket_with,
 };
+use sequencer_platform::is_same_user;
 use sequencer_wire::{Position, Term};
 
 use super::page::{Field, Page};
-use super::{is_same_user, socket_name};
+use super::socket_name;
 use crate::LogReader;
 
 /// A request for the descriptors of a node. Its descriptor becomes readable when the node has replied.

@@ -120,9 +120,9 @@ class Sqlite:
             if self._path is not None:
                 self._path.parent.mkdir(parents=True, exist_ok=True)
             self._connection = self._open()
-            # With a write-ahead log, queries of other programs do not block commits.
+            # With a write-ahead log, queries of other programs do not block commits. Only macOS needs `fullfsync`.
             self._connection.executescript(
-                f"PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; {BOOKKEEPING}"
+                f"PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON; {BOOKKEEPING}"
             )
             self._inode = 0 if self._path is None else self._path.stat().st_ino
 
