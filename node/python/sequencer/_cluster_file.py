@@ -4,6 +4,7 @@ from pathlib import Path
 
 import msgspec
 
+from sequencer import _paths
 from sequencer._text_files import EncodingError, read_text_file
 from sequencer.errors import ConfigError
 
@@ -64,5 +65,5 @@ def default_stores(directory: Path) -> tuple[str, ...]:
     Raises:
         ConfigError: `cluster.json` is invalid.
     """
-    restored = read_local_cluster(directory).stores if (directory / CLUSTER_FILE).exists() else ()
+    restored = read_local_cluster(directory).stores if _paths.exists(directory / CLUSTER_FILE) else ()
     return restored or ((directory / "store").absolute().as_uri(),)

@@ -43,9 +43,13 @@ def proc_path(name: str) -> Path | None:
 def read_proc(name: str) -> bytes:
     """Return the content of a file in Linux's /proc; empty if the system lacks it."""
     if HAS_SHORTCUTS:
-        # `Path` costs more than the reading.
-        with contextlib.suppress(OSError), open(f"/proc/{name}", "rb", buffering=0) as file:  # noqa: PTH123
-            return file.readall()
+        # A file object would add system calls, and each one makes the busy thread of a replica yield the interpreter.
+        with contextlib.suppress(OSError):
+            descriptor = os.open(f"/proc/{name}", os.O_RDONLY)
+            try:
+                return b"".join(iter(lambda: os.read(descriptor, 1 << 16), b""))
+            finally:
+                os.close(descriptor)
     return b""
 
 

@@ -14,6 +14,7 @@ from typing import Annotated, Any, Final, Literal, TypeVar
 
 import msgspec
 
+from sequencer import _paths
 from sequencer._text_files import parse_toml, read_text_file
 from sequencer.errors import ConfigError
 
@@ -203,7 +204,7 @@ def require_project(directory: Path = Path()) -> Project:
     if (project := read_project(directory)).entries:
         return project
     text = f"There is no {PROJECT_FILE} here. Run the command in your project; `sequencer new` writes one."
-    raise ConfigError(_NO_SERVICE if (directory / PROJECT_FILE).exists() else text, path="services")
+    raise ConfigError(_NO_SERVICE if _paths.exists(directory / PROJECT_FILE) else text, path="services")
 
 
 def listed_services(words: Collection[str]) -> list[ServiceEntry] | None:

@@ -21,6 +21,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from sequencer import _paths
 from sequencer.admin._admin import LEADER_WAIT_S
 from sequencer.admin._service_log import ServiceLog
 from sequencer.canary import CanaryReport
@@ -251,7 +252,7 @@ class ReportReader:
 
     def is_request_pending(self, one: Found) -> bool:
         """Return whether a replica has not noticed the request for a trial yet."""
-        return isinstance(one.source, Path) and (one.source / WAY_BACK_REQUEST).exists()
+        return isinstance(one.source, Path) and _paths.exists(one.source / WAY_BACK_REQUEST)
 
     def _ask_leader(self, wait_s: float) -> Reports:
         is_listed = bool(self._states or self._admin.connection.replica_addresses)

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import msgspec
 
+from sequencer import _paths
 from sequencer._platform import sync
 from sequencer._text_files import EncodingError, parse_toml, read_text_file
 from sequencer.errors import ConfigError
@@ -138,7 +139,7 @@ class Profiles:
             _replace(self._default, f"{name}\n")
 
     def _existing(self, name: str) -> Path:
-        if not (path := self.path(name)).exists():
+        if not _paths.exists(path := self.path(name)):
             raise ConfigError(
                 f"There is no profile {name}. Profiles: {', '.join(self.names()) or 'none'}. Save one with "
                 f"`sequencer profile save {name} --node HOST:PORT`.",

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from sequencer import _tls
+from sequencer import _paths, _tls
 from sequencer._cluster_file import CLUSTER_FILE, DEFAULT_DIRECTORY, read_local_cluster
 from sequencer._text_files import EncodingError, read_text_file
 from sequencer.admin._profiles import Profile, Profiles
@@ -114,7 +114,7 @@ def check_variables(settings: Profile) -> None:
             "SEQUENCER_IDENTITY", "SEQUENCER_SECRET_FILE needs it: set it to the name of the credentials."
         )
     is_default = settings.directory and not os.environ.get("SEQUENCER_DIR")
-    if is_default and not (DEFAULT_DIRECTORY / CLUSTER_FILE).exists():
+    if is_default and not _paths.exists(DEFAULT_DIRECTORY / CLUSTER_FILE):
         raise missing(
             "SEQUENCER_ADDRESSES",
             f"Neither {Path(settings.tls or MOUNT, 'addresses')} nor {DEFAULT_DIRECTORY / CLUSTER_FILE} exists, so "
@@ -131,7 +131,9 @@ def is_near_dev_cluster() -> bool:
     """
     with suppress(OSError):
         for parent in Path.cwd().parents:
-            if (parent / "pyproject.toml").exists() and (parent / DEFAULT_DIRECTORY / CLUSTER_FILE).exists():
+            if _paths.exists(parent / "pyproject.toml") and _paths.exists(
+                parent / DEFAULT_DIRECTORY / CLUSTER_FILE
+            ):
                 return True
     try:
         names = {one.name for one in DEFAULT_DIRECTORY.iterdir()}
@@ -219,7 +221,7 @@ def _has_address(settings: Profile) -> bool:
 
 def _check_no_other_local_cluster(variables: Profile) -> None:
     """Refuse the addresses of an application beside another cluster in ./.sequencer, which earlier releases used."""
-    if variables.admin_endpoints or not (DEFAULT_DIRECTORY / CLUSTER_FILE).exists():
+    if variables.admin_endpoints or not _paths.exists(DEFAULT_DIRECTORY / CLUSTER_FILE):
         return
     if read_local_cluster(DEFAULT_DIRECTORY).cluster.lower() != variables.cluster.lower():
         source = "SEQUENCER_ADDRESSES" if os.environ.get("SEQUENCER_ADDRESSES") else variables.tls

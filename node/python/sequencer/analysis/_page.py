@@ -16,6 +16,7 @@ from importlib.resources import files
 from pathlib import Path
 from typing import Final
 
+from sequencer import _paths
 from sequencer._plots import Panel, escape, inline
 from sequencer.analysis._text import count_text, ns_text, period_text, time_text
 from sequencer.analysis._timelines import LETTERS, plot_service, plot_traffic
@@ -58,15 +59,15 @@ def write_report(path: str | Path, analysis: Analysis) -> None:
 
 def check_target(path: Path) -> None:
     """Raise `StorageError` if a report must not, or cannot, be written to a path."""
-    if not path.parent.is_dir():
+    if not _paths.is_dir(path.parent):
         raise StorageError(
             f"{path} cannot be written, because {path.parent} is no directory. Choose another file."
         )
-    if path.is_file():
+    if _paths.is_file(path):
         with path.open("rb") as file:
             if file.read(len(_START)) in (b"", _START.encode()):
                 return
-    if path.exists():
+    if _paths.exists(path):
         raise StorageError(f"{path} exists, and is not a report. Choose another name, or remove it.")
 
 

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import msgspec
 
+from sequencer import _paths
 from sequencer.backup._core_log import OnProgress, no_progress
 from sequencer.backup._encryption import Encrypted, encrypt_store
 from sequencer.backup._fetching import fetch_log, fetch_snapshots
@@ -291,7 +292,7 @@ class BackupStores:
             StorageError: The directory contains a log already, or cannot be written.
             CorruptionError: No store has an intact copy of a part.
         """
-        if with_snapshots and (into / "services").exists():
+        if with_snapshots and _paths.exists(into / "services"):
             raise ConfigError(f"{into / 'services'} exists already. Choose another directory.", path="--into")
         cluster = cluster or only_cluster(self.stores)
         start, end = fetch_log(self.stores, cluster, into, on_progress)

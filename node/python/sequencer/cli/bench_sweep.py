@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import msgspec
 import typer
 
+from sequencer import _paths
 from sequencer._stop_requests import hangup_signals
 from sequencer._units import duration_text
 from sequencer.admin import Profile
@@ -123,7 +124,7 @@ def run_sweep(
 
     settings = {**settings, "rounds": given.rounds, "repeat": given.repeat}
     sweep = Sweep(**{name: value for name, value in settings.items() if value is not None})
-    if given.plot is not None and (given.plot.suffix != ".svg" or not given.plot.parent.is_dir()):
+    if given.plot is not None and (given.plot.suffix != ".svg" or not _paths.is_dir(given.plot.parent)):
         raise typer.BadParameter("--plot needs a file that ends in .svg, in a directory that exists.")
     machines = given.machines or []
     if len(machines) < 2 and not any(":" in one for one in machines):

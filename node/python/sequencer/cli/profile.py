@@ -5,6 +5,7 @@ from typing import Annotated
 import msgspec
 import typer
 
+from sequencer import _paths
 from sequencer.admin import Profile, Profiles
 from sequencer.admin._selection import check_stores
 from sequencer.cli.connection import ConnectionOptions
@@ -37,7 +38,7 @@ def save(
     Example: sequencer profile save prod --node 10.0.0.1:7401 --tls-dir certificates/operator
     """
     profiles, settings = Profiles(), options.selection.settings
-    if profiles.path(name).exists() and not overwrite:
+    if _paths.exists(profiles.path(name)) and not overwrite:
         raise FailedError(f"Profile {name} exists. Add --overwrite to replace it.")
     if offline:
         check_stores(settings.stores)

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from sequencer import _paths
 from sequencer.environment import SYSTEM
 from sequencer.errors import StorageError
 from sequencer.fix._day_files import BEGINNING, DayFiles
@@ -94,7 +95,7 @@ class Store:
             del self._trash[path]
             # The next reset finds what is left.
             with contextlib.suppress(OSError):
-                path.rmdir() if path.is_dir() else path.unlink()
+                path.rmdir() if _paths.is_dir(path) else path.unlink()
 
     def flush(self) -> None:
         """Write all entries, as far as the disk takes them."""

@@ -13,6 +13,7 @@ from types import CodeType, ModuleType
 from typing import Final, NamedTuple
 
 import sequencer
+from sequencer import _paths
 from sequencer.environment import SYSTEM
 from sequencer.state_machine._guard import is_watched
 
@@ -144,4 +145,4 @@ def _file_of(name: str) -> Path | None:
     found = [] if rest or not spec.has_location else [Path(spec.origin or "")]
     for folder in (spec.submodule_search_locations or ()) if rest else ():
         found += [Path(folder, *rest, "__init__.py"), Path(folder, *rest[:-1], f"{rest[-1]}.py")]
-    return next((one for one in found if one.suffix == ".py" and is_own(one) and one.is_file()), None)
+    return next((one for one in found if one.suffix == ".py" and is_own(one) and _paths.is_file(one)), None)

@@ -8,6 +8,7 @@ import traceback
 from pathlib import Path
 from types import ModuleType
 
+from sequencer import _paths
 from sequencer.errors import ConfigError
 from sequencer.state_machine import MisuseError
 
@@ -73,7 +74,7 @@ def load_object(name: str, *, path: str) -> tuple[ModuleType, object]:
 
 def _module_name(name: str, path: str) -> str:
     """Return the import name of a module, which may be given as a file."""
-    if "/" not in name and not (name.endswith(".py") and Path(name).is_file()):
+    if "/" not in name and not (name.endswith(".py") and _paths.is_file(Path(name))):
         if name.startswith("."):
             raise ConfigError(
                 f"{name!r} is a relative name without a package: write {name.strip('.')!r}.", path=path
@@ -81,7 +82,7 @@ def _module_name(name: str, path: str) -> str:
         return name
     here = Path.cwd()
     module = Path(os.path.normpath(here / name.removesuffix(".py")))
-    if not (module.with_name(f"{module.name}.py").is_file() or module.is_dir()):
+    if not (_paths.is_file(module.with_name(f"{module.name}.py")) or _paths.is_dir(module)):
         raise ConfigError(f"There is no Python file {name!r}.", path=path)
     if module.name == "__init__":
         module = module.parent

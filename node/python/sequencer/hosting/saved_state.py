@@ -4,6 +4,7 @@ import logging
 from collections.abc import Callable, Collection, Iterator
 from typing import NamedTuple, Protocol, TypeVar
 
+from sequencer import _paths
 from sequencer._anchors import Anchor
 from sequencer.backup import SnapshotStore, StoredSnapshot
 from sequencer.environment import SYSTEM, Environment
@@ -147,7 +148,7 @@ class SavedState:
         _LOG.error(text, extra={"facts": {"position": anchor.end}})
         self.downloads.lost.add(anchor)
         for path in (self.directory.path_of(anchor.end), self.directory.marked_path(anchor.end)):
-            if path.exists():
+            if _paths.exists(path):
                 self.directory.set_aside(path)
 
     def restore(

@@ -32,6 +32,7 @@ from typing import NamedTuple, Self
 
 import msgspec
 
+from sequencer import _paths
 from sequencer._anchors import Anchor
 from sequencer._platform import sync
 from sequencer.errors import ConfigError, CorruptionError, StorageError
@@ -263,7 +264,7 @@ class SnapshotDirectory:
 
     def is_borrowed(self, version: int) -> bool:
         """Return whether snapshots of a version were fetched for a replica that ran this version as previous code."""
-        return (self.path / f"{_BORROWED}{version}").exists()
+        return _paths.exists(self.path / f"{_BORROWED}{version}")
 
     def adopt(self, file: Path, position: Position, *, borrowed_from: int | None = None) -> None:
         """Rename a complete file in this directory to a snapshot that was taken at a marker.

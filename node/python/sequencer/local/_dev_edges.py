@@ -12,6 +12,7 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import ClassVar, Final, Generic, TypeVar
 
+from sequencer import _paths
 from sequencer._printable import printable
 from sequencer._project import EdgeEntry, ProgramEntry, expand_variables
 from sequencer._reader_records import reader_group
@@ -233,7 +234,7 @@ class GatewaySupervisor(_ClassSupervisor):
             for name in string.ascii_lowercase[:REPLICAS_MAX]:
                 shutil.rmtree(self._cluster.directory / "gateways" / f"{group}-{name}", ignore_errors=True)
             delete_stored_snapshots(self._cluster.directory, leader, reader_group(group))
-        elif is_changed and record.exists():
+        elif is_changed and _paths.exists(record):
             self._notify(
                 "state_kept",
                 f"Gateway {group} keeps the state of its previous code, because the log was trimmed or restored. To "

@@ -8,6 +8,7 @@ import shutil
 from collections.abc import Collection
 from pathlib import Path
 
+from sequencer import _paths
 from sequencer.node.status import NodeStatus
 
 
@@ -20,7 +21,7 @@ def delete_stored_snapshots(
         owner: Id of the service or gateway group.
         versions: Versions of a service; None for all snapshots of a gateway group.
     """
-    if not has_whole_log(leader) or not (directory / "store").is_dir():
+    if not has_whole_log(leader) or not _paths.is_dir(directory / "store"):
         return
     # These modules load slowly, and the first version of a project does not need them.
     from sequencer.backup import LogArchive, SnapshotStore, StoredSnapshot, read_cut

@@ -12,13 +12,14 @@ from pathlib import Path
 
 import msgspec
 
+from sequencer import _paths
 from sequencer._cluster_file import CLUSTER_FILE, LocalCluster
 from sequencer._file_replacement import replace_file
 
 
 def has_cluster(directory: Path) -> bool:
     """Return whether a directory contains a local cluster."""
-    return (directory / CLUSTER_FILE).exists()
+    return _paths.exists(directory / CLUSTER_FILE)
 
 
 def config_path(directory: Path, node: int) -> Path:

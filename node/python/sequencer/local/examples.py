@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final, NoReturn
 
 import sequencer
+from sequencer import _paths
 from sequencer._project import PROJECT_FILE
 from sequencer.errors import FailedError
 from sequencer.local._new_project import LEDGER, copy_project, write_project
@@ -36,7 +37,7 @@ def example_project(name: str) -> str:
     if missing := [one for one in _NEEDS.get(name, ()) if find_spec(one) is None]:
         raise FailedError(f"The example needs more libraries. Run: pip install {' '.join(missing)}")
     directory, source = Path(name), Path(__file__).with_name(name)
-    is_new = not (directory / PROJECT_FILE).exists()
+    is_new = not _paths.exists(directory / PROJECT_FILE)
     if name == LEDGER:
         if is_new:
             write_project(directory)
@@ -72,7 +73,7 @@ def find_example(name: str, *, below: Path | None = None) -> Path:
 
 def default_module(home: Path) -> str:
     """Return the default module of an example, given its directory from `find_example`."""
-    return next(module for module in MODULES if (home / home.name / f"{module}.py").is_file())
+    return next(module for module in MODULES if _paths.is_file(home / home.name / f"{module}.py"))
 
 
 def run_example(name: str, arguments: Sequence[str] = ()) -> NoReturn:
@@ -88,7 +89,7 @@ def run_example(name: str, arguments: Sequence[str] = ()) -> NoReturn:
     name, _, module = name.partition(":")
     home = find_example(name)
     module = module or default_module(home)
-    if not module.isidentifier() or not (home / name / f"{module}.py").is_file():
+    if not module.isidentifier() or not _paths.is_file(home / name / f"{module}.py"):
         raise FailedError(f"Example {name!r} has no module {module!r}.")
     paths = [str(home), *filter(None, [os.environ.get("PYTHONPATH")])]
     environment = os.environ | {"PYTHONPATH": os.pathsep.join(paths)}

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import IO, Final
 
+from sequencer import _paths
 from sequencer._platform import anonymous_bytes, process_cpu_s
 from sequencer.errors import FailedError
 
@@ -48,7 +49,7 @@ class Process:
         self._is_isolated = isolated
         self._on_line = on_line
         self._reader: threading.Thread | None = None
-        self._log_start = log.stat().st_size if log.exists() else 0
+        self._log_start = log.stat().st_size if _paths.exists(log) else 0
         """The log may contain an earlier run."""
         self._popen = self._start()
 

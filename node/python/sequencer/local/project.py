@@ -11,6 +11,7 @@ from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
+from sequencer import _paths
 from sequencer.hosting.imports import is_own
 
 _ENTRIES_MAX = 20_000
@@ -84,7 +85,7 @@ def emitters(files: Iterable[Path]) -> dict[str, str]:
     homes: dict[str, set[Path]] = defaultdict(set)
     for file in sorted(files):
         with contextlib.suppress(OSError):
-            if file.is_file() and not (
+            if _paths.is_file(file) and not (
                 file.name.startswith("test_") or file.name.endswith(("_test.py", "conftest.py"))
             ):
                 sources[file] = file.read_bytes()

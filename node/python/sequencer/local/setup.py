@@ -13,6 +13,7 @@ from uuid import UUID, uuid4
 
 import msgspec
 
+from sequencer import _paths
 from sequencer._cluster_file import CLUSTER_FILE, LocalCluster, LocalNode, read_local_cluster
 from sequencer.errors import ConfigError, FailedError, StorageError
 from sequencer.local.cluster import config_path, data_path, has_cluster, log_path, write_cluster
@@ -150,14 +151,16 @@ class NewCluster:
         with self._errors():
             if has_cluster(directory):
                 raise ConfigError(f"{directory} contains a cluster. Choose another directory.", path=option)
-            if directory.exists() and not directory.is_dir():
+            if _paths.exists(directory) and not _paths.is_dir(directory):
                 raise ConfigError(f"{directory} is not a directory. Choose another name.", path=option)
             with contextlib.suppress(FileNotFoundError, msgspec.DecodeError):
                 self.unfinished = msgspec.json.decode(self._note.read_bytes(), type=Unfinished)
             own = self._files(0 if self.unfinished is None else self.unfinished.nodes)
             for path in self._files(self._count):
                 # An empty directory may be the mount point of a disk.
-                if path not in own and (any(path.iterdir()) if path.is_dir() else os.path.lexists(path)):
+                if path not in own and (
+                    any(path.iterdir()) if _paths.is_dir(path) else os.path.lexists(path)
+                ):
                     text = f"{path} exists, but {directory} has no {CLUSTER_FILE}. Move it, or choose another place."
                     raise ConfigError(text, path=option)
 
@@ -179,8 +182,8 @@ class NewCluster:
                 # Exclude the cluster's files from version control, but never those of the user.
                 (self._directory / ".gitignore").write_text("*\n", encoding="utf-8")
             for path in self._files(0 if self.unfinished is None else self.unfinished.nodes):
-                for one in path.iterdir() if path.is_dir() else (path,):
-                    if one.is_dir():
+                for one in path.iterdir() if _paths.is_dir(path) else (path,):
+                    if _paths.is_dir(one):
                         shutil.rmtree(one)
                     else:
                         one.unlink(missing_ok=True)

@@ -4,6 +4,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
+from sequencer import _paths
 from sequencer._cluster_file import CLUSTER_FILE
 from sequencer.counters import COUNTERS_FILE, Counters, read_counters
 from sequencer.errors import FailedError
@@ -47,9 +48,9 @@ def read_local_counters(directory: Path) -> list[CounterReading]:
 
 
 def _data_directories(directory: Path) -> list[Path]:
-    if (directory / COUNTERS_FILE).exists():
+    if _paths.exists(directory / COUNTERS_FILE):
         return [directory]
-    if not (directory / CLUSTER_FILE).exists():
+    if not _paths.exists(directory / CLUSTER_FILE):
         raise FailedError(
             f"{directory} contains neither counters nor a cluster. Pass the data directory of a node that has run, or "
             "a directory of `sequencer dev`. For nodes on other hosts, use `sequencer top`, or their /metrics."

@@ -5,7 +5,7 @@ from typing import Any, Protocol
 
 import msgspec
 
-from sequencer import _native
+from sequencer import _native, _paths
 from sequencer.node.config import NodeConfig
 from sequencer.node.config_file import config_to_json
 from sequencer.node.status import NodeStatus, decode_status
@@ -61,7 +61,7 @@ def init_node(config: NodeConfig) -> None:
 
 def is_initialised(config: NodeConfig) -> bool:
     """Return whether the configured directory contains the log of a node."""
-    return (Path(config.directory) / "log" / "identity").exists()
+    return _paths.exists(Path(config.directory) / "log" / "identity")
 
 
 def init_restored_node(config: NodeConfig, snapshot: bytes) -> None:

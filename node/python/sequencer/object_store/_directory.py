@@ -15,6 +15,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
+from sequencer import _paths
 from sequencer._platform import sync
 from sequencer._store_provider import RETRY_AFTER_S, Content, StoredObject
 from sequencer.errors import ConfigError, NotAuthorizedError, SequencerError, StorageError, UnavailableError
@@ -52,7 +53,7 @@ class Directory:
 
     def put(self, name: str, content: Content, *, may_replace: bool) -> bool:
         path = self._path(name)
-        is_written = may_replace or not path.exists()
+        is_written = may_replace or not _paths.exists(path)
         if is_written:
             path.parent.mkdir(parents=True, exist_ok=True)
             unfinished = path.with_name(f"{path.name}#{secrets.randbits(63)}")

@@ -14,6 +14,7 @@ from functools import cache, cached_property, partial
 from pathlib import Path
 from typing import IO, Final, Self, TypeVar
 
+from sequencer import _paths
 from sequencer._store_provider import (
     PAGE_NAMES,
     PARTS_AT_ONCE,
@@ -144,7 +145,7 @@ class ObjectStore:
             StorageError: The file cannot be read.
             UnavailableError, NotAuthorizedError, ConfigError: The store does not take it.
         """
-        if not path.is_file():
+        if not _paths.is_file(path):
             raise StorageError(f"{path} cannot be stored in {self.location}: the file does not exist.")
         with path.open("rb") as file:
             self.write_from(name, file)

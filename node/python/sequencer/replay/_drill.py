@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from sequencer import _paths
 from sequencer.errors import ConfigError, FailedError
 from sequencer.replay._service_replay import ServiceReplay, replay_service
 from sequencer.replay._stored_log import StoredLog
@@ -56,7 +57,7 @@ def run_drill(
     # The libraries of the stores load slowly, and other replays do not need them.
     from sequencer.backup import LogPoint, StoredCluster, fetch_older_snapshot, only_cluster
 
-    if scratch is not None and not scratch.is_dir():
+    if scratch is not None and not _paths.is_dir(scratch):
         raise ConfigError(f"{scratch} is not a directory.", path="--scratch")
     tested, places = version or 1, stores.stores
     cluster = cluster or only_cluster(places)

@@ -8,6 +8,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
+from sequencer import _paths
 from sequencer._log_piece import LogPiece
 from sequencer._native import Frame, decode_frames
 from sequencer.environment import SYSTEM, Environment
@@ -232,4 +233,4 @@ def _dev_stores(directory: Path) -> Sequence[str]:
         return ()
     # The cluster's own store exists only if a backup or a service has used it.
     own = directory / "store"
-    return [url for url in stores if url != own.as_uri() or own.is_dir()]
+    return [url for url in stores if url != own.as_uri() or _paths.is_dir(own)]

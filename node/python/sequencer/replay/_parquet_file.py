@@ -10,6 +10,7 @@ from pathlib import Path
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from sequencer import _paths
 from sequencer._platform import sync
 from sequencer.errors import StorageError
 from sequencer.replay._tables import HEAD
@@ -24,7 +25,7 @@ def write_parquet(path: Path, batches: pa.RecordBatchReader) -> int:
         StorageError: The file exists, and is neither empty nor an earlier export.
         OSError: The file cannot be written.
     """
-    if path.exists() and not _may_replace(path):
+    if _paths.exists(path) and not _may_replace(path):
         raise StorageError(
             f"{path} exists, and is not an export of the log. Choose another name, or remove it."
         )
@@ -51,7 +52,7 @@ def write_parquet(path: Path, batches: pa.RecordBatchReader) -> int:
 
 def _may_replace(path: Path) -> bool:
     """Return whether a file is empty, or has the first columns of an export and no metadata of another program."""
-    if not path.is_file():
+    if not _paths.is_file(path):
         return False
     if path.stat().st_size == 0:
         return True

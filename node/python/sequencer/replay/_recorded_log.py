@@ -8,6 +8,7 @@ from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from sequencer import _paths
 from sequencer._native import read_log, scan_log
 from sequencer.errors import ConfigError, CorruptionError, StorageError
 from sequencer.replay._earlier_log import EarlierLog, Part
@@ -43,7 +44,7 @@ class RecordedLog(LogHistory):
 
     def __init__(self, path: str | Path, *, stores: Sequence[str] | None = None) -> None:
         path = Path(path)
-        self.path = path = path / "log" if (path / "log").is_dir() else path
+        self.path = path = path / "log" if _paths.is_dir(path / "log") else path
         try:
             self._segments = read_segments(path)
             start = read_start(path)

@@ -13,6 +13,7 @@ from enum import StrEnum
 from itertools import chain
 from pathlib import Path
 
+from sequencer import _paths
 from sequencer._native import Frame, decode_frames, read_log, scan_log
 from sequencer.errors import ConfigError, CorruptionError, FailedError, SequencerError
 from sequencer.replay._earlier_log import EarlierLog
@@ -118,7 +119,7 @@ class LogDirectory:
     """
 
     def __init__(self, path: Path, stores: Sequence[str] | None = None) -> None:
-        self.path = path = path / "log" if (path / "log").is_dir() else path
+        self.path = path = path / "log" if _paths.is_dir(path / "log") else path
         try:
             self.segments = read_segments(path)
             start = read_start(path)

@@ -13,12 +13,12 @@ import logging
 from collections import deque
 from collections.abc import Collection, Mapping
 from functools import partial
-from pathlib import Path
 from types import MappingProxyType
 from typing import Final
 
 import msgspec
 
+from sequencer import _paths
 from sequencer._anchors import Anchor, anchor_before
 from sequencer._bodies import SchemaOwner
 from sequencer._starts import ServiceStart
@@ -339,7 +339,7 @@ class ReplicaSnapshots:
         self.is_paused = True
         self.finish()
         for at in self.unchecked:
-            for path in filter(Path.exists, (self.directory.path_of(at), self.directory.marked_path(at))):
+            for path in filter(_paths.exists, (self.directory.path_of(at), self.directory.marked_path(at))):
                 self.failures.write(
                     "new name of a doubtful snapshot", partial(self.directory.set_aside, path)
                 )

@@ -14,6 +14,7 @@ from typing import Final
 
 import msgspec
 
+from sequencer import _paths
 from sequencer._bodies import SchemaOwner
 from sequencer.canary import WayBack
 from sequencer.canary.report_file import WAY_BACK_REQUEST
@@ -96,7 +97,7 @@ class WayBackChecks:
         path = self._settings.state / WAY_BACK_REQUEST
         with contextlib.suppress(OSError):
             # Even a deletion that finds nothing locks the directory, and so waits for whoever replaces a file in it.
-            if path.exists():
+            if _paths.exists(path):
                 path.unlink()
                 self.ask()
 

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import msgspec
 
+from sequencer import _paths
 from sequencer.errors import StorageError
 from sequencer.state_machine import Kernel, MisuseError
 
@@ -23,7 +24,7 @@ def save_diverged_state(directory: Path, kernel: Kernel) -> None:
     """Save the state once per epoch: a restarted replica halts again, but has lost the state that differed."""
     path = directory / f"{_FILE}-{kernel.epoch}"
     try:
-        if not path.exists():
+        if not _paths.exists(path):
             path.write_bytes(msgspec.msgpack.encode(DivergedState(kernel.position, kernel.state_parts())))
     except (OSError, MisuseError) as error:
         _LOG.warning("the state cannot be saved for a comparison", extra={"facts": {"why": str(error)}})

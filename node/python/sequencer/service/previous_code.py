@@ -17,6 +17,7 @@ from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from pathlib import Path
 from types import CodeType, ModuleType
 
+from sequencer import _paths
 from sequencer.errors import ConfigError
 from sequencer.service._unchanged_classes import unchanged_classes
 from sequencer.service.machine_loader import Previous, load_python_machines
@@ -65,7 +66,7 @@ def load_from(directory: Path, names: Sequence[str], version: int) -> list[type[
     Raises:
         ConfigError: They cannot be imported.
     """
-    if not directory.is_dir():
+    if not _paths.is_dir(directory):
         raise ConfigError(
             f"There is no directory {str(directory)!r} with version {version}.", path="previous"
         )
@@ -125,7 +126,7 @@ class _Scope(MetaPathFinder):
 
     def _owns(self, name: str) -> bool:
         top = self.directory / name.partition(".")[0]
-        return top.name not in _OF_THE_HOST and (top.with_suffix(".py").is_file() or top.is_dir())
+        return top.name not in _OF_THE_HOST and (_paths.is_file(top.with_suffix(".py")) or _paths.is_dir(top))
 
     def _import(
         self,

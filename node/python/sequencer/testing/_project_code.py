@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TypeVar
 
+from sequencer import _paths
 from sequencer._project import PROJECT_FILE, Entry, ServiceEntry, named, require_project
 from sequencer.errors import ConfigError
 from sequencer.reader import Reader
@@ -27,8 +28,8 @@ class ProjectCode:
 
     def __init__(self, directory: Path) -> None:
         start = directory.resolve()
-        root = next((one for one in (start, *start.parents) if (one / PROJECT_FILE).is_file()), None)
-        if root is None or not start.is_dir():
+        root = next((one for one in (start, *start.parents) if _paths.is_file(one / PROJECT_FILE)), None)
+        if root is None or not _paths.is_dir(start):
             text = f"There is no project with a {PROJECT_FILE} in or above {start}. Pass its directory."
             raise ConfigError(text, path="directory")
         self._root = root

@@ -9,6 +9,7 @@ from uuid import UUID
 
 import typer
 
+from sequencer import _paths
 from sequencer._cluster_file import CLUSTER_FILE, read_local_cluster
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.old_spellings import old_option
@@ -90,7 +91,7 @@ def directory_cluster(options: ConnectionOptions) -> str | None:
     if options.store and options.directory is None and options.profile is None:
         return None
     directory = options.selection.settings.directory
-    if not directory or not Path(directory, CLUSTER_FILE).exists():
+    if not directory or not _paths.exists(Path(directory, CLUSTER_FILE)):
         return None
     return cluster_uuid(read_local_cluster(Path(directory)).cluster)
 

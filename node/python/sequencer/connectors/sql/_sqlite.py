@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import sqlite3
+import weakref
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from datetime import date, datetime
@@ -13,6 +14,7 @@ from types import NoneType
 from typing import Any, Final, TypeVar
 from uuid import UUID
 
+from sequencer import _paths
 from sequencer.connectors.sql._database import BOOKKEEPING
 from sequencer.connectors.sql._sqlite_check import inexact_word
 from sequencer.connectors.sql._sqlite_decimals import add_decimals, to_text
@@ -110,7 +112,10 @@ class Sqlite:
 
     def _open(self) -> sqlite3.Connection:
         connection = sqlite3.connect(
-            self._path or ":memory:", self._timeout_s / 2, isolation_level=None, check_same_thread=False
+            self._path or ":memory:",
+            timeout=self._timeout_s / 2,
+            isolation_level=None,
+            check_same_thread=False,
         )
         add_decimals(connection)
         return connection
@@ -120,6 +125,9 @@ class Sqlite:
             if self._path is not None:
                 self._path.parent.mkdir(parents=True, exist_ok=True)
             self._connection = self._open()
+            if self._path is None:
+                # A database in memory outlives `close`, so that a test can read its rows.
+                weakref.finalize(self, self._connection.close)
             # With a write-ahead log, queries of other programs do not block commits. Only macOS needs `fullfsync`.
             self._connection.executescript(
                 f"PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON; {BOOKKEEPING}"
@@ -128,7 +136,9 @@ class Sqlite:
 
     def _begin(self) -> None:
         """Begin a transaction, unless the connection writes to a file that nobody else can open any more."""
-        if self._path is not None and not (self._path.exists() and self._path.stat().st_ino == self._inode):
+        if self._path is not None and not (
+            _paths.exists(self._path) and self._path.stat().st_ino == self._inode
+        ):
             raise Retry(f"{self.place} was deleted or replaced, and is opened again")
         self._connection.execute("BEGIN IMMEDIATE")
 
