@@ -3,8 +3,9 @@
 import functools
 import os
 import ssl
+import tempfile
 from dataclasses import dataclass
-from typing import Any
+from typing import IO, Any
 
 from sequencer_operator.api.security import Tls
 from sequencer_operator.certificates import KeyPair
@@ -38,6 +39,13 @@ class Channel:
         return (*([("https", options)] if context else []), *([PLAIN] if may_be_plain else []))
 
 
+def _memory_file() -> IO[bytes]:
+    """Open a file without a name. A Python that was built for an old C library lacks `memfd_create`."""
+    if hasattr(os, "memfd_create"):
+        return os.fdopen(os.memfd_create("key"), "wb", buffering=0)
+    return tempfile.TemporaryFile(buffering=0, dir="/dev/shm")
+
+
 @functools.lru_cache(maxsize=256)
 def _context(pair: KeyPair) -> ssl.SSLContext | None:
     """Return None for a damaged certificate, which the plan then replaces."""
@@ -45,7 +53,7 @@ def _context(pair: KeyPair) -> ssl.SSLContext | None:
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     # Python reads keys only from files. This one exists only in memory.
-    with os.fdopen(os.memfd_create("key"), "wb", buffering=0) as file:
+    with _memory_file() as file:
         file.write(f"{pair.chain}\n{pair.key}".encode())
         try:
             context.load_verify_locations(cadata=pair.trusted)

@@ -13,6 +13,7 @@ from typing import Any
 
 from msgspec import Struct
 
+from sequencer._annotations import method_hints
 from sequencer.catalogue.forms import describe
 from sequencer.catalogue.values import Entry, Part, PartKind, Use
 from sequencer.state_machine import StateMachine, schema_of
@@ -76,7 +77,7 @@ def _entries(uses: dict[type[Struct], Use], classes: Collection[type]) -> tuple[
 def _returned(method: object) -> list[type[Struct]]:
     """Return the message classes in the return annotation of a method."""
     try:
-        returned = typing.get_type_hints(method).get("return")
+        returned = method_hints(method).get("return")
     except (NameError, TypeError):
         return []
     return [one for one in typing.get_args(returned) or (returned,) if is_message(one)]

@@ -4,7 +4,6 @@ The functions import the SDK when they need it, because it loads slowly.
 """
 
 import contextlib
-import inspect
 import signal
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -15,6 +14,7 @@ import msgspec
 import typer
 
 from sequencer import _paths
+from sequencer._annotations import signature_of
 from sequencer._stop_requests import hangup_signals
 from sequencer._units import duration_text
 from sequencer.admin import Profile
@@ -198,7 +198,7 @@ def _generated(name: str) -> Iterable[msgspec.Struct]:
     module, _, attribute = name.partition(":")
     function = getattr(load_module(module, path="generate"), attribute, None) if module else None
     try:
-        inspect.signature(function).bind()  # type: ignore[arg-type]  # raises for what is not callable
+        signature_of(function).bind()  # type: ignore[arg-type]  # raises for what is not callable
     except (TypeError, ValueError):
         text = f"{name!r} names no function without arguments. Write module:function."
         raise ConfigError(text, path="generate") from None

@@ -6,6 +6,7 @@ from typing import Any, ClassVar, Final, Literal, NamedTuple, TypeVar
 
 import msgspec
 
+from sequencer._annotations import signature_of
 from sequencer._native import FixDictionary
 from sequencer.fix._message import (
     FIELD_MISSING,
@@ -203,7 +204,7 @@ def _check_method(method: Callable[..., object], path: str, *arguments: str) -> 
     if inspect.iscoroutinefunction(method) or inspect.isgeneratorfunction(method):
         raise MisuseError("it must return its result, without `async` or `yield`", path=path)
     try:
-        inspect.signature(method).bind(*arguments)
+        signature_of(method).bind(*arguments)
     except TypeError:
         raise MisuseError(f"it must take the arguments (self, {', '.join(arguments)})", path=path) from None
 

@@ -6,6 +6,7 @@ from typing import Any, TypeAlias
 
 import msgspec
 
+from sequencer._annotations import signature_of
 from sequencer.reader._checkpoint import Checkpoint
 from sequencer.reader._reader import Delivery, Reader, Sink
 from sequencer.state_machine import Input, MisuseError, schema_of
@@ -37,7 +38,7 @@ def handlers_of(cls: type[Reader]) -> dict[type[msgspec.Struct], str]:
                 f"`{found[mark.what]}` already handles this message; mark only one method for each", path=path
             )
         try:
-            inspect.signature(method).bind("self", "message", "delivery")
+            signature_of(method).bind("self", "message", "delivery")
         except TypeError:
             raise MisuseError("a handler must take `self, message, delivery`", path=path) from None
         if inspect.isgeneratorfunction(method) or inspect.isasyncgenfunction(method):

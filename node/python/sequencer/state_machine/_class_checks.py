@@ -2,12 +2,12 @@
 
 import inspect
 import types
-import typing
 from collections import deque
 from typing import Any
 
 import msgspec
 
+from sequencer._annotations import method_hints, signature_of
 from sequencer.state_machine._context import Context, Moment
 from sequencer.state_machine._errors import MisuseError
 
@@ -75,7 +75,7 @@ def check_method(cls: type, attribute: str, kind: str, message: type | None) -> 
         raise MisuseError(
             "a handler must run without interruption; write `def`, without await or yield", path=path
         )
-    parameters = list(inspect.signature(function).parameters.values())
+    parameters = list(signature_of(function).parameters.values())
     is_positional = all(
         it.kind in (it.POSITIONAL_ONLY, it.POSITIONAL_OR_KEYWORD) and it.default is it.empty
         for it in parameters
@@ -107,7 +107,7 @@ def check_migration(cls: type, attribute: str) -> None:
     function = getattr(cls, attribute)
     if not isinstance(function, types.FunctionType):
         raise MisuseError("@migrates must be the outermost decorator of a plain method", path=path)
-    if list(inspect.signature(function).parameters)[1:] != ["before"]:
+    if list(signature_of(function).parameters)[1:] != ["before"]:
         raise MisuseError(f"the signature must be `def {attribute}(self, before) -> None`", path=path)
 
 
@@ -127,7 +127,7 @@ def check_invariant(cls: type, attribute: str) -> None:
         raise MisuseError(
             "an invariant must return its result; write `def`, without await or yield", path=path
         )
-    parameters = inspect.signature(function).parameters.values()
+    parameters = signature_of(function).parameters.values()
     if len(parameters) not in (1, 2) or any(it.kind > it.POSITIONAL_OR_KEYWORD for it in parameters):
         raise MisuseError(
             f"the signature must be `def {attribute}(self) -> bool`, or `def {attribute}(self, moment) -> bool`",
@@ -142,7 +142,7 @@ def hints_of(cls: type, attribute: str) -> dict[str, Any]:
         MisuseError: A name cannot be resolved.
     """
     try:
-        return typing.get_type_hints(getattr(cls, attribute))
+        return method_hints(getattr(cls, attribute))
     except NameError as error:
         raise MisuseError(
             f"{error}; annotations are resolved when the state machine starts, so define or import the name at run "

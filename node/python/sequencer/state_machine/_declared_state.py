@@ -5,6 +5,7 @@ from contextlib import suppress
 from functools import cache
 from typing import Any, ClassVar, NamedTuple, get_origin
 
+from sequencer._annotations import method_hints
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._field_types import Found, find_in_type
 from sequencer.state_machine._machine import StateMachine
@@ -51,7 +52,7 @@ def holder(name: str, *tables: tuple[str, Any]) -> type[StateMachine]:
 
 def _hook_type(cls: type[StateMachine]) -> dict[str, Any]:
     restore = typing.cast(Any, cls).restore
-    hints = typing.get_type_hints(restore)
+    hints = method_hints(restore)
     hints.pop("return", None)
     if len(hints) != 1:
         raise MisuseError(

@@ -1,12 +1,12 @@
 """Maps the schema of an input to the methods that handle it; built once, when state machines are started."""
 
-import inspect
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple, TypeAlias, cast
 
 import msgspec
 from msgspec.msgpack import Decoder
 
+from sequencer._annotations import signature_of
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._machine import StateMachine, check_methods
 from sequencer.state_machine._running_context import RunningContext
@@ -118,7 +118,7 @@ def make_routes(
 
 def _with_payload(method: Callable[..., None]) -> Method:
     """Return a timer's method in the form that takes a payload."""
-    if len(inspect.signature(method).parameters) > 1:
+    if len(signature_of(method).parameters) > 1:
         return method
     return lambda _, context: method(context)
 

@@ -15,6 +15,7 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 
+from sequencer._annotations import signature_of
 from sequencer.state_machine._attributes import (
     Attribute,
     LiveAttribute,
@@ -121,7 +122,7 @@ def all_row_migrations(cls: type[StateMachine]) -> Mapping[tuple[int, str], RowM
             f"{cls.__qualname__}.{attribute}",
             "to_version" if which == "from_version" else "from_version",
         )
-        parameters = list(inspect.signature(getattr(cls, attribute)).parameters)
+        parameters = list(signature_of(getattr(cls, attribute)).parameters)
         if not isinstance(inspect.getattr_static(cls, attribute), staticmethod) or len(parameters) != 2:
             text = f"write `@staticmethod` above `@migrates`, and the signature `def {attribute}(key, row) -> NewRow`"
             raise MisuseError(text, path=path)

@@ -6,7 +6,6 @@ that they do not know, and use the defaults of missing ones. So you may add a fi
 version; in an array, add it at the end. Any other change needs a new version and an upcaster.
 """
 
-import inspect
 import sys
 import typing
 from collections.abc import Callable
@@ -16,6 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, Union, get_args, get
 
 import msgspec
 
+from sequencer._annotations import signature_of
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._field_types import find_in_type
 
@@ -181,7 +181,7 @@ def check_fields(struct: type[msgspec.Struct], path: str) -> None:
 
 
 def _old_struct(function: Callable[..., object], path: str) -> type[msgspec.Struct]:
-    parameters = list(inspect.signature(function).parameters)
+    parameters = list(signature_of(function).parameters)
     hints = typing.get_type_hints(function)
     old = hints.get(parameters[0]) if len(parameters) == 1 else None
     if not (isinstance(old, type) and issubclass(old, msgspec.Struct)):

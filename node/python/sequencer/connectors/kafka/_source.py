@@ -1,7 +1,7 @@
 """Base class of readers that turn Kafka's records into commands."""
 
-import asyncio
 import contextlib
+import inspect
 from typing import TYPE_CHECKING, Any, ClassVar
 
 import msgspec
@@ -43,7 +43,7 @@ class KafkaSource(Source):
         check_config_type(type(self), SourceSettings)
         require_library()
         name, command = type(self).__qualname__, type(self).command
-        if command is KafkaSource.command or asyncio.iscoroutinefunction(command):
+        if command is KafkaSource.command or inspect.iscoroutinefunction(command):
             raise ConfigError(f"{name} needs a plain method `def command(self, record)`.", path=name)
         if not 0 < self.batch_size <= _BATCH_MAX:
             raise ConfigError(f"{name}.batch_size must be 1 to {_BATCH_MAX}.", path=name)

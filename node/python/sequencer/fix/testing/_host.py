@@ -127,11 +127,16 @@ class Host:
     @contextlib.contextmanager
     def _as_running_loop(self) -> Iterator[None]:
         outer = asyncio._get_running_loop()
+        # From Python 3.14 on, a thread has one current task for all of its loops.
+        if task := None if outer is None else asyncio.current_task():
+            asyncio._leave_task(task.get_loop(), task)
         asyncio._set_running_loop(self.loop.real)
         try:
             yield
         finally:
             asyncio._set_running_loop(outer)
+            if task:
+                asyncio._enter_task(task.get_loop(), task)
 
     def _run_ready(self) -> None:
         while self.loop.ready:
