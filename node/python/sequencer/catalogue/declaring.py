@@ -7,7 +7,7 @@ the project's functions and classes. A running replica adds each output that thi
 import contextlib
 import sys
 import typing
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
@@ -74,7 +74,7 @@ def _entries(uses: dict[type[Struct], Use], classes: Collection[type]) -> tuple[
     return tuple(sorted(entries, key=lambda one: (one.schema, one.version)))
 
 
-def _returned(method: object) -> list[type[Struct]]:
+def _returned(method: Callable[..., object]) -> list[type[Struct]]:
     """Return the message classes in the return annotation of a method."""
     try:
         returned = method_hints(method).get("return")
