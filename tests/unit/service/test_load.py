@@ -4,6 +4,7 @@ Input: modules written by the tests, in the current directory. Checked: the impo
 """
 
 import importlib
+import re
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -85,8 +86,8 @@ def test_source_in_another_encoding_says_so(here: Path) -> None:
 def test_commands_take_files(here: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["lint", "./named_accounts.py:Accounts"]) == ExitCode.OK
     assert "No problems found in named_accounts." in capsys.readouterr().out
-    # Python itself accepts comments in any encoding.
+    # Older Pythons accept comments in any encoding, and newer ones refuse the import.
     (here / "named_comment.py").write_text(f"{SOURCE}\n# Zürich\n", encoding="cp1252")
     importlib.invalidate_caches()
     assert run(["lint", "named_comment:Accounts"]) == ExitCode.CONFIGURATION
-    assert "named_comment.py, line 7, is not UTF-8; save it as UTF-8" in capsys.readouterr().err
+    assert re.search(r"named_comment.py, line 7(, is not UTF-8)?; save it as UTF-8", capsys.readouterr().err)

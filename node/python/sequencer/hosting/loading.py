@@ -103,7 +103,7 @@ def _broken(module_name: str, error: BaseException, path: str) -> ConfigError:
         what, where = error.args[0], "its file or one that it imports; save it as UTF-8"
     elif isinstance(error, SyntaxError):
         what, where = error.msg, f"{error.filename}, line {error.lineno}"
-        if "codec can't decode" in what:
+        if "codec can't decode" in what or what.startswith("Non-UTF-8"):
             where += "; save it as UTF-8"
     else:
         frames = traceback.extract_tb(error.__traceback__)
