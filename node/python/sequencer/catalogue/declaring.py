@@ -7,12 +7,13 @@ the project's functions and classes. A running replica adds each output that thi
 import contextlib
 import sys
 import typing
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
 from msgspec import Struct
 
+from sequencer._annotations import method_hints
 from sequencer.catalogue.forms import describe
 from sequencer.catalogue.values import Entry, Part, PartKind, Use
 from sequencer.state_machine import StateMachine, schema_of
@@ -73,10 +74,10 @@ def _entries(uses: dict[type[Struct], Use], classes: Collection[type]) -> tuple[
     return tuple(sorted(entries, key=lambda one: (one.schema, one.version)))
 
 
-def _returned(method: object) -> list[type[Struct]]:
+def _returned(method: Callable[..., object]) -> list[type[Struct]]:
     """Return the message classes in the return annotation of a method."""
     try:
-        returned = typing.get_type_hints(method).get("return")
+        returned = method_hints(method).get("return")
     except (NameError, TypeError):
         return []
     return [one for one in typing.get_args(returned) or (returned,) if is_message(one)]
