@@ -78,7 +78,7 @@ K ?=
 # Command that `make soak-kind` runs in place of its tests, such as RUN='make e2e K=word'.
 RUN ?=
 
-.PHONY: help setup build check docs fix gen unit quick test rust-tests released-builds test-rust test-python test-process test-released chaos chaos-released sim \
+.PHONY: help setup build check docs fix gen unit quick test rust-tests released-builds test-rust test-python test-pythons test-process test-released chaos chaos-released sim \
 	second-opinion sim-mutations life $(OTHER_LIVES) sim-teeth bench-core soak soak-list soak-kind replay run demo story demo-down bench e2e e2e-programs e2e-down images release push audit clean
 
 help:  ## List the targets.
@@ -104,6 +104,7 @@ check: setup  ## Check format, lint, types and import order of Python and Rust, 
 	$(BIN)/python -m scripts.check_workflows
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --features sequencer-sim/mutations --all-targets --locked -- -D warnings
+	$(BIN)/python scripts/check_platforms.py
 
 docs: setup  ## Build the documentation as a site; fails at a broken link.
 	$(UV) run --quiet --locked --inexact --group docs --python "$(PYTHON)" python -m scripts.site
@@ -140,6 +141,9 @@ test-rust: setup  ## Run all Rust tests, including short fuzz runs of the decode
 
 test-python: setup  ## Run all Python tests except those of second-opinion, test-process and test-released.
 	$(BIN)/pytest -n auto --dist worksteal tests --ignore=tests/simulation --ignore=tests/process --ignore=tests/released
+
+test-pythons: setup  ## Run the unit tests on the oldest Python, that of the images and the newest. PYTHONS="3.12 3.14" selects others.
+	$(BIN)/python scripts/other_pythons.py
 
 test-process: setup  ## Test real processes: nodes, services and gateways run under load, crash and restart; then audit the log.
 	$(BIN)/pytest -n 4 --dist loadfile $(PROCESS_TESTS)

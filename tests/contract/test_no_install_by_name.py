@@ -125,8 +125,7 @@ def test_no_instruction_and_no_module_relies_on_the_foreign_name(files):
 
 def test_a_released_program_finds_its_distribution_and_no_list_has_the_foreign_name():
     program = """
-import importlib.metadata as installed, sequencer._released_name
-sequencer._released_name.answer_to_released_name()
+import importlib.metadata as installed, sequencer
 assert installed.version("sequencer") == installed.version("sequencer-node")
 assert "sequencer" not in [one.name for one in installed.distributions()]
 assert not list(installed.distributions(name="sequencer", path=[]))

@@ -1,4 +1,4 @@
-"""The hosted workflows pin what they run, and their check can fail.
+"""The hosted workflows call targets and suites that exist, and pin what they run; their check can fail.
 
 Input: the files in .github. actionlint is real; the first run builds it.
 """
@@ -10,6 +10,7 @@ from pathlib import Path
 
 import check_workflows
 import yaml
+from soak_suites import SOAK
 
 ROOT = Path(__file__).parents[2]
 WORKFLOWS = {path.name: path.read_text() for path in ROOT.glob(".github/workflows/*.yml")}
@@ -27,6 +28,17 @@ def test_the_check_fails_without_actionlint(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("PATH", str(tmp_path))
     assert check_workflows.main([]) == 1
     assert "were not checked" in capsys.readouterr().err
+
+
+def test_the_workflows_call_targets_that_exist():
+    called = {one for text in WORKFLOWS.values() for one in re.findall(r"\bmake ([a-z][\w-]*)", text)}
+    assert {"test", "soak", "release"} <= called
+    assert called <= set(re.findall(r"^([\w-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
+
+
+def test_each_night_runs_all_suites_on_kind_and_all_histories():
+    nightly = set(yaml.safe_load(WORKFLOWS["nightly.yml"])["jobs"]["soak"]["strategy"]["matrix"]["suite"])
+    assert {name for name in SOAK if name.startswith(("kind-", "life"))} <= nightly <= SOAK.keys()
 
 
 def test_each_foreign_action_is_pinned_to_a_commit():

@@ -9,6 +9,7 @@ subpackage has one purpose: clients, state machines, gateways or replay, for exa
 from importlib import import_module
 from typing import TYPE_CHECKING
 
+from sequencer import _released_name
 from sequencer.errors import CorruptionError, RejectedError, SequencerError, TooLargeError, UnsupportedError
 from sequencer.types import FrameKind, NodeId, Position, Term
 
@@ -61,6 +62,8 @@ __all__ = [
     "upcast",
     "validates",
 ]
+
+_released_name.answer_to_released_name()
 
 if not TYPE_CHECKING:
     # Every process imports this package, and a node needs none of these subpackages.

@@ -3,6 +3,9 @@
 //! Real: nodes, client, files, limits. Nodes with few descriptors run in processes of their own. Small disks are mounted in separate mount namespaces, which
 //! requires root. Without root those tests print a message and pass; where `CI` is `true`, they fail.
 
+#[path = "kit/skipped.rs"]
+mod skipped;
+
 use std::cell::Cell;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -267,9 +270,7 @@ fn in_mount_namespace(name: &str) -> bool {
     let can = Command::new("unshare").args(["-m", "true"]).stderr(Stdio::null()).status();
     if !can.is_ok_and(|status| status.success()) {
         assert!(std::env::var("CI").as_deref() != Ok("true"), "`unshare -m` does not work; run this as root");
-        println!(
-            "not run: it mounts a small disk, which takes root and `unshare` (apt-get install util-linux)"
-        );
+        skipped::report("it mounts a small disk, which takes root and `unshare`");
         return false;
     }
     let status = Command::new("unshare").arg("-m").args(this_test(name)).status().expect("unshare");

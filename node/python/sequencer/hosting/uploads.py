@@ -20,6 +20,7 @@ from typing import Final
 
 import msgspec
 
+from sequencer import _paths
 from sequencer._backoff import Backoff
 from sequencer.backup import SnapshotFacts, SnapshotStore, StoredSnapshot
 from sequencer.environment import SYSTEM, Environment
@@ -133,7 +134,7 @@ class Uploads:
         Returns:
             False if the file does not exist.
         """
-        if not path.exists():
+        if not _paths.exists(path):
             return False
         link = self._directory / f"upload-{position:020d}-v{version}-{digest:016x}"
         try:

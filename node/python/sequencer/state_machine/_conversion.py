@@ -17,6 +17,7 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple
 
+from sequencer._annotations import method_hints
 from sequencer.state_machine._attributes import (
     Attribute,
     LiveAttribute,
@@ -84,7 +85,7 @@ class Migration(NamedTuple):
 def _shape_in(method: Callable[..., None]) -> type | None:
     """Return the class in the annotation of `before`; None if there is none, or only for type checkers."""
     try:
-        shape = typing.get_type_hints(method).get("before")
+        shape = method_hints(method).get("before")
     except (NameError, AttributeError):
         return None
     return shape if isinstance(shape, type) and shape not in (Any, object, StateMachine) else None

@@ -6,6 +6,8 @@
 #[path = "../kit/mod.rs"]
 mod kit;
 mod network;
+#[path = "../kit/skipped.rs"]
+mod skipped;
 
 use std::net::UdpSocket;
 use std::os::linux::net::SocketAddrExt;

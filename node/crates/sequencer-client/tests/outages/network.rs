@@ -36,7 +36,7 @@ impl Network {
             },
         };
         assert!(!is_ci(), "{why}");
-        eprintln!("skipped: {why}");
+        crate::skipped::report(&why);
         None
     }
 
