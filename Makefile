@@ -94,8 +94,12 @@ setup: $(INSTALLED)  ## Install the tools and both packages into .venv, and Rust
 build: setup  ## Build the Rust workspace. `make setup` builds the packages in .venv.
 	$(CARGO) build $(RUST_PACKAGES) --locked
 
+# Pages that people write. A generator decides the form of the others.
+PAGES = $(shell git grep --untracked -L '^<!-- Generated' -- '*.md')
+
 check: setup  ## Check format, lint, types and import order of Python and Rust, and the workflows; changes no file.
 	$(BIN)/ruff format --check .
+	@$(BIN)/rumdl check $(PAGES)
 	$(BIN)/ruff check .
 	$(BIN)/mypy
 	MYPYPATH=$(PAYMENTS) $(BIN)/mypy $(filter-out $(PAYMENTS)/test_%,$(wildcard $(PAYMENTS)/*.py))
@@ -112,6 +116,7 @@ docs: setup  ## Build the documentation as a site; fails at a broken link.
 fix: setup  ## Format the code, and fix what the linter can fix.
 	$(BIN)/ruff check --fix .
 	$(BIN)/ruff format .
+	@$(BIN)/rumdl fmt $(PAGES)
 	$(CARGO) fmt --all
 
 gen: $(UV) $(RUST_READY)  ## Regenerate uv.lock, test vectors, resource definitions and reference pages. Review the diff.

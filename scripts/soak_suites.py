@@ -150,6 +150,7 @@ SOAK = {
     **_fuzzers(),
     **_histories(),
     **_properties(),
+    "pythons": "$MAKE test-pythons",
     **_processes(),
     **{name: _marked(name, tests) for name, tests in MARKED.items()},
     **_kind(),

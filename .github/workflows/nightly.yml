@@ -27,6 +27,7 @@ jobs:
           - life-fix
           - life-operator
           - life-readers
+          - pythons
           - sim
           - sim-streams-1
     env:
