@@ -12,7 +12,6 @@
 Invariants: the source is only read. The result equals the state that a snapshot of the continuing version restores.
 """
 
-import typing
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple
