@@ -15,7 +15,19 @@ from sequencer._wordings import Wording
 from sequencer.errors import FailedError, UnavailableError
 
 GROUPS: Final = frozenset(
-    {"service", "service canary", "reader", "leader", "member", "backup", "log", "schema", "fix", "profile"}
+    {
+        "service",
+        "service canary",
+        "reader",
+        "leader",
+        "member",
+        "backup",
+        "log",
+        "schema",
+        "fix",
+        "profile",
+        "wait",
+    }
 )
 """Commands that have subcommands."""
 LOCAL: Final = frozenset(
