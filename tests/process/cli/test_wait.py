@@ -1,13 +1,14 @@
 """`sequencer wait` with real nodes and replicas."""
 
 import contextlib
+import signal
 import subprocess
 import sys
 from pathlib import Path
 
 from sequencer._native import CLUSTER_VERSION
 from sequencer.cli.exits import ExitCode
-from support.processes.dev_cluster import WAIT_S, running, sequencer
+from support.processes.dev_cluster import WAIT_S, running, sequencer, wait_for
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "accounts"
 
@@ -24,7 +25,7 @@ def started(*words, cwd=None):
 
 def test_a_wait_may_begin_before_the_cluster_and_the_service_exist(tmp_path):
     place = ("--dir", str(folder := tmp_path / "cluster"))
-    early = sequencer("wait", "cluster", *place, "--timeout", "0")
+    early = sequencer("wait", "cluster", *place, "--timeout", "2")
     assert (early.returncode, str(folder) in early.stderr) == (ExitCode.UNAVAILABLE, True)
     with (
         started("wait", "cluster", *place) as for_cluster,
@@ -36,8 +37,49 @@ def test_a_wait_may_begin_before_the_cluster_and_the_service_exist(tmp_path):
         assert for_service.poll() is None
         with started("service", "accounts:Accounts", "--client-schema", 101, *place, cwd=EXAMPLE) as replica:
             assert for_service.wait(WAIT_S) == 0
-            other = cluster.run("wait", "service", "accounts", "--replica", "7", "--timeout", "0")
+            other = cluster.run("wait", "service", "accounts", "--replica", "7", "--timeout", "2")
             assert (other.returncode, other.stdout) == (ExitCode.UNAVAILABLE, "")
+            replica.send_signal(signal.SIGSTOP)
+            stopped = cluster.run("wait", "service", "accounts", "--timeout", "2")
+            assert stopped.returncode == ExitCode.UNAVAILABLE
             replica.kill()
             replica.wait()
-        assert cluster.run("wait", "service", "accounts", "--timeout", "0").returncode == ExitCode.UNAVAILABLE
+        assert cluster.run("wait", "service", "accounts", "--timeout", "2").returncode == ExitCode.UNAVAILABLE
+
+
+def test_a_service_is_ready_with_as_many_replicas_as_must_agree_and_a_failed_canary_never(tmp_path):
+    place = ("--dir", str(folder := tmp_path / "cluster"))
+    words = ("service", "accounts:Accounts", "--client-schema", 101, "--replicas", 2, "--agree", 2, *place)
+    failing = """
+    @migrates(from_version=1)
+    def convert(self, before):
+        raise KeyError
+"""
+    code = "import accounts\nfrom sequencer import migrates\nclass Accounts(accounts.Accounts):"
+    (tmp_path / "accounts.py").write_text((EXAMPLE / "accounts.py").read_text())
+    (tmp_path / "failing.py").write_text(code + failing)
+    with running(folder, "--durability", "memory") as cluster:
+
+        def waits(*options):
+            return cluster.run("wait", "service", "accounts", *options)
+
+        assert cluster.run("wait", "cluster").returncode == 0
+        with started(*words, "--replica", 1, cwd=tmp_path):
+            assert waits("--replica", "1").returncode == 0
+            assert "1 of 2" in waits("--timeout", "2").stderr
+            canary = (
+                "service",
+                "canary",
+                "start",
+                "failing:Accounts",
+                "--version",
+                2,
+                "--replica",
+                3,
+                *place,
+            )
+            with started(*words, "--replica", 2, cwd=tmp_path), started(*canary, cwd=tmp_path):
+                assert waits().returncode == 0
+                status = ("service", "canary", "status", "accounts")
+                wait_for(lambda: "KeyError" in cluster.run(*status).stdout, "the failure of the canary")
+                assert waits("--replica", "3", "--timeout", "2").returncode == ExitCode.UNAVAILABLE

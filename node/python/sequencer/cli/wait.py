@@ -19,7 +19,7 @@ from sequencer.verdict.service_facts import Replica, read_replicas
 
 app = Commands(help="Wait until the cluster or a service is ready.", no_args_is_help=True)
 _Timeout = Annotated[
-    float, typer.Option(metavar="SECONDS", min=0, help="Time after which the command exits with 4.")
+    float, typer.Option(metavar="SECONDS", min=2, help="Time after which the command exits with 4.")
 ]
 
 
@@ -43,12 +43,12 @@ def service(
     options: ConnectionOptions,
     timeout: _Timeout = 60.0,
 ) -> None:
-    """Wait until a replica of the active version has caught up, and answers.
+    """Wait until enough replicas of the active version have caught up, so that the service answers.
 
     Example: sequencer wait service ledger
     """
     what = f"Service {name}" if replica is None else f"Replica {replica} of {name}"
-    _wait(what, lambda admin: _service_lacks(admin, name, replica), options, timeout)
+    _wait(what, _ServiceWait(name, replica).lacks, options, timeout)
 
 
 def _wait(what: str, lacks: Callable[[Admin], str], options: ConnectionOptions, timeout_s: float) -> None:
@@ -80,31 +80,41 @@ def _cluster_lacks(admin: Admin) -> str:
     return ""
 
 
-def _service_lacks(admin: Admin, name: str, number: int | None) -> str:
-    routes = admin.service(name)._routes
-    routes.require("Waiting for a service")
-    found = [
-        one
-        for one in read_replicas(routes.view())
-        if (one.is_active if number is None else one.number == number)
-    ]
-    if any(map(_is_ready, found)):
-        return ""
-    return " ".join(map(_describe, found)) or "No such replica is connected; see its log."
+class _ServiceWait:
+    """Judges a service only by reports that have arrived since the first look, and cover the log up to then."""
+
+    def __init__(self, name: str, number: int | None) -> None:
+        self._name, self._number = name, number
+        self._first: tuple[float, int] | None = None
+        """Time of the first look, and the end of the log then."""
+
+    def lacks(self, admin: Admin) -> str:
+        routes = admin.service(self._name)._routes
+        routes.require("Waiting for a service")
+        asked_s, view = SYSTEM.clock.monotonic(), routes.view()
+        since_s, end = self._first = self._first or (SYSTEM.clock.monotonic(), view.commit)
+        found = [
+            _replica_lacks(one, age_s_max=asked_s - since_s, end=end)
+            for one in read_replicas(view)
+            if (one.is_active if self._number is None else one.number == self._number)
+        ]
+        needed = max(view.agree, 1) if self._number is None else 1
+        if found.count("") >= needed:
+            return ""
+        few = [f"Connected replicas: {len(found)} of {needed}; see their logs."] * (len(found) < needed)
+        return " ".join([*few, *filter(None, found)])
 
 
-def _is_ready(replica: Replica) -> bool:
-    if (report := replica.report) is None or replica.is_stale:
-        return False
-    if report.is_ready is None:
-        return report.mode in ("running", "standby") and report.lag_bytes == 0
-    return report.is_ready
-
-
-def _describe(replica: Replica) -> str:
-    if (report := replica.report) is None or replica.is_stale:
+def _replica_lacks(replica: Replica, *, age_s_max: float, end: int) -> str:
+    if (report := replica.report) is None or replica.is_stale or replica.age_s > age_s_max:
         return f"Replica {replica.number} sends no reports."
-    why = (
-        report.problem or report.waits_for or f"its mode is {report.mode}, {report.lag_bytes:,} bytes behind"
-    )
+    is_ready = report.mode in ("running", "standby") if report.is_ready is None else report.is_ready
+    if is_ready and report.position >= end:
+        return ""
+    if not (replica.is_active or report.problem or report.waits_for) and report.position >= end:
+        return (
+            f"Replica {replica.number} does not compare messages; `sequencer service canary status` says why."
+        )
+    behind = max(report.lag_bytes, end - report.position)
+    why = report.problem or report.waits_for or f"its mode is {report.mode}, {behind:,} bytes behind"
     return f"Replica {replica.number}: {why.rstrip('.')}."
