@@ -3,13 +3,14 @@
 Each story runs the application of `life.application`, whose oracle checks afterwards that no row was ever wrong.
 """
 
+import math
+import re
 import shutil
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from life import search
-from life.application import images
 from life.application.history import History
 from life.application.images import Image
 from life.application.oracle import AUDIT, SHOP
@@ -33,7 +34,7 @@ from sequencer.object_store import ObjectStore
 from sequencer.service import _export_chain, _export_files
 from sequencer.service._exporter import Exporter
 from sequencer.service._table_upkeep import TableUpkeep
-from sequencer.state_machine import Kernel, _table_conversion
+from sequencer.state_machine import Kernel, _migration_times, _table_conversion
 from sequencer.state_machine._links import ExportDraft
 from sequencer.state_machine.exports import parent_of, read_export
 from sequencer.types import service_id
@@ -411,17 +412,15 @@ def test_replicas_of_either_version_may_restart_during_a_chain(version, count):
     play(story)
 
 
-@pytest.mark.parametrize(
-    ("rows", "is_named"), [("self.rows.items()", True), ("self.rows.range(10**9)", False)]
-)
-def test_the_status_names_a_migration_that_reads_a_whole_table(monkeypatch, rows, is_named):
-    looping = images._MIGRATION.replace("before):\n", f"before):\n        list({rows})\n")
-    monkeypatch.setattr(images, "_MIGRATION", looping)
+@pytest.mark.parametrize("slow_s", [0, math.inf])
+def test_the_status_names_a_slow_migration_with_its_direction(monkeypatch, slow_s):
+    monkeypatch.setattr(_migration_times, "SLOW_S", slow_s)
 
     def story(scene):
-        scene.start_canary(replace(WIDER, build=70 + is_named))
+        scene.start_canary()
         text = " ".join(scene.site.run("service", "canary", "status", SHOP).text.split())
         assert "would pause the service" in text
-        assert (".up reads all rows of " in text) == is_named
+        named = re.findall(r"Shop[.]([a-z]+) takes .{1,12} of (that pause|the pause of a rollback)", text)
+        assert named == ([] if slow_s else [("up", "that pause"), ("down", "the pause of a rollback")])
 
     play(story)

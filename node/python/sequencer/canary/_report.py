@@ -8,6 +8,7 @@ import msgspec
 
 from sequencer._wordings import STATE_NOT_COMPARED
 from sequencer.canary.differences import Difference, Mismatch
+from sequencer.state_machine._migration_times import SlowMigration
 
 NOT_TRIED: Final = "the rollback was not tried on the current state yet"
 NO_ROUND: Final = "it has not rehearsed the switch on the state of the active version yet"
@@ -73,7 +74,7 @@ class Round(msgspec.Struct, frozen=True, kw_only=True):
         convert_s: Duration of the conversion.
         problem: Why the version cannot continue from that state; empty if it can.
         lost: What the switch would drop: attributes as `Machine.attribute`, and pending timers.
-        scans: Table that a method with `@migrates` reads whole, by the name of the method; also on the way back.
+        slow: Methods with `@migrates` that took long, in this conversion and on the way back.
     """
 
     request: int
@@ -87,7 +88,7 @@ class Round(msgspec.Struct, frozen=True, kw_only=True):
     convert_s: float = 0.0
     problem: str = ""
     lost: list[str] = []
-    scans: dict[str, str] = {}
+    slow: list[SlowMigration] = []
 
     @property
     def pause_s(self) -> float:

@@ -24,7 +24,7 @@ from sequencer.canary.decoding import Decoding
 from sequencer.canary.differences import Difference, Mismatch, What
 from sequencer.canary.matching import Judged, Matching, read_input
 from sequencer.state_machine import HandoverError, Input, Kernel, Record, StoppedError
-from sequencer.state_machine._scans import noting_scans
+from sequencer.state_machine._migration_times import SlowMigration, noting_slow_migrations
 from sequencer.state_machine.exports import Export, Query
 from sequencer.state_machine.inputs import (
     AT,
@@ -72,7 +72,7 @@ class Begun(msgspec.Struct, kw_only=True):
     Attributes:
         cost_s: Duration of the whole command.
         violations: Invariants that the converted state violates.
-        scans: See `Round`.
+        slow: See `Round`.
     """
 
     export: Export
@@ -84,7 +84,7 @@ class Begun(msgspec.Struct, kw_only=True):
     lost_back: list[str]
     way_back: str
     violations: list[str]
-    scans: dict[str, str] = {}
+    slow: list[SlowMigration] = []
 
 
 class Result(msgspec.Struct, kw_only=True):
@@ -191,7 +191,7 @@ class RoundRunner(Comparison):
         rehearse, self._rehearse = self._rehearse, None
         assert rehearse is not None  # noqa: S101  # a round begins once
         began_s = self._settings.clock()
-        with noting_scans() as scans:
+        with noting_slow_migrations() as slow:
             found = rehearse(queries)
         export = self._export = msgspec.structs.replace(found.export, state=memoryview(b""))
         self._schemas = frozenset(export.schemas) | frozenset(self._settings.reads)
@@ -220,7 +220,7 @@ class RoundRunner(Comparison):
             lost_back=list(found.lost_back),
             way_back=found.way_back,
             violations=violations,
-            scans=scans,
+            slow=slow,
         )
 
     def _mismatches(self, kernel: TrialKernel, export: Export) -> list[Mismatch]:

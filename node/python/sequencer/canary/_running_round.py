@@ -94,5 +94,5 @@ class RunningRound:
         if (begun := result.begun) is not None:
             self.begun = begun
             self.round = msgspec.structs.replace(
-                self.round, digest=begun.digest, convert_s=begun.convert_s, lost=begun.lost, scans=begun.scans
+                self.round, digest=begun.digest, convert_s=begun.convert_s, lost=begun.lost, slow=begun.slow
             )

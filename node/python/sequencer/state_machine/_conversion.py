@@ -31,11 +31,11 @@ from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._guard import LeakError
 from sequencer.state_machine._instance_check import misfit
 from sequencer.state_machine._machine import StateMachine
+from sequencer.state_machine._migration_times import timing_migration
 from sequencer.state_machine._outline import built_in_type, compare_versions, describe, message_versions
 from sequencer.state_machine._post_init import REWRITTEN
 from sequencer.state_machine._round_trip import ATOMS
 from sequencer.state_machine._row_migrations import RowMigration
-from sequencer.state_machine._scans import in_migration
 from sequencer.state_machine._state import StateCodec, is_empty
 from sequencer.state_machine._table_types import is_table
 
@@ -139,9 +139,10 @@ def _for_class(codec: StateCodec, attributes: Mapping[str, Attribute]) -> dict[s
 
 
 def _run(migration: Migration, own: Draft, before: Draft) -> None:
-    with own.watched() as machine, before.watched() as other, in_migration(migration.method.__qualname__):
+    with own.watched() as machine, before.watched() as other:
         try:
-            migration.method(machine, before=other)
+            with timing_migration(migration.method.__qualname__, is_way_back=not own.is_target):
+                migration.method(machine, before=other)
         except (MisfitError, AttributeError) as error:
             if isinstance(error, AttributeError) and error.obj is not other:
                 raise

@@ -1,18 +1,29 @@
-"""Finds the methods with `@migrates` that loop over a whole table, which they do inside the pause of a switch."""
+"""Finds the methods with `@migrates` that prolong the pause of a switch, such as those that loop over a table."""
 
 import contextlib
 from collections.abc import Iterator
 from contextvars import ContextVar
-from typing import Final
+from time import thread_time  # The guard replaces only the attribute of the module.
+from typing import Final, NamedTuple
 
-_FOUND: Final = ContextVar[dict[str, str] | None]("found", default=None)
-_METHOD: Final = ContextVar("method", default="")
+SLOW_S: Final = 0.05
+
+
+class SlowMigration(NamedTuple):
+    """A method, its CPU time, and whether it converts for a lower version."""
+
+    method: str
+    seconds: float
+    is_way_back: bool
+
+
+_FOUND: Final = ContextVar[list[SlowMigration] | None]("found", default=None)
 
 
 @contextlib.contextmanager
-def noting_scans() -> Iterator[dict[str, str]]:
-    """Yield a dict that gets the first table that each migration in the body scans, by the name of the method."""
-    found: dict[str, str] = {}
+def noting_slow_migrations() -> Iterator[list[SlowMigration]]:
+    """Yield a list that gets the slow migrations of the body."""
+    found: list[SlowMigration] = []
     token = _FOUND.set(found)
     try:
         yield found
@@ -21,16 +32,9 @@ def noting_scans() -> Iterator[dict[str, str]]:
 
 
 @contextlib.contextmanager
-def in_migration(method: str) -> Iterator[None]:
-    """Count the scans of the body as those of a method."""
-    token = _METHOD.set(method)
-    try:
-        yield
-    finally:
-        _METHOD.reset(token)
-
-
-def note_scan(table: str) -> None:
-    """Note that a loop over all rows of a table begins."""
-    if (method := _METHOD.get()) and (found := _FOUND.get()) is not None:
-        found.setdefault(method, table)
+def timing_migration(method: str, *, is_way_back: bool) -> Iterator[None]:
+    """Count the body as the work of a method."""
+    began_s = thread_time()
+    yield
+    if (found := _FOUND.get()) is not None and (seconds := thread_time() - began_s) >= SLOW_S:
+        found.append(SlowMigration(method, seconds, is_way_back))

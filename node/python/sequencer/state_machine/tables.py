@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, overload
 
 from sequencer._native import TableCore, TableMapping
 from sequencer.state_machine._errors import MisuseError
-from sequencer.state_machine._scans import note_scan
 from sequencer.state_machine.expiring import Timed, end_after, end_at
 from sequencer.state_machine.instances import field_names
 
@@ -48,8 +47,6 @@ class BaseTable(TableCore):
     ) -> Iterator[tuple[Any, bytes, int]]:
         """Return key, encoded value and end of the rows in a range."""
         low, high = b"" if start is None else self._bound(start), None if stop is None else self._bound(stop)
-        if start is None and stop is None and prefix is None:
-            note_scan(self._declared.path)
         if prefix is not None:
             if not isinstance(prefix, tuple):
                 text = f"`prefix` must be a tuple with the first parts of a key, not {reprlib.repr(prefix)}"

@@ -42,8 +42,9 @@ def _describe_switch(verdict: "Verdict") -> Iterator[str]:
         how = _METHODS.get(verdict.method or "", "")
         yield f"The switch would pause the service for about {_duration(verdict.pause_s)}{how}."
     rounds = (one.canary.rounds[-1] for one in verdict.reports if one.canary and one.canary.rounds)
-    for method, table in dict(scan for one in rounds for scan in one.scans.items()).items():
-        yield f"{method} reads all rows of {table} inside the pause; `@migrates(table=...)` would run before it."
+    for one in {slow.method: slow for found in rounds for slow in found.slow}.values():
+        pause = "the pause of a rollback" if one.is_way_back else "that pause"
+        yield f"{one.method} takes {_duration(one.seconds)} of {pause}; `@migrates(table=...)` converts rows before it."
     if verdict.lost:
         yield f"It would drop {', '.join(verdict.lost)}."
 
