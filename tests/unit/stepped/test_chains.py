@@ -424,3 +424,15 @@ def test_the_status_names_a_slow_migration_with_its_direction(monkeypatch, slow_
         assert named == ([] if slow_s else [("up", "that pause"), ("down", "the pause of a rollback")])
 
     play(story)
+
+
+def test_the_replicas_of_both_versions_report_ready_behind_each_switch():
+    def story(scene):
+        scene.start_canary()
+        for verb in ("promote", "rollback"):
+            scene.switch(verb)
+            scene.trade(3)
+            units = [*scene.site.of(SHOP, 1), *scene.site.of(SHOP, 2)]
+            assert [one.process.host._replica_reports._is_ready for one in units] == [True] * 4
+
+    play(story)

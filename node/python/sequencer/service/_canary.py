@@ -177,6 +177,12 @@ class Canary:
         return self._rounds.is_busy and not self._host.switches.is_pending
 
     @property
+    def is_working(self) -> bool:
+        """Whether it compares the next message, or need not, because its version is not new."""
+        is_new = self._is_higher and not self._has_answered
+        return not is_new or (self.report is not None and self.report.state is CanaryState.COMPARING)
+
+    @property
     def awaits_round(self) -> bool:
         """Whether the first round is about to begin. A message that arrives before it is never compared."""
         return not self.trial.has_begun and self.clock.monotonic() < self._first_round_s

@@ -7,14 +7,13 @@ import msgspec
 
 from sequencer import _native
 from sequencer._switch_records import REPORT_BYTES_MAX, SwitchMethod
-from sequencer.canary import CanaryReport, CanaryState
+from sequencer.canary import CanaryReport
 from sequencer.canary._report import shortened
 from sequencer.service._mode import DIFFERING, Mode
 from sequencer.service._native_kernel import can_transfer
 from sequencer.service._readiness import ReadyState
 from sequencer.service.machine_loader import handled_messages, native_of
 from sequencer.state_machine import Kernel
-from sequencer.state_machine.versions import LogVersion
 from sequencer.verdict import HandledSchema, ReplicaReport
 
 if TYPE_CHECKING:
@@ -24,7 +23,6 @@ _EVERY_S: Final = 1.0
 _P99_EVERY_S: Final = 10.0
 """Sorting the samples delays the replica by a millisecond."""
 _TEXT_MAX: Final = 2000
-_WORKING: Final = (CanaryState.COMPARING, CanaryState.RETURNED)
 
 
 class ReplicaReports:
@@ -112,12 +110,8 @@ class ReplicaReports:
 
     @property
     def _is_ready(self) -> bool:
-        host = self._host
-        if host.ready_state is not ReadyState.READY:
-            return False
-        if host.canary is None or host.settings.version <= LogVersion.read(host.active_version).version:
-            return True
-        return host.canary.report is not None and host.canary.report.state in _WORKING
+        canary = self._host.canary
+        return self._host.ready_state is ReadyState.READY and (canary is None or canary.is_working)
 
     def _p99_us(self, now_s: float) -> float | None:
         """Return the processing time of the active version, which a standby compares with its own."""
