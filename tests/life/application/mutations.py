@@ -100,7 +100,7 @@ MUTATIONS = {
     "divergence-needs-the-whole-past": _mutation(
         233,
         "rule",
-        ("sequencer.admin._service_health:_describe_divergence", "remedies | {", "{"),
+        ("sequencer.admin._service_health:_describe_divergence", "[*remedies, again]", "[again]"),
     ),
     # Calls.
     "only-the-last-calls-survive-a-reconnect": _mutation(
