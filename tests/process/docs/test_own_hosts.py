@@ -111,7 +111,7 @@ def test_three_hosts_survive_the_loss_of_one(tmp_path, hosts, monkeypatch):
     lost = hosts[admin.leader().node]
     lost.turn_off()
     (commands,) = (block.commands for block in blocks(PAGE) if block.section == "Try it")
-    assert balances(workstation(commands.splitlines()[0], tmp_path)) == [after]
+    assert balances(workstation("\n".join(commands.splitlines()[:2]), tmp_path)) == [after]
 
     # The unit starts a node that has its log, and none that has lost it.
     lost.systemctl("sequencer-node")
