@@ -95,19 +95,26 @@ class LogFacts:
     def books(self):
         """Return the oracle's books for the log so far."""
         if self.read()._books is None:
-            switches, before = [], 1
-            for epoch, (start, is_rescue, release) in sorted(self._epochs.items()):
-                rescue = start if is_rescue else self._take_overs.get(before, inf)
-                taken_from = self._unanswered.get(before, inf) if epoch in self._states else inf
-                switches.append(
-                    oracle.Switch(start, rescue, release, self._states.get(epoch, "continued"), taken_from)
-                )
-                before = epoch
-            frames = [one for one in self._frames if one.at >= self.reads_from]
-            self._books = oracle.fold(
-                self._first, frames, switches, self._skips, self.answers_from, is_strict=self._is_strict
-            )
+            self._books = self._fold(self._unanswered)
         return self._books
+
+    def statements(self):
+        """Return the right answers to queries. A version that takes over answers no query in front of its epoch."""
+        return self.read()._fold({}).statements
+
+    def _fold(self, unanswered):
+        switches, before = [], 1
+        for epoch, (start, is_rescue, release) in sorted(self._epochs.items()):
+            rescue = start if is_rescue else self._take_overs.get(before, inf)
+            taken_from = unanswered.get(before, inf) if epoch in self._states else inf
+            switches.append(
+                oracle.Switch(start, rescue, release, self._states.get(epoch, "continued"), taken_from)
+            )
+            before = epoch
+        frames = [one for one in self._frames if one.at >= self.reads_from]
+        return oracle.fold(
+            self._first, frames, switches, self._skips, self.answers_from, is_strict=self._is_strict
+        )
 
     def _note(self, frame):
         kind, record = FrameKind(frame.kind), read_record(frame)

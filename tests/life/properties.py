@@ -36,7 +36,7 @@ class Properties:
 
     def check_queries(self, answers):
         """Check the answers to queries. Call it at the end: a later switch may begin in front of a halting input."""
-        statements = self._log.books().statements
+        statements = self._log.statements()
         positions = [at for at, _ in statements]
         for position, fields, acknowledged in answers:
             text = f"a query behind the message at {acknowledged} is answered at {position}"
