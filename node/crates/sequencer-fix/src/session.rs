@@ -59,7 +59,7 @@ pub struct Settings {
     pub allows_reset: bool,
     /// Time of the last restore of the cluster since the numbers were reset; 0 for none.
     pub restored_ns: i64,
-    /// Number of the first Logon after that restore; 0 if this connection brings it.
+    /// Lowest number of a Logon after that restore; 0 if this connection brings it.
     pub restored_below: u64,
 }
 

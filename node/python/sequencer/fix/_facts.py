@@ -72,7 +72,7 @@ class SessionState(msgspec.Struct, kw_only=True):
     """Why the gateway holds it by itself: the counterparty has not reset its numbers."""
     restored_ns: int = 0
     restored_below: int = 0
-    """Number of the first Logon since the restore."""
+    """Lowest number of a Logon since the restore. That is the first one, unless the counterparty has reset."""
     reset_ns: int = 0
     """Until when orders may have run under the numbers before; 0 if the counterparty has asked for the reset."""
     old_next_in: int = 0

@@ -195,6 +195,8 @@ class FixState:
                 if record.logon_number:
                     session.is_logged_on, session.left_ns = True, None
                     session.restored_below = session.restored_below or record.logon_number
+                    if session.restored_ns:
+                        session.restored_below = min(session.restored_below, record.logon_number)
                     session.first_logon = min(session.first_logon or record.logon_number, record.logon_number)
                     if session.held_for and shows_reset(session, record.logon_number):
                         session.is_held, session.held_for, session.logons = False, "", 0

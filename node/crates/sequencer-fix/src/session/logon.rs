@@ -20,7 +20,8 @@ impl Session {
         if is_reset {
             (self.expected, self.gap, self.settings.restored_ns) = (1, Gap::default(), 0);
         }
-        if self.settings.restored_below == 0 {
+        // A lower number shows that the counterparty has reset its numbers since, so what follows is new.
+        if self.settings.restored_below == 0 || number < self.settings.restored_below {
             self.settings.restored_below = number;
         }
         let next_in = if number == self.expected { number + 1 } else { self.expected };
