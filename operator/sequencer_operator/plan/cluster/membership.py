@@ -22,10 +22,12 @@ the same ports. The healthy members stay the same meanwhile, and a majority of t
 before it votes leaves again, and the change begins anew. So does one whose Kubernetes node cannot run it, as soon as
 another node is free: it has no vote, so giving it up costs nothing.
 
-A removal waits while it would leave no majority of live voters. The cluster itself refuses such a change, too.
+A removal waits while it would leave no majority of live voters. The cluster itself refuses such a change, too. If
+the missing voter is lost, that wait would never end, so the change is decided again.
 """
 
 import uuid
+from collections.abc import Set
 from dataclasses import replace
 from datetime import datetime, timedelta
 
@@ -69,6 +71,8 @@ def reshape(facts: ClusterFacts, identity: Identity) -> Identity:
         # The member that it was to replace stays until another successor votes.
         removed = {one.id for one in identity.members if one.is_leaving} - present.keys()
         return _with_leaving(identity, {*failed, *removed})
+    if _waits_for_lost(facts, identity, health):
+        identity = _with_leaving(identity, set())
     if is_changing(facts, identity):
         return identity
     due = _to_replace(facts, identity, health)
@@ -87,6 +91,20 @@ def reshape(facts: ClusterFacts, identity: Identity) -> Identity:
         if not isinstance(joining, str):
             return replace(identity, members=(*identity.members, joining))
     return identity
+
+
+def _waits_for_lost(facts: ClusterFacts, identity: Identity, health: Health) -> bool:
+    """Return whether the removal of a healthy voter lacks a majority because another voter is lost."""
+    leaving = {one.id for one in identity.members if one.is_leaving}
+    if not leaving or not leaving <= health.healthy & health.voters or joining_members(facts, identity):
+        return False
+    rest = health.voters - leaving
+    is_lost = any(one.id in rest and why_lost(facts, one) for one in identity.members)
+    return is_lost and not _has_live_majority(facts, rest)
+
+
+def _has_live_majority(facts: ClusterFacts, voters: Set[int]) -> bool:
+    return len(voters & facts.nodes.keys()) >= quorum(len(voters))
 
 
 def _without(identity: Identity, gone: set[int]) -> Identity:
@@ -261,8 +279,7 @@ def plan_membership(facts: ClusterFacts, identity: Identity, health: Health) -> 
             )
         if member.id != health.leader:
             # Another member may have failed since this one was chosen.
-            rest = health.voters - {member.id}
-            has_majority = len(rest & facts.nodes.keys()) >= quorum(len(rest))
+            has_majority = _has_live_majority(facts, health.voters - {member.id})
             return [_change(MemberChange.REMOVE, health.leader, member)] if has_majority else []
         others = health.successors(member.id)
         return [TransferLeadership(leader=member.id, to=min(others), reason=Reason.CHANGED)] if others else []
