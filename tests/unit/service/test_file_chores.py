@@ -70,7 +70,7 @@ def test_a_late_deletion_spares_the_next_export_for_the_same_request(bank):
     bank.kill(11)
     bank.cluster.run(1)
     host, program = bank.replicas[10].host, bank.replicas[10].program
-    exporter, request = host._exporter, bank.records(Exported)[-1][1].request
+    exporter, request = host.exporter, bank.records(Exported)[-1][1].request
     wanted = dict(bank.records(object))[request]
     for _ in range(2):
         exporter.clear()

@@ -21,6 +21,7 @@ from sequencer._switch_records import (
     BEFORE_SWITCH,
     Exported,
     ExportPart,
+    ExportPlace,
     ExportPurpose,
     ExportWanted,
     SwitchRecord,
@@ -28,11 +29,15 @@ from sequencer._switch_records import (
 )
 from sequencer.backup import _exports
 from sequencer.backup._exports import BaseFinder, export_problem
+from sequencer.errors import UnavailableError
+from sequencer.hosting import exports as hosted_exports
 from sequencer.hosting.exports import ExportReader, ExportStores
 from sequencer.node import admin_switch_routes
 from sequencer.object_store import ObjectStore
-from sequencer.service import _export_chain, _export_files
+from sequencer.service import _export_chain, _export_files, _exporter
+from sequencer.service._export_delivery import ExportDelivery
 from sequencer.service._exporter import Exporter
+from sequencer.service._held_tables import HeldTables
 from sequencer.service._table_upkeep import TableUpkeep
 from sequencer.state_machine import Kernel, _migration_times, _table_conversion
 from sequencer.state_machine._links import ExportDraft
@@ -197,6 +202,98 @@ def test_a_switch_is_judged_again_behind_the_preparation_and_the_rounds_go_on_wi
         scene.trade(15)
         assert kept.process.host.canary.report.compared > compared
         scene.switch("promote")
+
+    play(story)
+
+
+def count_complete_loads(monkeypatch, scene):
+    """Return a list that gets each export with all rows which a replica makes or unpacks during a switch."""
+    found, load, export_all = [], hosted_exports.load_export, _exporter.complete_export
+
+    def note(is_complete):
+        if is_complete and any(one.process.host.switches.is_pending for one in scene.site.of(SHOP, 2)):
+            found.append(True)
+
+    monkeypatch.setattr(hosted_exports, "load_export", lambda it, old: note(not old) or load(it, old))
+    monkeypatch.setattr(_exporter, "complete_export", lambda *given: note(True) or export_all(*given))
+    return found
+
+
+@pytest.mark.parametrize("is_read_first", [True, False])
+def test_a_link_that_the_switch_overtakes_moves_no_rows_into_the_pause(monkeypatch, is_read_first):
+    prepare, append, export = (
+        admin_switch_routes._prepare_standbys,
+        admin_switch_routes._append,
+        Exporter.export_for_switch,
+    )
+
+    def story(scene):
+        late, surface = [], scene.ground.cluster.surface
+
+        def with_a_link_on_its_way(*arguments):
+            is_prepared = prepare(*arguments)
+            with monkeypatch.context() as patch:
+                patch.setattr(ExportDelivery, "_send", lambda one, *_: late.append((one, one.exported)))
+                append(
+                    surface, service_id(SHOP), ExportWanted(purpose=ExportPurpose.REHEARSAL, version=1), None
+                )
+                assert scene.ground.run(2, lambda: late)
+            return is_prepared
+
+        def let_it_arrive():
+            if late:
+                delivery, record = late[0]
+                delivery._send(record, None)
+                late.clear()
+
+        def appending(*arguments, **named):
+            if is_read_first and isinstance(arguments[2], SwitchRecord):
+                monkeypatch.setattr(Exporter, "clear", lambda one: let_it_arrive() or clear(one))
+                monkeypatch.setattr(Exporter, "lacks_head", lambda *_: not has_arrived())
+            return append(*arguments, **named)
+
+        def has_arrived():
+            records = scene.records(SHOP)
+            behind = records[max(at for at, one in enumerate(records) if isinstance(one, SwitchRecord)) :]
+            return any(isinstance(one, Exported) and one.place is ExportPlace.STORE for one in behind)
+
+        clear = Exporter.clear
+        scene.start_canary()
+        monkeypatch.setattr(admin_switch_routes, "_prepare_standbys", with_a_link_on_its_way)
+        monkeypatch.setattr(admin_switch_routes, "_append", appending)
+        monkeypatch.setattr(Exporter, "export_for_switch", lambda *given: let_it_arrive() or export(*given))
+        complete = count_complete_loads(monkeypatch, scene)
+        scene.switch("promote")
+        assert has_arrived() and not complete
+
+    play(story)
+
+
+def test_a_switch_waits_until_the_standbys_have_the_rows_of_a_new_chain(monkeypatch):
+    prepare, load = admin_switch_routes._prepare_standbys, HeldTables.load
+
+    def story(scene):
+        attempts = []
+
+        def slow(tables, export):
+            if len(attempts) < 3 and isinstance(export.request, ExportWanted):
+                raise UnavailableError("the download takes longer than two preparations")
+            return load(tables, export)
+
+        def at_the_end_of_the_chain(*arguments):
+            if not attempts:
+                for unit in scene.site.of(SHOP, 1):
+                    chain = unit.process.host.exporter._chain
+                    chain._head = chain._head._replace(clone=chain._head.clone._replace(last_period=-1))
+                monkeypatch.setattr(HeldTables, "load", slow)
+            attempts.append(True)
+            return prepare(*arguments)
+
+        scene.start_canary()
+        monkeypatch.setattr(admin_switch_routes, "_prepare_standbys", at_the_end_of_the_chain)
+        complete = count_complete_loads(monkeypatch, scene)
+        scene.switch("promote")
+        assert len(attempts) >= 3 and not complete
 
     play(story)
 

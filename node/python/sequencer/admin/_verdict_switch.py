@@ -10,7 +10,7 @@ import dataclasses
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
@@ -29,10 +29,13 @@ from sequencer.errors import RefusedError, SequencerError, UnavailableError
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind, Position
 from sequencer.verdict import Terms, Verdict
-from sequencer.verdict.service_facts import RECORD_METHODS, had_other_code
+from sequencer.verdict.service_facts import RECORD_METHODS, had_other_code, read_replicas
 
 _AGAIN_S_MIN: Final = 2.0
 """Time after which a rehearsal is requested again. A replica that has restarted meanwhile never reads the first one."""
+_LOADING_AGAIN_S: Final = 0.5
+_ROWS_BYTES_PER_S: Final = 2 << 20
+"""Least rate at which all rows reach a standby, on a crowded host. The waits of a switch grow by that time."""
 _DEFAULT_GATES: Final = Gates()
 
 
@@ -85,7 +88,7 @@ class VerdictSwitch:
             return self._switch_later(verdict, request)
         body = as_fields(terms) | {"gates": as_fields(request.gates), "timeout_s": request.timeout_s}
         try:
-            appended, facts = self._routes.post("switch", **body, epoch=approved.epoch, code=approved.code)
+            appended, facts = self._append(body | {"epoch": approved.epoch, "code": approved.code})
         except RefusedError as error:
             if error.kind == "catalogue_changed" or error.body.get("facts", {}).get("is_stale"):
                 # Another program has come first, so the replicas must check its new messages.
@@ -162,12 +165,30 @@ class VerdictSwitch:
                 msgspec.structs.replace(verdict, unmet=(unmet,), advice=(advice,)), request.terms
             )
 
+    def _rows_s(self) -> float:
+        """Return the longest time that a standby needs to get all rows of the active version."""
+        reports = [one.report for one in read_replicas(self._routes.view()) if one.is_active]
+        return max((one.table_bytes for one in reports if one is not None), default=0) / _ROWS_BYTES_PER_S
+
+    def _append(self, body: dict[str, object]) -> tuple[Appended, dict[str, Any]]:
+        """Request the switch, and repeat that while a standby loads all rows."""
+        clock = self._log.admin.environment.clock
+        began_s = clock.monotonic()
+        while True:
+            try:
+                return self._routes.post("switch", **body)
+            except RefusedError as error:
+                is_loading = error.body.get("facts", {}).get("is_loading")
+                if not is_loading or clock.monotonic() - began_s > REHEARSAL_S + self._rows_s():
+                    raise
+            clock.sleep(_LOADING_AGAIN_S)
+
     def _rehearse(self, verdict: Verdict, terms: Terms, request: SwitchRequest) -> tuple[Verdict, Terms]:
         """Have the replicas rehearse the switch now. Return the verdict on that, and the terms that demand it."""
         ask = partial(self._routes.post, "rehearse", version=verdict.version, is_planned=terms.is_planned)
         terms = msgspec.structs.replace(terms, rehearsed_since=ask()[1]["position"])
         clock, epoch, work_s = self._log.admin.environment.clock, verdict.epoch, 2 * (verdict.pause_s or 0.0)
-        wait_s, again_s = (request.wait_s or REHEARSAL_S) + work_s, _AGAIN_S_MIN + work_s
+        wait_s, again_s = (request.wait_s or REHEARSAL_S) + work_s + self._rows_s(), _AGAIN_S_MIN + work_s
         began_s = clock.monotonic()
 
         def is_over() -> bool:

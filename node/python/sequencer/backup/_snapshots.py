@@ -29,6 +29,7 @@ from typing import Annotated, Final, NamedTuple
 import msgspec
 
 from sequencer._anchors import Anchor
+from sequencer._background import in_slices
 from sequencer._platform import sync
 from sequencer.backup._listing import Listed, newest_first, oldest_first
 from sequencer.backup._manifests import decode_manifest, encode_manifest
@@ -459,7 +460,7 @@ class _Hash(NamedTuple):
 def _hash(parts: Iterable[bytes]) -> _Hash:
     """Return size and hash of data that arrives in parts."""
     found, size = hashlib.blake2b(digest_size=_HASH_BYTES), 0
-    for part in parts:
+    for part in in_slices(parts):
         found.update(part)
         size += len(part)
     return _Hash(size, found.hexdigest())

@@ -26,6 +26,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
+from sequencer._background import in_background, in_slices, is_in_background
 from sequencer._switch_records import (
     LOG_EXPORT_BYTES_MAX,
     Exported,
@@ -166,10 +167,10 @@ class ExportStores:
         folder = links_of(exported.epoch) if is_chained else _LASTING if is_lasting else _REHEARSALS
         name = export_name(self._cluster, self._service, exported, folder)
         idle = [one for one in self._stores if one not in self._uploads or self._uploads[one].done()]
-        copies = []
+        upload, copies = in_background(_upload, is_chained or not is_lasting), []
         for store in self._stores if is_lasting or not idle else idle:
             executor = self._environment.executor("exports", 1)
-            self._uploads[store] = executor.submit(_upload, store, name, path, exported)
+            self._uploads[store] = executor.submit(upload, store, name, path, exported)
             copies.append(_Copy(store, executor, self._uploads[store]))
             if not is_lasting:
                 executor.submit(_thin, store, name.rpartition("/")[0])
@@ -201,7 +202,8 @@ class ExportStores:
             return None if data is None else (store, data)
 
         stores = sorted(self._stores, key=lambda one: one is not self._fastest)
-        if (found := first_answer(stores, fetch, self._environment, head_start_s=_HEAD_START_S)) is None:
+        ask = in_background(fetch, is_in_background())
+        if (found := first_answer(stores, ask, self._environment, head_start_s=_HEAD_START_S)) is None:
             named = ", ".join(str(store.location) for store in self._stores)
             raise StorageError(
                 f"The state that was exported at {exported.position} is in an object store, but "
@@ -230,7 +232,7 @@ def _upload(
             store.upload(name, content)
         else:
             store._write_pieces(name, content)
-        if hash_of(_download(store, name, exported.size)) != exported.hash:
+        if hash_of(in_slices(_download(store, name, exported.size))) != exported.hash:
             raise StorageError(f"{store.location} returned other data for {name} than it had received.")
     except SequencerError as error:
         facts = {"store": str(store.location), "why": str(error)}
@@ -274,11 +276,13 @@ def _gather(parts: Iterable[bytes], exported: Exported, where: str) -> bytes | m
         is_mapped = exported.size > _WHOLE_BYTES_MAX and is_with_tables(first)
     if not is_mapped:
         data = b"".join(chain([first], parts))
-        _verify(len(data), hash_of([data]), exported, where)
+        _verify(len(data), hash_of(in_slices([data])), exported, where)
         return data
     mapped = mmap.mmap(-1, exported.size, flags=mmap.MAP_PRIVATE)
     found = hash_of(
-        part for part in chain([first], parts) if mapped.write(part[: exported.size - mapped.tell()])
+        part
+        for part in in_slices(chain([first], parts))
+        if mapped.write(part[: exported.size - mapped.tell()])
     )
     _verify(mapped.tell(), found, exported, where)
     return memoryview(mapped)

@@ -21,6 +21,7 @@ from typing import Final
 import msgspec
 
 from sequencer import _paths
+from sequencer._background import in_background
 from sequencer._backoff import Backoff
 from sequencer.backup import SnapshotFacts, SnapshotStore, StoredSnapshot
 from sequencer.environment import SYSTEM, Environment
@@ -181,7 +182,7 @@ class Uploads:
         now_s = self._clock.monotonic()
         for transfer in current.transfers:
             if transfer.attempt is None and now_s >= transfer.due_s:
-                transfer.attempt = self._executor.submit(self._store, transfer.store, current)
+                transfer.attempt = self._executor.submit(in_background(self._store), transfer.store, current)
 
     def finish(self) -> None:
         """Wait for the running attempts, and for those that are due after them; a failed one is not repeated."""

@@ -51,7 +51,7 @@ from sequencer.node.service_view import (
     view_command,
 )
 from sequencer.verdict import Terms, Verdict, judge
-from sequencer.verdict.service_facts import read_report
+from sequencer.verdict.service_facts import read_replicas, read_report
 from sequencer.verdict.switch_record import plan_switch
 from sequencer.verdict.unhandled import check_skip
 
@@ -116,23 +116,38 @@ def _prepared_for(verdict: Verdict) -> list[int]:
     return [one for one in found if one is not None]
 
 
-def _prepare_standbys(surface: Surface, service_id: ServiceId, data: ServiceSwitch) -> None:
-    """Announce a switch, and wait for a limited time until its pause would be short."""
+def _prepare_standbys(surface: Surface, service_id: ServiceId, data: ServiceSwitch) -> bool:
+    """Announce a switch, wait for a limited time until its pause would be short, and return whether it would."""
     request = ExportWanted(purpose=ExportPurpose.REHEARSAL, version=BEFORE_SWITCH)
     # The number in the caller's lease belongs to the switch, which would otherwise count as a repeat.
     at = _request_export(surface, service_id, request, None).facts["position"]
     for _ in range(round(PREPARATION_S_MAX / _LOOK_EVERY_S)):
         if all(one >= at for one in _prepared_for(get_verdict(surface, service_id, data, data.gates))):
-            return
+            return True
         surface.sleep(_LOOK_EVERY_S)
+    return False
+
+
+def _check_chain(view: ServiceView, verdict: Verdict, *, is_prepared: bool) -> None:
+    """Refuse a switch while a standby takes all rows of a new chain, because clients would wait for that."""
+    active = [one.report for one in read_replicas(view) if one.is_active and not one.is_stale]
+    chain_at = max((one.chain_at for one in active if one is not None), default=0)
+    # The first link is large too, because it has all changes from the time of that load.
+    needed = chain_at if is_prepared else chain_at + 1
+    late = [one.replica for one in verdict.reports if one.tables_at is not None and one.tables_at < needed]
+    if late and not verdict.is_halted:
+        unmet = [f"replica {number} is still loading all rows" for number in late]
+        text = f"Version {verdict.version} is not ready: {'; '.join(unmet)}. Try again in a moment."
+        raise _refusal("not_ready_to_switch", text, unmet=unmet, lost=verdict.lost, is_loading=True)
 
 
 def switch_service(surface: Surface, service_id: ServiceId, data: ServiceSwitch) -> Done:
     """Judge the switch again, and begin it; returns when its record is committed, and before it is decided."""
     view, verdict = _approve(surface, service_id, data)
     if _prepared_for(verdict):
-        _prepare_standbys(surface, service_id, data)
+        is_prepared = _prepare_standbys(surface, service_id, data)
         view, verdict = _approve(surface, service_id, data)
+        _check_chain(view, verdict, is_prepared=is_prepared)
     record = plan_switch(
         verdict,
         data,

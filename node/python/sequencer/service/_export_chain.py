@@ -7,7 +7,8 @@ length of a chain, and replicas that have joined it at different times still end
 
 Invariants:
 1. The head is always the newest such export in the log, or there is none. An export becomes the head only if its
-   exporter had read the record of the head before. So no chain skips an export that the log names.
+   exporter had read the record of the head before. So no chain skips an export that the log names. Those between a
+   switch and its decision count for nobody.
 2. Hence nothing behind a first export needs one in front of it, and these may be deleted. The chain that a switch has
    used stays for ever, because its epoch gets no further export.
 """
@@ -35,6 +36,8 @@ class _Clone(NamedTuple):
     tables: Tables
     form: int
     last_period: int
+    chain_at: int
+    """Position of the first export of its chain."""
     is_first: bool
 
 
@@ -65,6 +68,11 @@ class ExportChain:
         """Form of the head."""
         return 0 if self._head is None else self._head.clone.form
 
+    def begins_at(self, *, is_exporting: bool) -> int:
+        """Return the position of the first export of the chain, or of a later first one under way; 0 for none."""
+        clones = [*self._open.values()] if is_exporting else []
+        return max([0 if self._head is None else self._head.clone.chain_at, *(it.chain_at for it in clones)])
+
     def parent(self, epoch: int, form: int) -> tuple[Parent | None, Tables]:
         """Return the export that one for a switch continues, and its tables; None if there is none."""
         head = self._head
@@ -80,9 +88,10 @@ class ExportChain:
         """Note the tables of a rehearsal at a log time, and return what it continues, as `parent` does."""
         time_s, last_period = time_ns // 10**9, -1 if self._head is None else self._head.clone.last_period
         parent, before = self.parent(place.epoch, form) if time_s // PERIOD_S <= last_period else (None, {})
+        chain_at = place.position if parent is None else self.begins_at(is_exporting=False)
         if parent is None:
             last_period = (time_s + _YOUNG_S) // PERIOD_S
-        clone = _Clone(place.position, tables, form, last_period, is_first=parent is None)
+        clone = _Clone(place.position, tables, form, last_period, chain_at, is_first=parent is None)
         self._open = dict([*self._open.items(), (place.request, clone)][-_OPEN_MAX:])
         return parent, before
 

@@ -12,6 +12,7 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
+from sequencer._background import give_way, in_background
 from sequencer._switch_records import LOG_EXPORT_BYTES_MAX, Exported, ExportPlace
 from sequencer.backup import hash_of
 from sequencer.environment import Clock
@@ -19,7 +20,6 @@ from sequencer.errors import FailedError, SequencerError
 from sequencer.hosting.exports import place_for
 from sequencer.service._export_delivery import failed
 from sequencer.service._native_kernel import NativeKernel
-from sequencer.service._process_figures import let_others_run
 from sequencer.state_machine import Kernel
 from sequencer.state_machine._links import EncodedExport
 from sequencer.state_machine._pieces import Piece
@@ -72,8 +72,8 @@ def reason_of(error: Exception) -> str:
 class _Paced:
     """The pieces of an export, for a thread that shares the interpreter with the replica."""
 
-    def __init__(self, encoded: EncodedExport, pause: Callable[[], None]) -> None:
-        self._encoded, self._pause = encoded, pause
+    def __init__(self, encoded: EncodedExport, check: Callable[[], object]) -> None:
+        self._encoded, self._check = encoded, check
         self.needs_file = encoded.rows_bytes <= LOG_EXPORT_BYTES_MAX
 
     def __iter__(self) -> Iterator[Piece]:
@@ -82,7 +82,7 @@ class _Paced:
         for piece in self._encoded:
             small += piece
             if len(small) >= _PIECE_BYTES_MIN:
-                self._pause()
+                self._check()
                 yield bytes(small)
                 small.clear()
         yield bytes(small)
@@ -151,7 +151,7 @@ class ExportInThread:
     ) -> None:
         self.path, self._encode, self._is_cancelled = path, encode, False
         self.unfiled: Iterable[Piece] | None = None
-        self.future = executor.submit(writer.write, place, path, self._pieces, is_chained=True)
+        self.future = executor.submit(in_background(writer.write), place, path, self._pieces, is_chained=True)
 
     def cancel(self) -> None:
         """End the work soon, and then delete the file."""
@@ -160,12 +160,15 @@ class ExportInThread:
 
     def _pieces(self) -> _Paced:
         encoded = self._encode(self._pause)
-        paced = _Paced(encoded, self._pause)
+        paced = _Paced(encoded, self._end_if_cancelled)
         # That one does not refer to this object, so the clones go as soon as the upload has ended.
-        self.unfiled = None if paced.needs_file else _Paced(encoded, let_others_run)
+        self.unfiled = None if paced.needs_file else _Paced(encoded, tuple)
         return paced
 
     def _pause(self) -> None:
-        let_others_run()
+        give_way()
+        self._end_if_cancelled()
+
+    def _end_if_cancelled(self) -> None:
         if self._is_cancelled:
             raise FailedError("the export is not needed any more")

@@ -133,6 +133,11 @@ class Exporter:
             one.is_uploading for one in self._deliveries.values()
         )
 
+    @property
+    def chain_at(self) -> int:
+        """See `ReplicaReport`."""
+        return self._chain.begins_at(is_exporting=self.is_exporting)
+
     def want(self, at: Position, request: ExportWanted) -> None:
         """Note a request for a rehearsal or for samples; it replaces an equal one."""
         others = [one for one in self._wanted.items() if one[1] != request]

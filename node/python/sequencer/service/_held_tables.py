@@ -8,6 +8,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import Final
 
+from sequencer._background import in_background
 from sequencer._native import Rows
 from sequencer._switch_records import Exported, ExportPlace, ExportWanted
 from sequencer.environment import Environment
@@ -55,7 +56,7 @@ class HeldTables:
 
     def load(self, export: LoggedExport) -> bytes | LoadedExport:
         """In the thread of `executor`, fetch an export and convert its tables."""
-        return self._load(export, self._held)
+        return in_background(self._load, isinstance(export.request, ExportWanted))(export, self._held)
 
     def load_alone(self, export: LoggedExport) -> bytes | LoadedExport:
         """In any thread, do the same without the held tables."""

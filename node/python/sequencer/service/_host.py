@@ -103,6 +103,7 @@ class Host(ReplicaView):
         requests: Requests to the leader.
         reader: Source of the log.
         records: Typed records on their way to the leader.
+        exporter: Exports of its state.
         switches: Its part in switches of versions.
         watch: Stops it at a handler that does not return.
         timing: Processing times of messages.
@@ -187,7 +188,7 @@ class Host(ReplicaView):
         )
         self.queries = QueryQueue(native, self.kernel, clock=environment.clock.monotonic)
         self.watch = HandlerWatch(self, self._follower, self.queries, environment)
-        self._exporter = Exporter(leader, settings, keeper, environment)
+        self.exporter = Exporter(leader, settings, keeper, environment)
         self.tables = HeldTables(python_machines(machines), environment)
         self.switches = Switches(
             settings,
@@ -195,7 +196,7 @@ class Host(ReplicaView):
             snapshots=keeper,
             reader=self.reader,
             records=self.records,
-            exporter=self._exporter,
+            exporter=self.exporter,
             tables=self.tables,
             environment=environment,
             code=self.identity.code,
@@ -394,7 +395,7 @@ class Host(ReplicaView):
 
     def close(self) -> None:
         """End the copies of the process that export or rehearse."""
-        self._exporter.close()
+        self.exporter.close()
         self.watch.close()
         if self.canary is not None:
             self.canary.close()

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from concurrent.futures import Executor, Future
 from typing import Final
 
+from sequencer._background import in_background
 from sequencer.service._export_chain import PERIOD_S
 from sequencer.state_machine._links import Tables
 from sequencer.state_machine._row_migrations import Lowered
@@ -63,7 +64,10 @@ class LoweredRows:
             tables = lower(known)
             self.known, self._passes = known, 0
             return tables
-        self._pass, self._passes = (self._executor.submit(lower, known), known), self._passes + 1
+        self._pass, self._passes = (
+            (self._executor.submit(in_background(lower), known), known),
+            self._passes + 1,
+        )
         return None
 
     def turn(self, now_s: float) -> None:

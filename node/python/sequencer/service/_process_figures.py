@@ -60,8 +60,3 @@ def _read(path: Path) -> str:
 def thread_cpu_s() -> float:
     """Return the CPU time of the calling thread."""
     return time.thread_time()
-
-
-def let_others_run() -> None:
-    """Give the interpreter to the other threads. Otherwise each of their steps would wait 5 ms for the caller."""
-    time.sleep(0.0002)

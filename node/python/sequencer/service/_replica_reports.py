@@ -14,6 +14,7 @@ from sequencer.service._native_kernel import can_transfer
 from sequencer.service._readiness import ReadyState
 from sequencer.service.machine_loader import handled_messages, native_of
 from sequencer.state_machine import Kernel
+from sequencer.state_machine.onlooker import table_bytes
 from sequencer.verdict import HandledSchema, ReplicaReport
 
 if TYPE_CHECKING:
@@ -106,6 +107,9 @@ class ReplicaReports:
             waits_for=host.obstacle,
             build=f"{host.snapshots.build:016x}",
             is_ready=self._is_ready,
+            table_bytes=table_bytes(host.kernel) if isinstance(host.kernel, Kernel) else 0,
+            chain_at=host.exporter.chain_at,
+            tables_at=host.tables.position,
         )
 
     @property

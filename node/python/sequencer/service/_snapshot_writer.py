@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from sequencer._background import in_background
 from sequencer.environment import Environment
 from sequencer.errors import StorageError
 from sequencer.hosting.failed_saves import SNAPSHOT, FailedSaves, reason_of
@@ -135,7 +136,9 @@ class SnapshotWriter:
         except Exception as error:  # noqa: BLE001  # the application's own `snapshot` may raise anything
             self._note_failed(kernel.position, reason_of(error))
             return
-        self._writing.append((kernel.position, self._executor.submit(self._write, head, pieces)))
+        self._writing.append(
+            (kernel.position, self._executor.submit(in_background(self._write), head, pieces))
+        )
         self.position = kernel.position
 
     def mark_in_copy(self, kernel: Kernel | NativeKernel, head: SnapshotHead | None) -> bool:

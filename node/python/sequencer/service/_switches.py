@@ -254,10 +254,12 @@ class Switches:
 
     def _on_exported(self, export: LoggedExport) -> None:
         record, request, pending, origin = export.record, export.request, self._pending, self._start.origin
+        is_rehearsal = isinstance(request, ExportWanted) and request.purpose is ExportPurpose.REHEARSAL
+        if is_rehearsal and pending is not None:
+            # The switch has overtaken it, and may continue the link before. So it is no part of the chain.
+            return
         # A request that the reader has not seen may have been one for a rehearsal.
-        if request is None or (
-            isinstance(request, ExportWanted) and request.purpose is ExportPurpose.REHEARSAL
-        ):
+        if is_rehearsal or request is None:
             self._exporter.on_rehearsed(export)
         differs = self._exporter.finish(record)
         if self._follower.dispute is not None:

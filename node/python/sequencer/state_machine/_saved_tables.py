@@ -9,12 +9,11 @@ from typing import NamedTuple
 
 import msgspec
 
+from sequencer._background import SLICE_BYTES, give_way
 from sequencer._native import Rows
 from sequencer.errors import StorageError
 from sequencer.state_machine._outline import Place
 from sequencer.state_machine._table_types import KeptTable
-
-_PIECE_BYTES = 1 << 20
 
 
 class TableEntry(NamedTuple):
@@ -99,7 +98,10 @@ def pieces_of_rows(path: str, rows: Rows) -> Iterator[bytes]:
         StorageError: They do not match their digest.
     """
     try:
-        yield from rows.pieces()
+        for piece in rows.pieces():
+            yield piece
+            if len(piece) > SLICE_BYTES // 2:
+                give_way()
     except ValueError as error:
         raise StorageError(
             f"{path} is not saved, because {error}. Check the memory of this host, and restart the replica."
@@ -107,10 +109,12 @@ def pieces_of_rows(path: str, rows: Rows) -> Iterator[bytes]:
 
 
 def _pieces_in(data: memoryview, behind: int) -> Iterator[bytes]:
-    for start in range(0, len(data), _PIECE_BYTES):
-        yield bytes(data[start : start + _PIECE_BYTES])
+    for start in range(0, len(data), SLICE_BYTES):
+        if start:
+            give_way()
+        yield bytes(data[start : start + SLICE_BYTES])
         if isinstance(data.obj, mmap.mmap):
-            offset, read = len(data.obj) - behind - len(data), min(start + _PIECE_BYTES, len(data))
+            offset, read = len(data.obj) - behind - len(data), min(start + SLICE_BYTES, len(data))
             first, end = -(-offset // mmap.PAGESIZE), (offset + read) // mmap.PAGESIZE
             if first < end:
                 data.obj.madvise(mmap.MADV_DONTNEED, first * mmap.PAGESIZE, (end - first) * mmap.PAGESIZE)

@@ -16,6 +16,7 @@ from weakref import WeakKeyDictionary
 
 from msgspec.msgpack import encode
 
+from sequencer._background import give_way
 from sequencer._native import Rows
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._outline import Place, describe
@@ -173,6 +174,8 @@ class TableType:
                     found = list(map(self.rows.encode, values))
                     encoded = found if list(map(self.rows.decode, found)) == values else []
                 yield encoded or [data for _, data, _ in self.fill(batch).scan(is_expiring=self.is_expiring)]
+                if len(batch) == _BATCH:
+                    give_way()
 
         return rows.with_values(chain.from_iterable(batches(iter(entries))), is_expiring=self.is_expiring)
 

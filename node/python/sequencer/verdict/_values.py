@@ -99,6 +99,9 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
         waits_for: What its changed code waits for besides the contract, with the next step; empty for nothing.
         build: Its build, as the history of the service names it; empty from earlier releases.
         is_ready: Whether it has caught up, and answers or compares the next message; None before release 0.4.0.
+        table_bytes: Size of the rows in its tables.
+        chain_at: Position of the first export of its chain, which has all rows; 0 for none.
+        tables_at: Position of the tables that it holds as a standby; None for none.
     """
 
     version: int
@@ -130,6 +133,9 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
     waits_for: str = ""
     build: str = ""
     is_ready: bool | None = None
+    table_bytes: int = 0
+    chain_at: int = 0
+    tables_at: int | None = None
 
 
 class Terms(msgspec.Struct, frozen=True, kw_only=True):
