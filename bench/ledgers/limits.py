@@ -1,7 +1,10 @@
-"""Gives each replica the CPU limit of a pod, with a control group of its own. This needs root."""
+"""Gives each replica the CPU limit of a pod, with a control group of its own. This needs root.
+
+The groups lie at the top, so that a replica weighs as much as a node or the client, as pods with equal requests do. Under
+a common group, all replicas together would weigh as much as one of those.
+"""
 
 import contextlib
-import os
 from collections.abc import Callable, Iterator
 from typing import Final
 
@@ -16,27 +19,24 @@ _PERIOD_US: Final = 100_000
 @contextlib.contextmanager
 def cpu_limits(cores: float) -> Iterator[Callable[[Process], None]]:
     """Yield a function that limits a process and its later copies; to nothing if `cores` is 0."""
-    name, quota_us = f"sequencer-bench-{os.getpid()}", round(cores * _PERIOD_US)
+    quota_us = round(cores * _PERIOD_US)
 
     def limit(process: Process) -> None:
+        name = f"sequencer-bench-{process.pid}"
+        try:
+            cgroups.make(name)
+        except OSError as error:
+            raise SystemExit(
+                f"The replicas cannot get a CPU limit ({error}). Run as root, or add --cpu 0."
+            ) from error
+        groups.callback(cgroups.remove, name)
         if cgroups.is_unified():
-            (group := cgroups.TOP / name / str(process.pid)).mkdir()
+            (group := cgroups.TOP / name / "replica").mkdir()
             (group / "cpu.max").write_text(f"{quota_us} {_PERIOD_US}")
         else:
-            (group := cgroups.TOP / "cpu" / name / str(process.pid)).mkdir()
+            (group := cgroups.TOP / "cpu" / name / "replica").mkdir()
             (group / "cpu.cfs_quota_us").write_text(str(quota_us))
         (group / "cgroup.procs").write_text(str(process.pid))
 
-    if not cores:
-        yield lambda _: None
-        return
-    try:
-        cgroups.make(name)
-    except OSError as error:
-        raise SystemExit(
-            f"The replicas cannot get a CPU limit ({error}). Run as root, or add --cpu 0."
-        ) from error
-    try:
-        yield limit
-    finally:
-        cgroups.remove(name)
+    with contextlib.ExitStack() as groups:
+        yield limit if cores else lambda _: None

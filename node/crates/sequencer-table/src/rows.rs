@@ -52,14 +52,16 @@ impl Rows {
         Arc::strong_count(&self.root) > 1
     }
 
-    /// Drops the rows, and returns the bytes of the pages that no clone had.
-    #[must_use]
-    pub fn free(self) -> u64 {
-        fn free(node: Arc<Node>) -> u64 {
-            Arc::into_inner(node)
-                .map_or(0, |it| it.page.size() as u64 + it.children.into_iter().map(free).sum::<u64>())
+    /// Drops the rows page by page. Behind each page, `after` learns whether a clone keeps it with all below it.
+    pub fn free(self, mut after: impl FnMut(bool)) {
+        fn free(node: Arc<Node>, after: &mut impl FnMut(bool)) {
+            let Some(own) = Arc::into_inner(node) else { return after(true) };
+            for child in own.children {
+                free(child, after);
+            }
+            after(false);
         }
-        free(self.root)
+        free(self.root, &mut after);
     }
 
     /// Returns the value of a key.

@@ -56,7 +56,7 @@ class HeldTables:
 
     def load(self, export: LoggedExport) -> bytes | LoadedExport:
         """In the thread of `executor`, fetch an export and convert its tables."""
-        return in_background(self._load, isinstance(export.request, ExportWanted))(export, self._held)
+        return self._load(export, self._held)
 
     def load_alone(self, export: LoggedExport) -> bytes | LoadedExport:
         """In any thread, do the same without the held tables."""
@@ -81,7 +81,7 @@ class HeldTables:
 
     def _load(self, export: LoggedExport, held: _Held) -> bytes | LoadedExport:
         is_round = isinstance(export.request, ExportWanted)
-        data = export.fetch(is_chained=is_round and held.position is not None)
+        data = in_background(export.fetch, is_round)(is_chained=is_round and held.position is not None)
         if not is_with_tables(data):
             return bytes(data)
         known, held.newest = held.newest, None
@@ -89,7 +89,8 @@ class HeldTables:
         is_head = is_round and export.record.place is ExportPlace.STORE
         if known is not None and is_round and not is_head:
             held.newest, known = known, (known[0], _copies(known[1]))
-        loaded = export.unpack(data, known)
+        loaded = in_background(export.unpack, is_round)(data, known)
+        # This does not give way: the log grows meanwhile, and the standby must convert those changes too.
         loaded = loaded.read_ahead(self._classes, {} if known is None else known[1])
         if is_head:
             held.newest, held.position = (export.record, _copies(loaded.running)), loaded.position

@@ -26,6 +26,7 @@ from sequencer.state_machine._row_codec import RowCodec, mutable_part
 from sequencer.state_machine.expiring import ExpiringMap
 from sequencer.state_machine.tables import BaseTable, ExpiringTable, Table
 
+_BATCHES_IN_SLICE: Final = 4
 _BATCH: Final = 400
 _KEY_KINDS: Final = {int: b"i", str: b"s", bytes: b"b", UUID: b"u"}
 
@@ -166,7 +167,7 @@ class TableType:
         """Do what `fill` does, but faster, given rows with the same keys and ends. Marks of removed rows stay."""
 
         def batches(left: Iterator[tuple[Any, Any, int]]) -> Iterator[list[bytes]]:
-            while batch := list(islice(left, _BATCH)):
+            for number, batch in enumerate(iter(lambda: list(islice(left, _BATCH)), []), 1):
                 values, encoded = [value for _, value, _ in batch], list[bytes]()
                 # All keys are of one type. A value that may not fit gets the checks and errors of a write.
                 self.fill(batch[:1])
@@ -174,7 +175,7 @@ class TableType:
                     found = list(map(self.rows.encode, values))
                     encoded = found if list(map(self.rows.decode, found)) == values else []
                 yield encoded or [data for _, data, _ in self.fill(batch).scan(is_expiring=self.is_expiring)]
-                if len(batch) == _BATCH:
+                if number % _BATCHES_IN_SLICE == 0:
                     give_way()
 
         return rows.with_values(chain.from_iterable(batches(iter(entries))), is_expiring=self.is_expiring)
