@@ -42,7 +42,8 @@ WaitOption = Annotated[
     typer.Option(
         "--wait",
         metavar="SECONDS",
-        help="Longest wait for each step, such as the switch and the first answer; 0 returns at once.",
+        help="Longest wait for each step, such as the switch and the first answer; 0 returns at once. "
+        "Large tables add the time to move their rows.",
         min=0,
     ),
 ]
