@@ -23,7 +23,7 @@ SLICE_BYTES: Final = 1 << 20
 _PAUSE_S_MIN: Final = 0.0002
 """Lets another thread take the interpreter. Otherwise each of its steps would wait 5 ms."""
 _PAUSE_S_MAX: Final = 0.05
-_FACTOR: Final = 2
+SLOWDOWN_MAX: Final = 3
 
 
 class _Pace:
@@ -42,7 +42,7 @@ class _Pace:
 
     def pause(self) -> None:
         before, self._waited_s = self._waited_s, self._read()
-        sleep(min(_PAUSE_S_MIN + _FACTOR * (self._waited_s - before), _PAUSE_S_MAX))
+        sleep(min(_PAUSE_S_MIN + (SLOWDOWN_MAX - 1) * (self._waited_s - before), _PAUSE_S_MAX))
 
     def close(self) -> None:
         if self._file is not None:

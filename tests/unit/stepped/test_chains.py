@@ -6,9 +6,13 @@ Each story runs the application of `life.application`, whose oracle checks after
 import math
 import re
 import shutil
+from concurrent.futures import Future
 from dataclasses import replace
+from operator import attrgetter
 from pathlib import Path
+from types import SimpleNamespace
 
+import msgspec
 import pytest
 from life import search
 from life.application.history import History
@@ -317,7 +321,6 @@ def test_messages_behind_an_announcement_are_compared_if_no_switch_follows():
 
 def test_functions_convert_only_the_last_rows_in_the_pause_of_either_switch(monkeypatch):
     migrated, counts = _table_conversion._migrated, []
-    tenths = replace(FIRST, renamed=(AUDIT,)).continuing(AUDIT, 1, FIRST)
 
     def story(scene):
         def counting(kept, via, lost):
@@ -325,7 +328,7 @@ def test_functions_convert_only_the_last_rows_in_the_pause_of_either_switch(monk
                 counts.append(len(kept.rows))
             return migrated(kept, via, lost)
 
-        scene.site.deploy(AUDIT, 2, tenths)
+        scene.site.deploy(AUDIT, 2, TENTHS)
         scene.trade(3)
         monkeypatch.setattr(_table_conversion, "_migrated", counting)
         for verb in ("promote", "rollback"):
@@ -334,6 +337,98 @@ def test_functions_convert_only_the_last_rows_in_the_pause_of_either_switch(monk
             scene.switch(verb, AUDIT)
             assert scene.last_switch_is_link(AUDIT)
             assert counts and max(counts) < 5
+
+    play(story)
+
+
+TENTHS = replace(FIRST, renamed=(AUDIT,)).continuing(AUDIT, 1, FIRST)
+
+
+def rehearse(scene, version):
+    request = ExportWanted(purpose=ExportPurpose.REHEARSAL, version=version)
+    admin_switch_routes._append(scene.ground.cluster.surface, service_id(AUDIT), request, None)
+
+
+def promote_tenths(scene):
+    scene.site.deploy(AUDIT, 2, TENTHS)
+    scene.trade(3)
+    scene.switch("promote", AUDIT)
+    return [unit.process.host.exporter for unit in scene.site.of(AUDIT, 2)]
+
+
+@pytest.mark.parametrize("loss", ["_chain.clear", "forget_chain"])
+def test_a_replica_that_has_lost_its_clone_joins_converted_rows_only_with_such_rows(monkeypatch, loss):
+    send = ExportDelivery._send
+    monkeypatch.setattr(Site, "count", lambda *_: 2)
+
+    def story(scene):
+        def only_of(number):
+            return lambda one, *given: one._settings.replica == number and send(one, *given)
+
+        first, second = promote_tenths(scene)
+        rehearse(scene, 1)
+        scene.trade(1.2)
+        attrgetter(loss)(second)()
+        monkeypatch.setattr(ExportDelivery, "_send", only_of(first._settings.replica))
+        rehearse(scene, 2)
+        scene.trade(1.2)
+        monkeypatch.setattr(ExportDelivery, "_send", only_of(second._settings.replica))
+        rehearse(scene, 2)
+        scene.trade(1.2)
+        monkeypatch.setattr(ExportDelivery, "_send", send)
+        assert {one._chain._head.clone.form for one in (first, second) if one._chain._head} == {1}
+        scene.switch("rollback", AUDIT)
+
+    play(story)
+
+
+def test_a_rollback_waits_for_each_replica_whose_vote_needs_converted_rows(monkeypatch):
+    start, prepare, attempts = Site.start, admin_switch_routes._prepare_standbys, []
+    monkeypatch.setattr(Site, "count", lambda *_: 2)
+
+    def agreeing(site, unit):
+        unit.words = [*unit.words, *["--agree", 2] * (unit.service == AUDIT and "--agree" not in unit.words)]
+        start(site, unit)
+
+    def story(scene):
+        def counting(*arguments):
+            attempts.append(True)
+            if len(attempts) == 2:
+                slow._lowered._executor = executor
+                future, task, known = held.pop()
+                future.set_result(task(known))
+            return prepare(*arguments)
+
+        slow, held = promote_tenths(scene)[1], []
+        executor = slow._lowered._executor
+        slow._lowered._executor = SimpleNamespace(
+            submit=lambda *given: held.append((Future(), *given)) or held[-1][0]
+        )
+        monkeypatch.setattr(admin_switch_routes, "_prepare_standbys", counting)
+        scene.switch("rollback", AUDIT)
+        assert len(attempts) >= 2 and scene.last_switch_is_link(AUDIT)
+
+    monkeypatch.setattr(Site, "start", agreeing)
+    play(story)
+
+
+def test_standbys_ask_a_version_that_has_halted_for_no_more_links(monkeypatch):
+    on_export = TableUpkeep.on_export
+
+    def as_if_halted(upkeep, export, request, **options):
+        record = msgspec.structs.replace(export.record, request=export.record.position + 8)
+        on_export(upkeep, replace(export, record=record), request, is_loaded=True)
+
+    def story(scene):
+        def requests():
+            return sum(isinstance(one, ExportWanted) and one.version == 1 for one in scene.records(SHOP))
+
+        scene.start_canary()
+        monkeypatch.setattr(TableUpkeep, "on_export", as_if_halted)
+        scene.trade(1.2)
+        before = requests()
+        scene.trade(3)
+        assert requests() == before > 0
 
     play(story)
 

@@ -34,8 +34,8 @@ from sequencer.verdict.service_facts import RECORD_METHODS, had_other_code, read
 _AGAIN_S_MIN: Final = 2.0
 """Time after which a rehearsal is requested again. A replica that has restarted meanwhile never reads the first one."""
 _LOADING_AGAIN_S: Final = 0.5
-_ROWS_BYTES_PER_S: Final = 2 << 20
-"""Least rate at which all rows reach a standby, on a crowded host. The waits of a switch grow by that time."""
+_ROWS_BYTES_PER_S: Final = 512 << 10
+"""Least rate at which all rows reach a standby, converted, on a crowded host. Waits grow by that time."""
 _DEFAULT_GATES: Final = Gates()
 
 

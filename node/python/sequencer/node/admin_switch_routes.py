@@ -129,14 +129,15 @@ def _prepare_standbys(surface: Surface, service_id: ServiceId, data: ServiceSwit
 
 
 def _check_chain(view: ServiceView, verdict: Verdict, *, is_prepared: bool) -> None:
-    """Refuse a switch while a standby takes all rows of a new chain, because clients would wait for that."""
-    active = [one.report for one in read_replicas(view) if one.is_active and not one.is_stale]
-    chain_at = max((one.chain_at for one in active if one is not None), default=0)
-    # The first link is large too, because it has all changes from the time of that load.
-    needed = chain_at if is_prepared else chain_at + 1
-    late = [one.replica for one in verdict.reports if one.tables_at is not None and one.tables_at < needed]
-    if late and not verdict.is_halted:
-        unmet = [f"replica {number} is still loading all rows" for number in late]
+    """Refuse a switch while a replica that it needs works on all rows, because clients would wait for that."""
+    active = [it.report for it in read_replicas(view) if it.is_active and it.report and not it.is_stale]
+    # The first link is large too, because it has all changes from the time of the first load.
+    needed = max((one.chain_at for one in active), default=0) + (not is_prepared)
+    late = [one for one in verdict.reports if one.tables_at is not None and one.tables_at < needed]
+    unmet = [f"replica {one.replica} is still loading all rows" for one in late]
+    if sum(not one.is_converting for one in active) < view.agree:
+        unmet += [f"replica {it.replica} is still converting all rows" for it in active if it.is_converting]
+    if unmet:
         text = f"Version {verdict.version} is not ready: {'; '.join(unmet)}. Try again in a moment."
         raise _refusal("not_ready_to_switch", text, unmet=unmet, lost=verdict.lost, is_loading=True)
 
@@ -144,7 +145,8 @@ def _check_chain(view: ServiceView, verdict: Verdict, *, is_prepared: bool) -> N
 def switch_service(surface: Surface, service_id: ServiceId, data: ServiceSwitch) -> Done:
     """Judge the switch again, and begin it; returns when its record is committed, and before it is decided."""
     view, verdict = _approve(surface, service_id, data)
-    if _prepared_for(verdict):
+    # A version that has halted exports all rows, and its clients wait already.
+    if _prepared_for(verdict) and not verdict.is_halted:
         is_prepared = _prepare_standbys(surface, service_id, data)
         view, verdict = _approve(surface, service_id, data)
         _check_chain(view, verdict, is_prepared=is_prepared)

@@ -63,11 +63,6 @@ class ExportChain:
         self._open: dict[int, _Clone] = {}
         """The own exports that the log has not answered, by request."""
 
-    @property
-    def form(self) -> int:
-        """Form of the head."""
-        return 0 if self._head is None else self._head.clone.form
-
     def begins_at(self, *, is_exporting: bool) -> int:
         """Return the position of the first export of the chain, or of a later first one under way; 0 for none."""
         clones = [*self._open.values()] if is_exporting else []

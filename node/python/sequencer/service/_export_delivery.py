@@ -17,6 +17,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from sequencer._background import SLOWDOWN_MAX
 from sequencer._switch_records import LOG_EXPORT_BYTES_MAX, PART_BYTES_MAX, Exported, ExportPart, ExportPlace
 from sequencer.environment import Environment
 from sequencer.hosting.exports import ExportStores, ExportUpload
@@ -78,6 +79,8 @@ class ExportDelivery:
         self._clock = environment.clock
         self._began_s = self._clock.monotonic()
         self._is_lasting, self.is_chained = is_lasting or is_chained, is_chained
+        slowdown = SLOWDOWN_MAX if is_chained or not is_lasting else 1
+        self._stores_s = _STORES_S + slowdown * exported.size / _STORED_BYTES_PER_S
         self._upload: ExportUpload | None = None
         self._asked: dict[int | None, Request] = {}
         """Open requests, by the end of their part; None for the `exported` record."""
@@ -124,7 +127,7 @@ class ExportDelivery:
         if not upload.is_stored:
             upload.wait(wait_s)
         waited_s, error = self._clock.monotonic() - self._began_s, upload.error
-        is_late = waited_s >= _STORES_S + exported.size / _STORED_BYTES_PER_S
+        is_late = waited_s >= self._stores_s
         exported = replace(exported, seconds_ns=exported.seconds_ns + round(waited_s * 1e9))
         if upload.is_stored:
             self.exported = exported

@@ -29,6 +29,7 @@ from sequencer._switch_records import (
     BEFORE_SWITCH,
     Exported,
     ExportPart,
+    ExportPlace,
     ExportPurpose,
     ExportWanted,
     SwitchMethod,
@@ -103,6 +104,8 @@ class Exporter:
         self._writer = ExportWriter(environment.clock, has_stores=bool(snapshots.stores))
         self._executor = environment.executor("exporting", 1)
         self._chain = ExportChain()
+        self._rehearsed: int | None = None
+        """Version of the last round in the stores, which decides the form of the links behind it; None if unknown."""
         self._lowered = LoweredRows(environment.executor("lowering", 1))
         self._clock = environment.clock.monotonic
         self._is_link = False
@@ -137,6 +140,11 @@ class Exporter:
     def chain_at(self) -> int:
         """See `ReplicaReport`."""
         return self._chain.begins_at(is_exporting=self.is_exporting)
+
+    @property
+    def is_converting(self) -> bool:
+        """See `ReplicaReport`."""
+        return self._lowered.has_pass and not self._chain.begins_at(is_exporting=False)
 
     def want(self, at: Position, request: ExportWanted) -> None:
         """Note a request for a rehearsal or for samples; it replaces an equal one."""
@@ -207,8 +215,9 @@ class Exporter:
                 draft = partial(kernel._draft_export, version, known=self._lowered.known)
                 exported = self._writer.write(exported, path, lambda: draft().chained(parent, before, tuple))
             else:
+                known = {} if amend else self._lowered.known
                 exported = self._writer.write(
-                    exported, path, lambda: complete_export(source(), version, (), amend, {})
+                    exported, path, lambda: complete_export(source(), version, (), amend, known)
                 )
         self._switch = at
         self._deliver(exported, path, is_lasting=True)
@@ -228,9 +237,12 @@ class Exporter:
             return True
         return False
 
-    def on_rehearsed(self, export: LoggedExport) -> None:
-        """Take an export for a rehearsal from the log, before `finish`."""
+    def on_rehearsed(self, export: LoggedExport, active: int) -> None:
+        """Take an export for a rehearsal from the log, before `finish`; `active` is the version that has made it."""
         logged, delivery = export.record, self._deliveries.get(export.record.request)
+        version = None if export.request is None else export.request.version
+        if logged.place is ExportPlace.STORE and version not in (active, BEFORE_SWITCH):
+            self._rehearsed = version
         is_first = self._chain.on_exported(logged, export.at, self._clock())
         if delivery is not None and delivery.is_chained:
             if delivery.exported.hash != logged.hash:
@@ -242,6 +254,7 @@ class Exporter:
         """Export all rows next time, because the replica has another kernel."""
         self._chain.clear()
         self._lowered.clear()
+        self._rehearsed = None
 
     def rest(self, now_s: float) -> None:
         """Free what an idle exporter does not need."""
@@ -344,6 +357,11 @@ class Exporter:
         tables = {} if is_base else self._chained_tables(kernel, version, amend)
         chained: Callable[[], Encode] | None = None
         if tables and isinstance(kernel, Kernel):
+            if version == kernel.acting.version and self._rehearsed is None and kernel._has_row_functions():
+                # The others may continue a chain of converted rows, which a clone of these must never join.
+                return True
+            # No round begins at a request for the active version, so nobody compares answers.
+            queries = () if request.version == kernel.acting.version else queries
             try:
                 if (chained := self._link(kernel, place, version, queries, tables)) is None:
                     return False
@@ -386,7 +404,7 @@ class Exporter:
         """Note a rehearsal in the chain, and return a function that drafts it; None if rows must be converted first."""
         # Nobody continues an export for the active version. It only keeps the tables of standbys current.
         is_catch_up = version == kernel.acting.version
-        form = self._chain.form if is_catch_up else version
+        form = (self._rehearsed or 0) if is_catch_up else version
         if form == 0 or (lower := kernel._row_lowering(form)) is None:
             form = 0
         elif (found := self._lowered.take(lower, form, kernel.position, self._clock())) is None:

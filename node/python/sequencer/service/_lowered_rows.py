@@ -42,6 +42,11 @@ class LoweredRows:
         """Whether the thread is at work."""
         return self._pass is not None and not self._pass[0].done()
 
+    @property
+    def has_pass(self) -> bool:
+        """Whether a pass is running, or waits for `take`."""
+        return self._pass is not None
+
     def take(
         self, lower: Callable[[Lowered], Tables], version: int, position: int, now_s: float
     ) -> Tables | None:

@@ -56,6 +56,7 @@ class ReplicaReports:
             host.contract.found,
             host.is_on_trial,
             self._is_ready,
+            host.exporter.is_converting,
         )
         if now_s < self._due_s and news == self._news and canary is self._canary:
             return
@@ -109,6 +110,7 @@ class ReplicaReports:
             is_ready=self._is_ready,
             table_bytes=table_bytes(host.kernel) if isinstance(host.kernel, Kernel) else 0,
             chain_at=host.exporter.chain_at,
+            is_converting=host.exporter.is_converting,
             tables_at=host.tables.position,
         )
 

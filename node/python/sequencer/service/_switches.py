@@ -260,7 +260,7 @@ class Switches:
             return
         # A request that the reader has not seen may have been one for a rehearsal.
         if is_rehearsal or request is None:
-            self._exporter.on_rehearsed(export)
+            self._exporter.on_rehearsed(export, LogVersion.read(self._follower.kernel.epoch_version).version)
         differs = self._exporter.finish(record)
         if self._follower.dispute is not None:
             # The replicas are known to differ, and the first export counts.

@@ -74,6 +74,8 @@ class TableUpkeep:
         self._preparation: _Preparation | None = None
         self._round_s = self._requested_s = self._due_s = -math.inf
         self._stale_s, self._newest_request = math.inf, 0
+        self._has_halted = False
+        """Whether the last export was of a state in front of its request. Another one would be the same."""
         self._tables.clear()
 
     @property
@@ -96,6 +98,9 @@ class TableUpkeep:
     def _active(self) -> int:
         return LogVersion.read(self._host.active_version).version
 
+    def _behind_bytes(self, position: int) -> int:
+        return 0 if self._has_halted else self._host.reader.commit - position
+
     def on_request(self, at: int, request: ExportWanted) -> None:
         """Note anybody's request for a rehearsal. A round may make the standby read it again."""
         if at <= self._newest_request:
@@ -114,6 +119,7 @@ class TableUpkeep:
         settings, busy_s = self._host.settings, _EXPORT_SHARE * min(export.record.seconds_ns / 1e9, 0.3)
         turn_s = settings.replica % max(settings.replicas, 1) * _TURN_S
         self._due_s = self._requested_s + (max(_EVERY_S_MIN, busy_s) + turn_s) / self._hurry
+        self._has_halted = export.record.position < export.record.request
         is_link = request.version in (self._active, BEFORE_SWITCH) and request.version != settings.version
         if is_link and not is_loaded and self._tables.position is not None and not export.record.problem:
             self._catching_up = self._tables.executor.submit(self._catch_up, export)
@@ -126,7 +132,7 @@ class TableUpkeep:
     def delays_round(self, position: int | None, now_s: float) -> bool:
         """Return whether no round should begin now with held tables of this position."""
         self._round_s, self._stale_s = now_s, min(self._stale_s, now_s)
-        is_stale = position is not None and self._host.reader.commit - position > _STALE_BYTES
+        is_stale = position is not None and self._behind_bytes(position) > _STALE_BYTES
         return self.is_preparing or (is_stale and now_s - self._stale_s < _STALE_S_MAX)
 
     def on_round(self) -> None:
@@ -139,7 +145,7 @@ class TableUpkeep:
             self._preparation = None
         if (position := self._tables.position) is None or is_loading:
             return
-        is_behind = self._host.reader.commit - position >= _BEHIND_BYTES // self._hurry
+        is_behind = self._behind_bytes(position) >= _BEHIND_BYTES // self._hurry
         if self._preparation is not None:
             self._prepare(self._preparation, position, is_behind=is_behind)
         elif not is_candidate and now_s - self._round_s > _HELD_S:

@@ -101,6 +101,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
         is_ready: Whether it has caught up, and answers or compares the next message; None before release 0.4.0.
         table_bytes: Size of the rows in its tables.
         chain_at: Position of the first export of its chain, which has all rows; 0 for none.
+        is_converting: Whether it must finish converting its rows for a lower version before it can export links.
         tables_at: Position of the tables that it holds as a standby; None for none.
     """
 
@@ -135,6 +136,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
     is_ready: bool | None = None
     table_bytes: int = 0
     chain_at: int = 0
+    is_converting: bool = False
     tables_at: int | None = None
 
 
