@@ -20,13 +20,13 @@ from sequencer.node.reader_health import ReaderHealth
 if TYPE_CHECKING:
     from sequencer.admin._backup import Activation, BackupAdmin
     from sequencer.admin._canary import Canary, CanaryStatus
-    from sequencer.admin._canary_switch import UnmetConditionsError
     from sequencer.admin._log import Appended, LogAccess
     from sequencer.admin._schemas import SchemaAdmin
     from sequencer.admin._service import Service
     from sequencer.admin._service_snapshot import ServiceSnapshot
     from sequencer.admin._switch import EpochEnd, Switch, TakeOver
     from sequencer.admin._switch_decision import SwitchVoidError
+    from sequencer.admin._switch_request import UnmetConditionsError
 
 __all__ = [
     "Activation",
@@ -69,7 +69,7 @@ _LOADED_ON_USE = (
     "_schemas",
     "_switch",
     "_switch_decision",
-    "_canary_switch",
+    "_switch_request",
     "_service_snapshot",
     "_canary",
     "_service",

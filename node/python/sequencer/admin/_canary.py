@@ -1,11 +1,14 @@
 """Status, promotion, rollback and abort of a version, as the leader's verdict allows them.
 
-The leader computes the verdict from the reports of all replicas (`sequencer.verdict`), and `_verdict_switch` makes the
-switch. Clusters below version 3, and replicas of releases before 0.3.0, give no verdict; `_canary_pages` serves them.
+`Canary._choose` selects the method, and no other code does:
+- With a verdict, which the leader computes from the reports of all replicas (`sequencer.verdict`), `_verdict_switch`
+  makes the switch.
+- Clusters below version 3, and replicas of releases before 0.3.0, give no verdict. `PageCanary` serves them.
 """
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from sequencer._switch_records import SwitchMethod
@@ -14,7 +17,8 @@ from sequencer.admin._canary_reports import ReportReader
 from sequencer.admin._service_log import ServiceLog, check_numbers
 from sequencer.admin._service_routes import ServiceRoutes
 from sequencer.admin._switch import Switch, ignore
-from sequencer.admin._verdict_switch import SwitchRequest, VerdictSwitch
+from sequencer.admin._switch_request import SwitchRequest
+from sequencer.admin._verdict_switch import VerdictSwitch
 from sequencer.admin._waiting import wait_for
 from sequencer.canary import CanaryReport, Gates
 from sequencer.canary.differences import Difference
@@ -54,8 +58,36 @@ class Canary:
     def __init__(self, log: ServiceLog, reader: ReportReader, version: int | None) -> None:
         self._log, self._reader, self._version = log, reader, version
         self._routes = ServiceRoutes(log)
-        self._lacking = ""
-        """What the leader needs for a verdict, if the last call got none."""
+
+    def _choose(self, terms: Terms, gates: Gates, *, waits: bool) -> Verdict | PageCanary:
+        """Return the leader's verdict, or the old method if the replicas must be asked themselves.
+
+        Args:
+            waits: Whether the caller needs the leader. Otherwise the replicas' own reports will do without one.
+        """
+        pages = partial(PageCanary, self._log, self._reader, self._version)
+        try:
+            if lacking := self._routes.why_unusable():
+                return pages(lacking=lacking)
+            verdict = self._verdict_with_reports(terms, gates)
+        except (UnavailableError, RefusedError) as error:
+            if waits:
+                raise
+            return pages(lacking=f"the leader's verdict ({str(error).rstrip('.')})")
+        if not verdict.lacks_reports or verdict.method is SwitchMethod.TRANSFER:
+            return verdict
+        if waits and verdict.is_withdrawn and not terms.reinstate:
+            # The replicas do not know that, and would allow the switch.
+            return verdict
+        return pages(lacking="replicas of release 0.3.0 or later: restart them with this release")
+
+    def _switch(self, request: SwitchRequest, by_pages: Callable[[PageCanary], Switch]) -> Switch:
+        """Judge, rehearse and make a switch, or wait for it if it is pending."""
+        switcher = VerdictSwitch(self._log, self._routes, self._version)
+        if (resumed := switcher.resume(request)) is not None:
+            return resumed
+        chosen = self._choose(request.terms, request.gates, waits=True)
+        return by_pages(chosen) if isinstance(chosen, PageCanary) else switcher.make(chosen, request)
 
     def status(
         self,
@@ -70,16 +102,17 @@ class Canary:
             FailedError: No replica of the version runs.
         """
         terms = Terms(version=self._version or 0, may_lose=_names(may_lose), reinstate=reinstate)
-        if (verdict := self._ask(terms, gates, waits=False)) is None:
-            replicas, unmet = self._pages().status(gates)
+        chosen = self._choose(terms, gates, waits=False)
+        if isinstance(chosen, PageCanary):
+            replicas, unmet = chosen.status(gates)
             return CanaryStatus(version=replicas[0].version, replicas=replicas, unmet=unmet)
-        replicas = self._comparisons(verdict)
-        return CanaryStatus(version=verdict.version, replicas=replicas, unmet=verdict.unmet, verdict=verdict)
+        replicas = self._comparisons(chosen)
+        return CanaryStatus(version=chosen.version, replicas=replicas, unmet=chosen.unmet, verdict=chosen)
 
     def reports(self) -> list[CanaryReport]:
         """Return the reports that can be read, by replica. Unlike `status`, this does not look for missing ones."""
-        verdict = self._ask(Terms(version=self._version or 0), _DEFAULT_GATES, waits=False)
-        return self._pages().reports() if verdict is None else list(self._comparisons(verdict))
+        chosen = self._choose(Terms(version=self._version or 0), _DEFAULT_GATES, waits=False)
+        return chosen.reports() if isinstance(chosen, PageCanary) else list(self._comparisons(chosen))
 
     def differences(self) -> dict[int, list[Difference]]:
         """Return the first inputs that the version answers differently, with both answers, by replica."""
@@ -143,13 +176,7 @@ class Canary:
             wait_s=wait_s,
             on_progress=on_progress,
         )
-        if (switch := self._switch(request)) is not None:
-            return switch
-        if code:
-            raise FailedError(f"Nothing is promoted: --code needs {self._lacking}.")
-        return self._pages().promote(
-            gates, at, allow_unseen=allow_unseen, wait_s=wait_s, on_progress=on_progress
-        )
+        return self._switch(request, lambda pages: pages.promote(request))
 
     def rollback(
         self,
@@ -191,13 +218,7 @@ class Canary:
             wait_s=wait_s,
             on_progress=on_progress,
         )
-        if (switch := self._switch(request)) is not None:
-            return switch
-        if to is not None:
-            raise FailedError(f"Nothing is rolled back: --to-version needs {self._lacking}.")
-        return self._pages().rollback(
-            at, may_lose=may_lose is True, allow_unseen=allow_unseen, wait_s=wait_s, on_progress=on_progress
-        )
+        return self._switch(request, lambda pages: pages.rollback(request, to=to, may_lose=may_lose is True))
 
     def abort(self) -> int:
         """Withdraw the version, so that nobody promotes it, and cancel a pending switch to it. Return the version.
@@ -239,35 +260,8 @@ class Canary:
             allow_unseen=True,
             force=True,
         )
-        switch = self._switch(SwitchRequest(terms=terms, wait_s=wait_s, on_progress=on_progress))
-        if switch is None:
-            raise FailedError(f"Version {self._version} is not promoted: that needs {self._lacking}.")
-        return switch
-
-    def _pages(self) -> PageCanary:
-        return PageCanary(self._log, self._reader, self._version, lacking=self._lacking)
-
-    def _ask(self, terms: Terms, gates: Gates, *, waits: bool) -> Verdict | None:
-        """Return the leader's verdict; None if the replicas must be asked themselves.
-
-        Args:
-            waits: Whether the caller needs the leader. Otherwise the replicas' own reports will do without one.
-        """
-        try:
-            self._lacking = self._routes.why_unusable()
-            verdict = None if self._lacking else self._verdict_with_reports(terms, gates)
-        except (UnavailableError, RefusedError) as error:
-            if waits:
-                raise
-            self._lacking = f"the leader's verdict ({str(error).rstrip('.')})"
-            return None
-        if verdict is None or not verdict.lacks_reports or verdict.method is SwitchMethod.TRANSFER:
-            return verdict
-        if waits and verdict.is_withdrawn and not terms.reinstate:
-            # The replicas do not know that, and would allow the switch.
-            return verdict
-        self._lacking = "replicas of release 0.3.0 or later: restart them with this release"
-        return None
+        request = SwitchRequest(terms=terms, wait_s=wait_s, on_progress=on_progress)
+        return self._switch(request, PageCanary.refuse_transfer)
 
     def _verdict_with_reports(self, terms: Terms, gates: Gates) -> Verdict:
         """Return the verdict, after giving replicas that have just connected the time for their first report."""
@@ -285,15 +279,6 @@ class Canary:
             advice = " ".join(verdict.advice) or "Start one with `sequencer service canary start`."
             raise FailedError(f"No replica of {what} of {self._log.name} was found. {advice}")
         return tuple(one.canary for one in verdict.reports if one.canary is not None)
-
-    def _switch(self, request: SwitchRequest) -> Switch | None:
-        """Judge, rehearse and make a switch; return None if the leader has no verdict."""
-        switcher = VerdictSwitch(self._log, self._routes, self._version)
-        if (resumed := switcher.resume(request)) is not None:
-            return resumed
-        if (verdict := self._ask(request.terms, request.gates, waits=True)) is None:
-            return None
-        return switcher.make(verdict, request)
 
 
 def _names(may_lose: bool | Sequence[str]) -> tuple[str, ...]:

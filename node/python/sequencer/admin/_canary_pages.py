@@ -6,14 +6,14 @@ replica must pass the same conditions as in a verdict, but the switch is a frame
 """
 
 import math
-from collections.abc import Callable
-from typing import Final
+from typing import Final, NoReturn
 
 from sequencer.admin._canary_reports import Found, ReportReader, Reports
-from sequencer.admin._canary_switch import REHEARSAL_S, UnmetConditionsError, follow_frame, send_frame
+from sequencer.admin._canary_switch import follow_frame, send_frame
 from sequencer.admin._log import Appended
 from sequencer.admin._service_log import ServiceLog
 from sequencer.admin._switch import Switch, read_switch
+from sequencer.admin._switch_request import REHEARSAL_S, SwitchRequest, UnmetConditionsError
 from sequencer.admin._waiting import wait_for
 from sequencer.canary import CanaryReport, CanaryState, Gates, unmet_for_rollback
 from sequencer.canary._report import Unmet, find_unmet, unequal_conversions
@@ -36,6 +36,7 @@ class PageCanary:
 
     def __init__(self, log: ServiceLog, reader: ReportReader, version: int | None, *, lacking: str) -> None:
         self._log, self._reader, self._version = log, reader, version
+        self._lacking = lacking
         self._needs = f"A canary without --previous or --recompute needs {lacking}."
 
     def status(self, gates: Gates) -> tuple[tuple[CanaryReport, ...], tuple[str, ...]]:
@@ -49,16 +50,11 @@ class PageCanary:
         """Return the reports that can be read."""
         return [one.report for one in self._of(self._reader.read(wait_for_leader=False), self._version)]
 
-    def promote(
-        self,
-        gates: Gates,
-        at: int,
-        *,
-        allow_unseen: bool,
-        wait_s: float,
-        on_progress: Callable[[Switch], None],
-    ) -> Switch:
+    def promote(self, request: SwitchRequest) -> Switch:
         """Promote the version if each of its replicas meets the conditions."""
+        if request.code:
+            raise FailedError(f"Nothing is promoted: --code needs {self._lacking}.")
+        gates, allow_unseen, wait_s = request.gates, request.terms.allow_unseen, request.wait_s
         found: list[Found] = []
         reasons: list[str] = []
 
@@ -76,18 +72,17 @@ class PageCanary:
             differing = max(one.report.differing for one in found)
             advice = " ".join(dict.fromkeys(advise(one.report, gates, differing) for one in found))
             raise UnmetConditionsError(f"Version {version} is not ready", reasons, advice)
-        return self._switch(found, LogVersion.of(version), at, wait_s, on_progress)
+        return self._switch(found, LogVersion.of(version), request)
 
-    def rollback(
-        self,
-        at: int,
-        *,
-        may_lose: bool,
-        allow_unseen: bool,
-        wait_s: float,
-        on_progress: Callable[[Switch], None],
-    ) -> Switch:
+    def refuse_transfer(self) -> NoReturn:
+        """Refuse a forced promotion, which only the leader can begin."""
+        raise FailedError(f"Version {self._version} is not promoted: that needs {self._lacking}.")
+
+    def rollback(self, request: SwitchRequest, *, to: int | None, may_lose: bool) -> Switch:
         """Have the active replicas try the code of the previous version on their state, and then run it."""
+        if to is not None:
+            raise FailedError(f"Nothing is rolled back: --to-version needs {self._lacking}.")
+        allow_unseen, wait_s = request.terms.allow_unseen, request.wait_s
         found = self._of(self._read_all(allow_unseen=allow_unseen), self._version)
         version = found[0].report.version
         asked_at = self._try_rollback([one for one in found if not one.is_stale], wait_s or REHEARSAL_S)
@@ -111,8 +106,7 @@ class PageCanary:
                 "Convert attributes in a method marked with `@migrates`, or accept the loss with --may-lose."
             )
             raise UnmetConditionsError(what, [f"version {trials[0].version} would lose {lost}"], advice)
-        to = LogVersion(trials[0].version, version)
-        return self._switch(found, to, at, wait_s, on_progress)
+        return self._switch(found, LogVersion(trials[0].version, version), request)
 
     def _of(self, reports: Reports, version: int | None) -> list[Found]:
         """Return the reports of a version.
@@ -127,20 +121,13 @@ class PageCanary:
             raise FailedError(self._needs)
         return found
 
-    def _switch(
-        self,
-        found: list[Found],
-        to: LogVersion,
-        at: int,
-        wait_s: float,
-        on_progress: Callable[[Switch], None],
-    ) -> Switch:
+    def _switch(self, found: list[Found], to: LogVersion, request: SwitchRequest) -> Switch:
         def refresh() -> list[CanaryReport]:
             found[:] = self._reader.refresh(found)
             return [one.report for one in found]
 
-        switch = read_switch(self._log, self._send(found, to, at), version=to.version, at=at)
-        return follow_frame(self._log, switch, to, refresh, wait_s, on_progress)
+        switch = read_switch(self._log, self._send(found, to, request.at), version=to.version, at=request.at)
+        return follow_frame(self._log, switch, to, refresh, request.wait_s, request.on_progress)
 
     def _send(self, found: list[Found], to: LogVersion, at: int) -> Appended:
         if to.version == to.runner and not found[0].report.continues:

@@ -14,8 +14,6 @@ from sequencer.errors import FailedError, UnavailableError
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind
 
-REHEARSAL_S: Final = 30.0
-"""Longest wait for a rehearsal, if the caller does not wait for the switch itself."""
 _ANSWERING: Final = frozenset({CanaryState.ACTIVE, CanaryState.RETURNED})
 _HINTS: Final = {
     "malformed": "The leader's release cannot promote a version with the state of the previous one. Upgrade the nodes."
@@ -25,18 +23,6 @@ _UNCHECKED_HINTS: Final = {
     "present state, and this command has no report of them. Start them, name an admin endpoint with --node, and repeat "
     "the command. With --discard-state, they compute a state of their own from the log."
 }
-
-
-class UnmetConditionsError(FailedError):
-    """The reports of the replicas do not allow a promotion or a rollback. Nothing has changed.
-
-    Attributes:
-        unmet: The conditions that are not met, as sentences without a full stop.
-    """
-
-    def __init__(self, what: str, unmet: list[str], advice: str = "") -> None:
-        super().__init__(f"{what}: {'; '.join(unmet)}. {advice}".strip())
-        self.unmet = unmet
 
 
 def send_frame(

@@ -7,8 +7,6 @@
 
 import contextlib
 import dataclasses
-from collections.abc import Callable
-from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
@@ -17,12 +15,13 @@ import msgspec
 from sequencer._bodies import RECOMPUTED, UNANSWERED
 from sequencer._switch_records import SwitchKind, SwitchMethod
 from sequencer._wordings import Wording
-from sequencer.admin._canary_switch import REHEARSAL_S, UnmetConditionsError, follow_frame, send_frame
+from sequencer.admin._canary_switch import follow_frame, send_frame
 from sequencer.admin._log import Appended
 from sequencer.admin._service_log import ServiceLog
 from sequencer.admin._service_routes import ServiceRoutes, as_fields
 from sequencer.admin._switch import Switch, read_switch
 from sequencer.admin._switch_decision import follow_switch
+from sequencer.admin._switch_request import REHEARSAL_S, SwitchRequest, UnmetConditionsError
 from sequencer.admin._waiting import wait_for
 from sequencer.canary import CanaryReport, Gates
 from sequencer.errors import RefusedError, SequencerError, UnavailableError
@@ -37,20 +36,6 @@ _LOADING_AGAIN_S: Final = 0.5
 _ROWS_BYTES_PER_S: Final = 2 << 20
 """Least rate at which all rows reach a standby, on a crowded host. The waits of a switch grow by that time."""
 _DEFAULT_GATES: Final = Gates()
-
-
-@dataclass(frozen=True, kw_only=True)
-class SwitchRequest:
-    """The arguments that all switches share; `Canary.promote` describes them."""
-
-    terms: Terms
-    gates: Gates = _DEFAULT_GATES
-    code: str = ""
-    other_code: bool = False
-    at: int = 0
-    timeout_s: float = 0.0
-    wait_s: float
-    on_progress: Callable[[Switch], None]
 
 
 class VerdictSwitch:
