@@ -16,7 +16,8 @@ from sequencer_operator.api.common import JsonObject
 from sequencer_operator.channel import PLAIN, Channel, Way
 from sequencer_operator.node_answers import backup_facts, canary_facts, node_facts
 from sequencer_operator.plan.actions import ChangeMember, LogOrder, MemberChange, ServiceOrder, SwitchVersion
-from sequencer_operator.plan.facts import BackupFacts, NodeFacts, PodFacts
+from sequencer_operator.plan.backup_facts import BackupFacts
+from sequencer_operator.plan.facts import NodeFacts, PodFacts
 from sequencer_operator.plan.log_facts import CanaryFacts
 from sequencer_operator.plan.wordings import Wording
 

@@ -8,14 +8,8 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 from sequencer_operator.api.common import JsonObject
-from sequencer_operator.plan.facts import (
-    BackupFacts,
-    Checkpoint,
-    NodeFacts,
-    StoredService,
-    StoredSnapshot,
-    Window,
-)
+from sequencer_operator.plan.backup_facts import BackupFacts, StoredService, StoredSnapshot, Window
+from sequencer_operator.plan.facts import Checkpoint, NodeFacts
 from sequencer_operator.plan.log_facts import (
     CanaryFacts,
     Halt,

@@ -25,11 +25,12 @@ from sequencer_operator.observe.references import read_references
 from sequencer_operator.observe.search import search_facts
 from sequencer_operator.observe.tls import observe_tls
 from sequencer_operator.observe.volumes import read_lost_volumes
+from sequencer_operator.plan.backup_facts import BackupFacts
 from sequencer_operator.plan.cluster.backup import STATUS_PORT
 from sequencer_operator.plan.cluster.causes import Cause
 from sequencer_operator.plan.cluster.identity import identity_from_status, parse_identity
 from sequencer_operator.plan.cluster.orphans import silent_services
-from sequencer_operator.plan.facts import BackupFacts, ClusterFacts, Identity, Owner, PodFacts
+from sequencer_operator.plan.facts import ClusterFacts, Identity, Owner, PodFacts
 from sequencer_operator.plan.names import (
     CLUSTER_LABEL,
     MEMBER_LABEL,

@@ -12,6 +12,7 @@ from sequencer_operator.api.pods import IMAGE_USER
 from sequencer_operator.api.security import TlsState
 from sequencer_operator.api.service import StateMachineServiceSpec, StateMachineServiceStatus
 from sequencer_operator.certificates import KeyPair
+from sequencer_operator.plan.backup_facts import BackupFacts
 from sequencer_operator.plan.log_facts import (
     CanaryFacts,
     LoggedReader,
@@ -260,58 +261,6 @@ class NodeFacts:
     """Credentials of its clients without TLS."""
     performance: PerformanceFacts | None = None
     """None for releases before 0.3.0."""
-
-
-@dataclass(frozen=True, kw_only=True)
-class StoredSnapshot:
-    """Newest snapshot of a service that all stores have."""
-
-    service: str
-    version: int | None = None
-    """Version of its state; None if the pod that copies the log is of a release before 0.3.0."""
-    lag_bytes: int
-    """Committed log behind it."""
-    stored_at: datetime
-
-
-Window = tuple[tuple[datetime, datetime | None], ...]
-"""First and last moment of each range that some store can restore; the last is None at the end of the stored log."""
-
-
-@dataclass(frozen=True, kw_only=True)
-class StoredService:
-    """What one store has of a service or gateway group, also of one without a snapshot."""
-
-    name: str
-    window: Window
-    replay_bytes: int = 0
-    """Log that a restore has to replay for it."""
-    replay_since: datetime | None = None
-    """Time of the oldest part of that log, if the service has no snapshot."""
-
-
-@dataclass(frozen=True, kw_only=True)
-class BackupFacts:
-    """State of the copies in object stores, as reported by the pod that copies the log."""
-
-    commit: int = 0
-    """Commit position as far as that pod knows. It may be old, and is 0 if the pod has reached no member."""
-    position: int = 0
-    """All stores have the log up to here."""
-    waiting_s: float
-    """Time for which the oldest missing log has been waiting for a store."""
-    is_restorable: bool
-    """A cluster can be restored from the end of the copy."""
-    trouble: str
-    """Why the log is not copied to a store; otherwise empty."""
-    obstacle: str = ""
-    """Why no cluster can be restored, with the next step. Releases up to 0.2.0 do not say it."""
-    snapshots: tuple[StoredSnapshot, ...]
-    stores: tuple[str, ...] = ()
-    """Names of its stores."""
-    window: Window | None = None
-    """None before the first check, and for releases up to 0.2.0."""
-    services: tuple[StoredService, ...] = ()
 
 
 @dataclass(frozen=True, kw_only=True)

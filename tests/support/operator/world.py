@@ -35,17 +35,10 @@ from sequencer_operator.plan.actions import (
     SwitchVersion,
     TransferLeadership,
 )
+from sequencer_operator.plan.backup_facts import BackupFacts
 from sequencer_operator.plan.cluster.identity import parse_identity
 from sequencer_operator.plan.cluster.objects import quorum
-from sequencer_operator.plan.facts import (
-    BackupFacts,
-    Checkpoint,
-    KubeNode,
-    NodeFacts,
-    Owner,
-    PodFacts,
-    SetFacts,
-)
+from sequencer_operator.plan.facts import Checkpoint, KubeNode, NodeFacts, Owner, PodFacts, SetFacts
 from sequencer_operator.plan.names import (
     CONFIG_ANNOTATION,
     FINALIZER,

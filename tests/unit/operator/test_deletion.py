@@ -10,7 +10,7 @@ from datetime import timedelta
 
 import pytest
 from sequencer_operator.plan.actions import Reason
-from sequencer_operator.plan.facts import BackupFacts
+from sequencer_operator.plan.backup_facts import BackupFacts
 from sequencer_operator.plan.names import CONFIRM_DELETE_ANNOTATION, FINALIZER
 from sequencer_operator.plan.refusal import Refusal
 from support.operator.world import World, owner, settled, words

@@ -9,9 +9,10 @@ from typing import Any
 
 import pytest
 from sequencer_operator.plan import judge_cluster
+from sequencer_operator.plan.backup_facts import BackupFacts, StoredSnapshot
 from sequencer_operator.plan.cluster.finalization import plan_finalization
 from sequencer_operator.plan.cluster.health import judge_health
-from sequencer_operator.plan.facts import BackupFacts, PodFacts, StoredSnapshot
+from sequencer_operator.plan.facts import PodFacts
 from support.operator.versions import LOG
 from support.operator.world import World, settle, settled, spec, words
 

@@ -9,7 +9,8 @@ from sequencer_operator.api.cluster_status import SequencerClusterStatus
 from sequencer_operator.node_answers import backup_facts
 from sequencer_operator.plan import judge_cluster, judge_service, plan_cluster, plan_service
 from sequencer_operator.plan.actions import ApplyObject, DeletePod
-from sequencer_operator.plan.facts import BackupFacts, PodFacts
+from sequencer_operator.plan.backup_facts import BackupFacts
+from sequencer_operator.plan.facts import PodFacts
 from sequencer_operator.plan.names import TEMPLATE_LABEL
 from sequencer_operator.plan.service.stateful_set import service_set
 from support.operator import versions

@@ -12,7 +12,7 @@ from sequencer_operator.api.common import Condition
 from sequencer_operator.observe.objects import pod_facts
 from sequencer_operator.plan import judge_cluster, plan_cluster
 from sequencer_operator.plan.actions import DeletePod
-from sequencer_operator.plan.facts import BackupFacts
+from sequencer_operator.plan.backup_facts import BackupFacts
 from support.operator.world import (
     BROKEN,
     CRASHING,

@@ -13,6 +13,7 @@ from sequencer_operator.api.cluster import Backup
 from sequencer_operator.api.cluster_status import BackupState
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.plan.actions import Action, ApplyObject, CloseCluster, DeleteObject, DeletePod, Reason
+from sequencer_operator.plan.backup_facts import BackupFacts
 from sequencer_operator.plan.cluster.health import committed, proved_leader
 from sequencer_operator.plan.cluster.stores import (
     VERSION_WITH_STORES,
@@ -22,7 +23,7 @@ from sequencer_operator.plan.cluster.stores import (
 from sequencer_operator.plan.cluster.window import cluster_window, describe_window, service_windows
 from sequencer_operator.plan.conditions import Claim, write_time
 from sequencer_operator.plan.containers import own_container
-from sequencer_operator.plan.facts import BackupFacts, ClusterFacts, Identity
+from sequencer_operator.plan.facts import ClusterFacts, Identity
 from sequencer_operator.plan.member_addresses import addresses_outdated_at
 from sequencer_operator.plan.names import (
     PART_LABEL,

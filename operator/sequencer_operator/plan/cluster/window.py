@@ -7,8 +7,8 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from sequencer_operator.api.cluster_status import ServiceWindow, TimeRange
+from sequencer_operator.plan.backup_facts import BackupFacts, Window
 from sequencer_operator.plan.conditions import write_time
-from sequencer_operator.plan.facts import BackupFacts, Window
 
 _RANGES_MAX: Final = 16
 _SERVICES_MAX: Final = 64
