@@ -34,6 +34,7 @@ from sequencer.testing._project_code import ProjectCode
 from sequencer.testing._reading import TestedReader
 from sequencer.testing._replicas import Replicas
 from sequencer.testing._service import TestedService, read_answer
+from sequencer.testing._service_ids import ServiceIds
 from sequencer.types import FrameKind, Position, QueryAnswer, service_id
 
 if TYPE_CHECKING:
@@ -59,10 +60,8 @@ class MemoryLog(MemoryLeader):
 
     def __init__(self, *, start_ns: int = START_NS) -> None:
         super().__init__(start_ns)
-        self._registered: set[int] = set()
+        self._ids = ServiceIds()
         self._starts: dict[int, ServiceStart] = {}
-        self._unnumbered: dict[int, str] = {}
-        """Names by id of the services that were started without an id, or with 1."""
         self._sequences: dict[int, int] = {}
         self._named: dict[str, TestedService] = {}
         self._project: ProjectCode | None = None
@@ -179,7 +178,7 @@ class MemoryLog(MemoryLeader):
         if name is not None and service is None:
             service = service_id(name)
         is_unnumbered = service in (None, 1)
-        service = self._service_of(machines, service, version)
+        service = self._ids.choose(machines, service, version)
         added = Replicas(
             machines,
             service=service,
@@ -191,17 +190,15 @@ class MemoryLog(MemoryLeader):
         )
         if start not in ("registration", "history"):
             raise MisuseError(f"start is {start!r}, but must be registration or history", path="start")
-        if start == "history" and service not in self._registered:
+        if start == "history" and service not in self._ids:
             self._append(
                 FrameKind.CLUSTER_VERSION, expectation_body({added.kernels[0].name: service}, stored_to=0)
             )
             self._starts[service] = ServiceStart(Position(0), self.end, version, is_strict=True)
         added.begin_at(self._starts.get(service))
         self._services.append(added)
-        if service not in self._registered:
-            self._registered.add(service)
-            if is_unnumbered:
-                self._unnumbered[service] = added.kernels[0].name
+        if service not in self._ids:
+            self._ids.add(service, added.kernels[0].name, is_unnumbered=is_unnumbered)
             body = service_body(name=added.kernels[0].name, version=version, hold_bytes=0, tick_ns=0, agree=1)
             added.apply(self._inputs, self.end)
             self._append(
@@ -484,24 +481,3 @@ class MemoryLog(MemoryLeader):
         """
         for replicas in (*self._replaced, *self._services):
             check_replay(replicas, self._inputs, self._skipped(replicas))
-
-    # Internal methods.
-
-    def _service_of(self, machines: Sequence[type[StateMachine]], given: int | None, version: int) -> int:
-        """Return the id for `start`. Tests for earlier releases, where the default was 1, may mix 1 and the default."""
-        if given is not None and (given != 1 or given in self._registered):
-            return given
-        # The kernel refuses invalid state machines.
-        spec = getattr(next(iter(machines), None), "_spec", None)
-        name = "" if spec is None else spec.name.lower()
-        same = [number for number, known in self._unnumbered.items() if known == name]
-        if given is None and service_id(name) in self._registered:
-            return service_id(name)
-        candidates = same or (list(self._unnumbered) if version > 1 else [])
-        if len(candidates) > 1:
-            raise MisuseError(
-                f"version {version} of {name} could belong to {' or '.join(self._unnumbered.values())}; pass the `id` "
-                "of its service as `service`",
-                path="start",
-            )
-        return candidates[0] if candidates else given or service_id(name)
