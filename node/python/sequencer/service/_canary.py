@@ -179,8 +179,7 @@ class Canary:
     @property
     def is_working(self) -> bool:
         """Whether it compares the next message, or need not, because its version is not new."""
-        is_new = self._is_higher and not self._has_answered
-        return not is_new or (self.report is not None and self.report.state is CanaryState.COMPARING)
+        return not self._is_new or (self.report is not None and self.report.state is CanaryState.COMPARING)
 
     @property
     def awaits_round(self) -> bool:
@@ -283,7 +282,7 @@ class Canary:
         host, observer = self._host, self._observer
         if host.switches.is_pending:
             return
-        is_candidate = self._is_candidate and self._is_higher and not self._has_answered
+        is_candidate = self._is_candidate and self._is_new
         if is_candidate and self._first_round_s == -math.inf:
             self._first_round_s = now_s + _FIRST_ROUND_S
         self._rounds.turn(now_s, is_observer=observer is not None, is_candidate=is_candidate)
@@ -298,6 +297,11 @@ class Canary:
     @property
     def _is_higher(self) -> bool:
         return self._settings.version > LogVersion.read(self._host.active_version).version
+
+    @property
+    def _is_new(self) -> bool:
+        """Whether the version is higher than the active one, and has never answered."""
+        return self._is_higher and not self._has_answered
 
     def _log_differences(self) -> None:
         differences = (self._recount or self.trial).differences

@@ -1,7 +1,8 @@
 """What another thread can learn about running state machines, without running any of their code."""
 
 from collections import deque
-from typing import Final
+from collections.abc import Iterator
+from typing import Any, Final
 
 from sequencer.state_machine._kernel import Kernel
 from sequencer.state_machine.expiring import ExpiringMap
@@ -40,24 +41,30 @@ def failed_messages(kernel: object) -> dict[str, int]:
 
 def table_bytes(kernel: Kernel) -> int:
     """Return the size of the rows in all tables."""
-    values = (
-        it for one in kernel.machines for it in object.__getattribute__(one, "__dict__").copy().values()
-    )
-    return sum(it._rows().size for it in values if issubclass(type(it), BaseTable) and it._type is not None)
+    return sum(value._rows().size for _, value in _attributes(kernel) if _is_table(value))
 
 
 def collection_sizes(kernel: Kernel) -> dict[str, int]:
     """Return the number of entries in each attribute that is a collection, as `Machine.attribute`."""
     sizes = {}
+    for name, value in _attributes(kernel):
+        if (base := next((one for one in _COLLECTIONS if issubclass(type(value), one)), None)) is not None:
+            sizes[name] = base.__len__(value)
+        elif type(value) is ExpiringMap:
+            sizes[name] = value.stored
+        elif _is_table(value):
+            sizes[name] = len(value._rows())
+    return sizes
+
+
+def _attributes(kernel: Kernel) -> Iterator[tuple[str, Any]]:
+    """Yield the attributes of all state machines, named as `Machine.attribute`."""
     for machine in kernel.machines:
         # A handler may add an attribute at any time, but not during the copy.
         for name, value in object.__getattribute__(machine, "__dict__").copy().items():
-            if (
-                base := next((one for one in _COLLECTIONS if issubclass(type(value), one)), None)
-            ) is not None:
-                sizes[f"{type(machine).__name__}.{name}"] = base.__len__(value)
-            elif type(value) is ExpiringMap:
-                sizes[f"{type(machine).__name__}.{name}"] = value.stored
-            elif isinstance(value, BaseTable) and value._type is not None:
-                sizes[f"{type(machine).__name__}.{name}"] = len(value._rows())
-    return sizes
+            yield f"{type(machine).__name__}.{name}", value
+
+
+def _is_table(value: Any) -> bool:  # noqa: ANN401  # any state
+    # `isinstance` could run a property `__class__` of the application.
+    return issubclass(type(value), BaseTable) and value._type is not None
