@@ -14,6 +14,7 @@ from sequencer.state_machine._containers import restored
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._exact_form import ExactForm
 from sequencer.state_machine._instance_check import misfit
+from sequencer.state_machine._kept import Kept, is_empty
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._outline import (
     UNDECLARED,
@@ -27,7 +28,7 @@ from sequencer.state_machine._outline import (
 from sequencer.state_machine._plain_form import UNSAVABLE, UNWRITABLE, encode_plain
 from sequencer.state_machine._post_init import WatchingForm, has_post_init, rewritten
 from sequencer.state_machine._round_trip import ATOMS, UNKNOWN, shapes_in
-from sequencer.state_machine._state import Kept, StateCodec, is_empty
+from sequencer.state_machine._state import StateCodec
 from sequencer.state_machine._table_conversion import (
     read_plainly,
     read_table,

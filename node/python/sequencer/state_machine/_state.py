@@ -17,8 +17,7 @@ import typing
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
-from types import MappingProxyType
-from typing import Any, NamedTuple
+from typing import Any
 
 import msgspec
 from msgspec.msgpack import Decoder, Encoder
@@ -30,8 +29,16 @@ from sequencer.state_machine._declared_state import SAVED, holder, inspect_decla
 from sequencer.state_machine._errors import MisuseError, UnkeptStateError
 from sequencer.state_machine._exact_form import FREE, ExactForm
 from sequencer.state_machine._float_repair import with_whole_numbers
+from sequencer.state_machine._kept import (
+    Kept,
+    KeptAttributes,
+    is_empty,
+    is_same,
+    join_attributes,
+    split_attributes,
+)
 from sequencer.state_machine._machine import StateMachine
-from sequencer.state_machine._pieces import Encoded, Pieces, joined, map_of
+from sequencer.state_machine._pieces import Pieces, map_of
 from sequencer.state_machine._plain_form import UNSAVABLE, UNWRITABLE, decoder_of, encode_plain
 from sequencer.state_machine._round_trip import (
     ATOMS,
@@ -44,7 +51,7 @@ from sequencer.state_machine._round_trip import (
 )
 from sequencer.state_machine._sharing import CONTAINERS, PLAIN, check_reached_once
 from sequencer.state_machine._table_conversion import read_plainly, read_table, table_from
-from sequencer.state_machine._table_types import KeptTable, tables_of
+from sequencer.state_machine._table_types import tables_of
 from sequencer.state_machine._unions import blank_type, is_blank, union_members
 from sequencer.state_machine.instances import NoFormError, field_names
 from sequencer.state_machine.tables import BaseTable
@@ -52,22 +59,6 @@ from sequencer.state_machine.tables import BaseTable
 _Reached = dict[int, str]
 _ADAPTED = {defaultdict, OrderedDict, Counter, deque}
 """Containers whose form depends on what `__init__` assigns; see `_containers`."""
-
-
-class Kept(NamedTuple):
-    """Attribute as a snapshot contains it."""
-
-    data: bytes | msgspec.Raw
-    is_exact: bool
-    table: KeptTable | None = None
-
-
-class KeptAttributes(NamedTuple):
-    """The attributes of one state machine: in the plain form, in the exact form if there are any, and the tables."""
-
-    plain: Encoded
-    exact: Encoded = b""
-    tables: Mapping[str, KeptTable] = MappingProxyType({})
 
 
 class StateCodec:
@@ -448,34 +439,6 @@ class StateCodec:
         return vars(machine)
 
 
-def join_attributes(kept: Mapping[str, Kept], deleted: Collection[str]) -> KeptAttributes:
-    """Put the attributes of a state machine together."""
-    plain = {name: one.data for name, one in kept.items() if not one.is_exact}
-    exact = {name: one.data for name, one in kept.items() if one.is_exact}
-    exact |= dict.fromkeys(deleted, _GONE)
-    tables = {name: one.table for name, one in kept.items() if one.table is not None}
-    return KeptAttributes(map_of(plain), map_of(exact) if exact else Pieces(), tables)
-
-
-def split_attributes(saved: KeptAttributes) -> tuple[dict[str, Kept], list[str]]:
-    """Return the arguments of `join_attributes`, without copying the attributes."""
-    plain = _FIELDS.decode(joined(saved.plain))
-    kept = {name: Kept(data, is_exact=False, table=saved.tables.get(name)) for name, data in plain.items()}
-    others = _FIELDS.decode(joined(saved.exact)) if saved.exact else {}
-    kept |= {name: Kept(data, is_exact=True) for name, data in others.items() if data != _GONE}
-    return kept, [name for name, data in others.items() if data == _GONE]
-
-
-def is_same(one: bytes | msgspec.Raw | None, other: bytes | msgspec.Raw) -> bool:
-    """Compare two encoded attributes without copying them."""
-    return one is not None and msgspec.Raw(one) == msgspec.Raw(other)
-
-
-def is_empty(data: bytes | msgspec.Raw) -> bool:
-    """Return whether an encoded attribute is a container without items."""
-    return len(data) == 1 and bytes(data) in _EMPTY
-
-
 def _has_floats(shape: Shape) -> bool:
     return any(isinstance(one, Leaf) and float in one.accepted for one in shapes_in(shape))
 
@@ -495,8 +458,4 @@ def _emptied(found: Any) -> Any:  # noqa: ANN401  # any state
 
 _UNDECLARED = ExactForm(UNKNOWN)
 _ENCODER = Encoder()
-_GONE = msgspec.Raw(_ENCODER.encode(["gone"]))
-"""Marks an attribute that `__init__` sets and that was deleted later."""
-_EMPTY = (_ENCODER.encode({}), _ENCODER.encode([]))
-_FIELDS = Decoder(dict[str, msgspec.Raw])
 _ANYTHING: Decoder[Any] = Decoder()
