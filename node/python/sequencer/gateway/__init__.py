@@ -6,7 +6,8 @@ invariants.
 """
 
 from sequencer.gateway._gateway import Gateway, Link, LogMessage, Note
-from sequencer.gateway._host import GatewayHost, run_gateway
+from sequencer.gateway._host import GatewayHost
+from sequencer.gateway._run import run_gateway
 from sequencer.gateway._settings import GatewaySettings
 from sequencer.gateway._states import DemoteReason, GatewayState
 from sequencer.gateway._typed_state import State

@@ -13,30 +13,31 @@ import contextlib
 import logging
 import socket
 import time
-from collections.abc import AsyncGenerator, Callable, Coroutine
+from collections.abc import AsyncGenerator, Coroutine
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from sequencer._anchors import OTHER_HISTORY, Anchor
+from sequencer._anchors import Anchor
 from sequencer._native import GatewayReader
 from sequencer._problems import Problem
 from sequencer._starts import STRICT_CLUSTER_VERSION
 from sequencer.client import Batch, Client
 from sequencer.client._restores import restore_in
 from sequencer.client.continuity import ContinuousSubscription
-from sequencer.environment import SYSTEM, Environment
-from sequencer.errors import StartError, SubscriptionEndedError
+from sequencer.errors import StartError
 from sequencer.gateway._admission import Admission
 from sequencer.gateway._canary import Canary
 from sequencer.gateway._decoding import Decoder, HaltError
 from sequencer.gateway._gateway import Gateway, LogMessage
 from sequencer.gateway._group_start import find_group_start
 from sequencer.gateway._hours import Hours
+from sequencer.gateway._leaving import Leaving
 from sequencer.gateway._lifeline import Lifeline
 from sequencer.gateway._member import SIGNS_PER_TIMEOUT, Member, RoleSession
+from sequencer.gateway._past_log import PastLog
 from sequencer.gateway._relay import Relay
 from sequencer.gateway._requests import Requests
 from sequencer.gateway._role import RoleView
@@ -46,18 +47,15 @@ from sequencer.gateway._snapshots import GatewaySnapshots, Reference, Start
 from sequencer.gateway._states import GatewayState
 from sequencer.gateway._trouble import keep_reporting
 from sequencer.hosting.intervals import AFTER_CHANGE_NS
-from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.hosting.uploads import Uploads
 from sequencer.state_machine import Input
 from sequencer.state_machine.inputs import AT, EPOCH, KIND, PAYLOAD, SOURCE_ID, TIMESTAMP_NS
-from sequencer.state_machine.sent_messages import check_declared
 from sequencer.types import FrameKind, Position
 
 if TYPE_CHECKING:
     from sequencer._native import GatewayShortcut
 
 _LOG = logging.getLogger(__name__)
-_NOT_IN_LINE: Final = (GatewayState.STARTING, GatewayState.CANARY, GatewayState.HALTED)
 _STARTING_TURN_S: Final = 0.1
 _RECORDS_RESTORES: Final = 4
 now_s: Final = partial(time.clock_gettime, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
@@ -103,7 +101,6 @@ class GatewayHost:
         self._hours = Hours()
         self._is_live = False
         self._turned_s = now_s()
-        self._leaving: asyncio.Task[None] | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._client = client or Client(
@@ -114,10 +111,12 @@ class GatewayHost:
             stores=settings.stores,
             tls=settings.tls,
         )
+        self._past = PastLog(settings, self._client, decoder, read_to=lambda: reader.position)
         self._services = LeaderServices(self._client)
         self.member = Member(
             settings, gateway, self._role, open_session=self._open_session, spawn=self.spawn, clock=now_s
         )
+        self._leaving = Leaving(settings, self.member, self._ended, spawn=self.spawn, clock=now_s)
         self._canary = Canary(
             settings,
             gateway,
@@ -127,7 +126,7 @@ class GatewayHost:
             spawn=self.spawn,
             clock=now_s,
         )
-        self._admission = Admission(
+        self._admission: Admission = Admission(
             settings,
             gateway,
             self._role,
@@ -135,7 +134,7 @@ class GatewayHost:
             canary=self._canary,
             client=self._client,
             spawn=self.spawn,
-            step_back=partial(self._start_leaving, self._step_back),
+            step_back=lambda: self._leaving.step_back(self._admission.prove),
         )
         self._requests = Requests(settings.group, settings.name, gateway, self.member, self.spawn)
         self._lifeline = Lifeline(settings)
@@ -226,20 +225,9 @@ class GatewayHost:
         """Open a port for clients."""
         return self.relay.listen(host, port, active_only=active_only)
 
-    async def read_log(self, begin: Position, end: Position) -> AsyncGenerator[LogMessage, None]:
+    def read_log(self, begin: Position, end: Position) -> AsyncGenerator[LogMessage, None]:
         """Read a part of the log again."""
-        end = min(end, self.position)
-        if begin >= end:
-            return
-        async with contextlib.aclosing(self._client._follow(begin, at=self.settings.read_at)) as batches:
-            async for batch in batches:
-                for message in self._decoder.messages(batch):
-                    if message.position >= end:
-                        return
-                    yield message
-                if batch.end >= end:
-                    return
-                await asyncio.sleep(0)
+        return self._past.messages(begin, end)
 
     def record_route(self, recipient: int | str, number: int = 0, content: object = None) -> None:
         """Record a route of the current message, for the comparison with a canary."""
@@ -254,28 +242,7 @@ class GatewayHost:
 
     def hand_over(self, *, stays_back: bool = False) -> None:
         """Hand over the role to the next gateway of the group, and continue as a warm one."""
-        self._start_leaving(partial(self._leave, stays_back=stays_back))
-
-    def _start_leaving(self, leave: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        if self._leaving is None and self.state not in _NOT_IN_LINE and not self._ended.done():
-            self._leaving = self.spawn(leave())
-            self._leaving.add_done_callback(self._on_left)
-
-    async def _leave(self, *, stays_back: bool) -> None:
-        await self.member.leave(is_final=stays_back)
-        if stays_back:
-            until_s = now_s() + self.settings.timeout_s
-            while not (self.other_acts or self._ended.done()) and now_s() < until_s:  # noqa: ASYNC110  # it is rare
-                await asyncio.sleep(self.settings.tick_s)
-            self.member.stand_in_line()
-
-    async def _step_back(self) -> None:
-        await self.member.leave(is_final=True)
-        if not self._ended.done():
-            self._admission.prove()
-
-    def _on_left(self, _: "asyncio.Task[None]") -> None:
-        self._leaving = None
+        self._leaving.hand_over(stays_back=stays_back)
 
     # Main loop.
 
@@ -324,8 +291,7 @@ class GatewayHost:
             await self._ended
             stop.cancel()
             self._admission.cancel()
-            if self._leaving is not None:
-                await self._leaving
+            await self._leaving.finish()
             await self.member.leave(is_final=True)
             self._lifeline.tell(*self.member.session)
             for task in work:
@@ -347,7 +313,7 @@ class GatewayHost:
     async def _find_start(self) -> tuple[Start | None, Reference | None]:
         """Choose a snapshot, if possible behind the last output that this code cannot decode, as after a revert."""
         readable = await self._admission.readable_from() if self._snapshots.are_shared else 0
-        return await self._snapshots.find(self._can_read, self._is_lost, readable)
+        return await self._snapshots.find(self._past.can_read, self._past.is_lost, readable)
 
     def _trouble(self) -> tuple[Problem | None, str]:
         return self.member.problem, f"{self.save_failure} {self.gateway._save_failure()}".strip()
@@ -359,24 +325,6 @@ class GatewayHost:
             await asyncio.sleep(self.settings.linger_s)
         if not self._ended.done():
             self._ended.set_result(None)
-
-    async def _can_read(self, position: Position) -> bool:
-        """Return whether the nodes or the stores have the log from a position on."""
-        try:
-            async with contextlib.aclosing(self._client._follow(position, live=False)) as batches:
-                await anext(batches, None)
-        except SubscriptionEndedError:
-            return False
-        return True
-
-    async def _is_lost(self, anchor: Anchor) -> bool:
-        """Return whether the log lacks the last frame of a snapshot."""
-        try:
-            async with contextlib.aclosing(self._subscribe(anchor.end, anchor, live=False)) as batches:
-                await anext(batches, None)
-        except SubscriptionEndedError as error:
-            return error.reason == OTHER_HISTORY
-        return False
 
     def _subscribe(
         self, position: Position, after: Anchor | None, *, live: bool
@@ -437,7 +385,7 @@ class GatewayHost:
             await self._start_with_group()
         await self._catch_up(reference)
         self._is_live = True
-        self.spawn(self._snapshots.keep_stored(self._can_read))
+        self.spawn(self._snapshots.keep_stored(self._past.can_read))
         _LOG.info("caught up with the log", extra={"facts": {"position": self.position}})
         await self._admission.enter()
         async with contextlib.aclosing(self._subscribe(self.position, self._anchor, live=True)) as batches:
@@ -545,36 +493,3 @@ class GatewayHost:
         error = task.exception()
         if error is not None and not self._ended.done():
             self._ended.set_exception(error)
-
-
-async def run_gateway(
-    settings: GatewaySettings,
-    gateway: Gateway,
-    stopping: asyncio.Event,
-    *,
-    on_start: Callable[[GatewayHost], None] = lambda _: None,
-    environment: Environment = SYSTEM,
-) -> None:
-    """Run a gateway until a stop request.
-
-    Args:
-        on_start: Called with the host before it starts, to monitor it.
-        environment: Clock and executor for snapshots and uploads, and the choice of the nearest node. Sessions and
-            leases always use the event loop and the clock of the operating system.
-
-    Raises:
-        ConfigError: A setting is out of bounds, or the state directory belongs to another group.
-        StorageError: Another process uses the state directory, or it cannot be opened.
-        SequencerError: As `GatewayHost.run`.
-    """
-    settings.check()
-    check_declared([type(gateway)])
-    read_at = await asyncio.to_thread(environment.transport.nearest, settings.read_at, settings.addresses)
-    settings = msgspec.structs.replace(settings, read_at=read_at)
-    with (
-        contextlib.nullcontext() if settings.state is None else SnapshotDirectory(settings.state) as directory
-    ):
-        snapshots = GatewaySnapshots(settings, gateway, directory, environment=environment)
-        host = GatewayHost(settings, gateway, snapshots)
-        on_start(host)
-        await host.run(stopping)

@@ -6,7 +6,8 @@ import signal
 from sequencer._platform import raise_descriptor_limit
 from sequencer._stop_requests import stop_requests
 from sequencer.gateway._gateway import Gateway
-from sequencer.gateway._host import GatewayHost, run_gateway
+from sequencer.gateway._host import GatewayHost
+from sequencer.gateway._run import run_gateway
 from sequencer.gateway._settings import GatewaySettings
 from sequencer.gateway.event_loop import new_event_loop
 from sequencer.gateway.metrics import serve_metrics
