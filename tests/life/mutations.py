@@ -143,7 +143,7 @@ MUTATIONS = {
         3,
         "",
         (
-            f"{_SERVICE}._follower:Follower._follow_start",
+            f"{_SERVICE}._wayfinder:Wayfinder._follow_start",
             "",
             "start = start and start._replace(first=start.at)",
         ),
@@ -152,7 +152,7 @@ MUTATIONS = {
         8,
         "",
         (
-            f"{_SERVICE}._follower:Follower._follow_start",
+            f"{_SERVICE}._wayfinder:Wayfinder._follow_start",
             "",
             "start = start._replace(first=start.first or start.at) if start else None",
         ),

@@ -6,7 +6,7 @@ real as in `test_switches`.
 
 import pytest
 from sequencer._switch_records import Converted, Exported
-from sequencer.service import _switches
+from sequencer.service import _pending_switch
 from support.machines.switching_bank import FeeTill, FreeTill, SwitchingBank
 
 
@@ -34,7 +34,7 @@ def begin_slow_switch(bank):
 def test_the_next_version_reads_the_log_again_only_if_it_could_not_keep_it(
     bank, monkeypatch, frames_per_event, size, again
 ):
-    monkeypatch.setattr(_switches, "_KEPT_BYTES_MAX", 4000)
+    monkeypatch.setattr(_pending_switch, "_KEPT_BYTES_MAX", 4000)
     bank.replicas[20].program.frames_per_event = frames_per_event
     reader = bank.replicas[20].host.reader
     before, at = reader.subscriptions, begin_slow_switch(bank)
@@ -79,8 +79,8 @@ def test_the_oldest_messages_are_answered_before_all_that_have_waited_are_applie
 
 def count_duties(host, monkeypatch):
     """Return a list that gets the epoch of the host's kernel at each look at its duties."""
-    epochs, do = [], host._do_duties
-    monkeypatch.setattr(host, "_do_duties", lambda now_s: (epochs.append(host.kernel.epoch), do(now_s)))
+    epochs, do = [], host._duties.turn
+    monkeypatch.setattr(host._duties, "turn", lambda now_s: (epochs.append(host.kernel.epoch), do(now_s)))
     return epochs
 
 

@@ -530,6 +530,6 @@ def test_the_replicas_of_both_versions_report_ready_behind_each_switch():
             scene.switch(verb)
             scene.trade(3)
             units = [*scene.site.of(SHOP, 1), *scene.site.of(SHOP, 2)]
-            assert [one.process.host._replica_reports._is_ready for one in units] == [True] * 4
+            assert [one.process.host._duties._replica_reports._is_ready for one in units] == [True] * 4
 
     play(story)

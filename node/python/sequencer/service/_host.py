@@ -4,8 +4,8 @@ Each turn has three steps:
 1. The native client sends queued data, waits for an event, and receives data.
 2. One native call decodes the frames, and the kernel applies them. While an active replica gets nothing but ordinary
    frames, native code also sends the outputs and receives more: see `_steady_runs`.
-3. New outputs go to the client, and queries are answered. Progress, reports, registrations and snapshots follow when
-   they are due. An active replica, or one that waits for a switch, looks at these duties in few of its turns.
+3. New outputs go to the client (`_outflow`), and queries are answered. Progress, reports, registrations and snapshots
+   follow when they are due. An active replica, or one that waits for a switch, looks at these `_duties` in few turns.
 
 All of this runs in one thread. What the replica may send follows from its mode: see `_mode`. `_follower` takes the
 frames to the kernel, and `_switches` acts on the typed records between them. Outputs, digests and answers wait until
@@ -35,7 +35,7 @@ from sequencer.service._build_record import BuildRecord
 from sequencer.service._canary import Canary
 from sequencer.service._code_acceptance import CodeAcceptance
 from sequencer.service._declaration import Declaration
-from sequencer.service._epoch_takeover import Restart
+from sequencer.service._duties import Duties
 from sequencer.service._exporter import Exporter
 from sequencer.service._follower import Follower, Listener
 from sequencer.service._handler_watch import HandlerWatch
@@ -46,29 +46,24 @@ from sequencer.service._leader import Leader
 from sequencer.service._leader_requests import LeaderRequests
 from sequencer.service._log_reader import LogReader
 from sequencer.service._missing_log import ended_error
-from sequencer.service._mode import DIFFERING, Mode, Stage
-from sequencer.service._output_sender import OutputSender, facts_of
+from sequencer.service._mode import Mode, Stage
+from sequencer.service._outflow import Outflow
+from sequencer.service._output_sender import OutputSender
 from sequencer.service._processing_times import ProcessingTimes
 from sequencer.service._queries import QueryQueue
-from sequencer.service._readiness import LAG_BYTES_MAX, Observation, Readiness, ReadyState
 from sequencer.service._record_sender import RecordSender
-from sequencer.service._recovery import Recovery
-from sequencer.service._replica_reports import ReplicaReports
 from sequencer.service._replica_view import ReplicaView
 from sequencer.service._settings import ServiceSettings, connect_replica
 from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.service._starting_point import StartingPoint
-from sequencer.service._status_reports import StatusReports
 from sequencer.service._steady_runs import SteadyRuns
 from sequencer.service._switches import Switches
 from sequencer.service._unreadable_past import UnreadablePast
 from sequencer.service.machine_loader import Machines, handled_schemas, python_machines
-from sequencer.state_machine import Kernel
 from sequencer.types import Position, Term
 
 if TYPE_CHECKING:
     from sequencer._native import _Event as NativeEvent
-    from sequencer._native import _Why as Why
 
 _LOG = logging.getLogger(__name__)
 WAIT_S_MAX = 0.1
@@ -111,7 +106,6 @@ class Host(ReplicaView):
         bad_inputs: Inputs that reached no handler.
         runs: Native runs, and running ahead.
         queries: Queue of queries.
-        outputs: Number of outputs sent so far, repeats included.
         term: Term of the leader that accepts outputs; 0 while there is none.
         canary: Comparison with the active version; None if the replica has been neither a canary nor a standby.
         metrics_port: Port of its metrics and reports, which the leader shows to commands; 0 for none. Set it before
@@ -168,12 +162,9 @@ class Host(ReplicaView):
             timing=self.timing,
             listener=Listener(self._on_kernel, self._on_applied, self._on_passed, self._on_awaited),
         )
-        self._recovery = Recovery(
-            native, settings, self._follower, snapshots=keeper, reader=self.reader, requests=self.requests
-        )
-        self._build = BuildRecord(leader, settings, keeper.build, self._declaration)
+        build = BuildRecord(leader, settings, keeper.build, self._declaration)
         self._acceptance = CodeAcceptance(
-            settings, self._follower, keeper, self.requests, self._build, self._declaration
+            settings, self._follower, keeper, self.requests, build, self._declaration
         )
         self._past = UnreadablePast(self._follower, keeper, self.contract, self.records)
         self.gauged = self.kernel, self.kernel.gauge()
@@ -204,15 +195,31 @@ class Host(ReplicaView):
             on_export=self._on_export,
         )
         self.bad_inputs = BadInputLog(keeper.directory.path, keeper.failures, environment.clock)
-        self._readiness = Readiness(self._clock())
-        self._reports = StatusReports(
-            native, settings, self.requests, self._clock(), keeper.previous, self.snapshots.unreported.append
+        self._outflow = Outflow(
+            native,
+            self._follower,
+            self.sending,
+            reader=self.reader,
+            requests=self.requests,
+            snapshots=keeper,
+            switches=self.switches,
+            clock=self._clock,
         )
-        self._replica_reports = ReplicaReports(native, self, recomputes=recomputes)
-        self.outputs = 0
+        self._duties = Duties(
+            native,
+            self,
+            self._follower,
+            self._outflow,
+            declaration=self._declaration,
+            build=build,
+            acceptance=self._acceptance,
+            past=self._past,
+            now_s=self._clock(),
+            recomputes=recomputes,
+        )
         self.term = Term(0)
         self.metrics_port = 0
-        self._canary_due_s = self._duties_due_s = -math.inf
+        self._duties_due_s = -math.inf
         self._canary_reads_always = recomputes or bool(keeper.previous)
         self._new_canary = partial(
             Canary,
@@ -261,11 +268,11 @@ class Host(ReplicaView):
             _LOG.warning(
                 "the number of replicas is not set, so no replica halts when another one diverges: set --replicas"
             )
-        self._follower.begin(self._clock())
+        self._follower.way.begin(self._clock())
 
     def turn(self) -> None:
         """Run one turn; it waits for an event, but at most `WAIT_S_MAX`."""
-        reader, kernel, outputs = self.reader, self.kernel, self.outputs
+        reader, kernel, outputs = self.reader, self.kernel, self._outflow.sent
         is_ahead, sent = self.runs.is_ahead, None
         wait_s, may_run = (WAIT_S_MAX, True) if is_ahead else (self._wait_s(), self._may_run_natively)
         if wait_s > _STANDBY_REST_S and self._may_rest:
@@ -276,8 +283,8 @@ class Host(ReplicaView):
         if self.runs.is_ahead:
             return
         if sent is not None:
-            self.outputs += sent
-            self._send_outputs()
+            self._outflow.sent += sent
+            self._outflow.send_now()
         reader.unread.begin_turn()
         for event in reader.subscription.check(events):
             if event[0] not in ("frames", "uncommitted"):
@@ -293,12 +300,12 @@ class Host(ReplicaView):
             self.queries.turn(now_s, Mode.RUNNING)
         elif may_omit and self.switches.is_pending:
             self.switches.turn(now_s, self.mode, is_current=False)
-        elif self.kernel is not kernel and self.outputs > outputs:
+        elif self.kernel is not kernel and self._outflow.sent > outputs:
             # Only a poll sends the first outputs behind a switch, so the duties follow it.
             return
         else:
             self._duties_due_s = now_s + _DUTIES_EVERY_S
-            self._do_duties(now_s)
+            self._duties.turn(now_s)
 
     @property
     def _may_rest(self) -> bool:
@@ -315,11 +322,11 @@ class Host(ReplicaView):
         """Whether the replica answers at the end of the log, as before, so that no client waits for its duties."""
         follower = self._follower
         kernel = follower.kernel
-        is_as_before = kernel.is_in_charge and kernel.epoch == self._reports.ready_epoch
+        is_as_before = kernel.is_in_charge and kernel.epoch == self._duties.reports.ready_epoch
         return is_as_before and self.reader.has_read_all and follower.mode is Mode.RUNNING
 
     @property
-    def _has_runs(self) -> bool:
+    def has_runs(self) -> bool:
         """Whether nothing but the kernel needs ordinary frames."""
         kernel = self.kernel
         is_watched = (
@@ -333,60 +340,7 @@ class Host(ReplicaView):
     @property
     def _may_run_natively(self) -> bool:
         """Whether a run may begin now: no query waits, and new outputs may leave at once."""
-        return self._has_runs and self.sending.is_idle_for(self.kernel) and not self.queries
-
-    def _do_duties(self, now_s: float) -> None:
-        follower, reader = self._follower, self.reader
-        follower.turn(now_s, is_current=reader.has_read_all and self.term > 0)
-        self._past.turn(now_s, reader.commit)
-        self._recovery.turn()
-        self.watch.turn(now_s)
-        mode = self.mode
-        self._declare(now_s)
-        self._send(mode, now_s)
-        is_permitted = self._check_contract(now_s)
-        if follower.stage.has_state and reader.is_confirmed:
-            self._reports.turn(
-                self.kernel,
-                mode,
-                follower.stage,
-                now_s,
-                has_read_all=reader.has_read_all and (is_permitted or mode is not Mode.CHECKING),
-                may_stay=self._recovery.may_stay or self._past.is_waiting,
-                may_digest=self.snapshots.may_digest,
-            )
-        elif reader.has_read_all and mode is not Mode.WAITING:
-            self._reports.stand_by(self.epoch, self.position)
-        if self.snapshots.code.is_new and reader.has_read_all and not self._past.is_waiting:
-            self._acceptance.turn(
-                mode, now_s, has_caught_up=self._has_caught_up, is_permitted=is_permitted, term=self.term
-            )
-            mode = self.mode
-        self._readiness.turn(self._observe(mode), now_s)
-        is_current = reader.has_read_all and self.term > 0
-        self.switches.turn(now_s, mode, is_current=is_current)
-        self.bad_inputs.turn(self.kernel, now_s)
-        if self.canary is not None and now_s >= self._canary_due_s:
-            self.canary.turn(now_s)
-            # A version costs the same whether it has been a canary or not.
-            self._canary_due_s = now_s + WAIT_S_MAX if self.kernel.is_in_charge else -math.inf
-        # Whoever reads `ready:` may send a message at once, and expects a canary to compare it, or an answer.
-        if not self.snapshots.code.is_new and (self.canary is None or not self.canary.awaits_round):
-            self._reports.announce()
-        self.records.turn(now_s)
-        self._report(mode, now_s)
-        if reader.is_confirmed:
-            self.queries.turn(now_s, mode)
-        self.snapshots.turn(reported_at=self.requests.reported_at, is_ready=self._reports.ready_epoch > 0)
-        if self.snapshots.unreported:
-            self._report_progress()
-        if (
-            is_current
-            and mode is Mode.RUNNING
-            and self.kernel.is_in_charge
-            and self.snapshots.wants_marker(now_s)
-        ):
-            self.requests.request_marker()
+        return self.has_runs and self.sending.is_idle_for(self.kernel) and not self.queries
 
     def save(self) -> None:
         """Take the last snapshot, before the replica stops; none of a state that may be uncommitted."""
@@ -413,28 +367,6 @@ class Host(ReplicaView):
         self.reader.subscribe(position)
         return True
 
-    # Readiness.
-
-    @property
-    def ready_state(self) -> ReadyState:
-        """Readiness of the replica; thread-safe."""
-        return self._readiness.state(self._clock())
-
-    @property
-    def _has_caught_up(self) -> bool:
-        is_compared = not self.snapshots.awaits_digest(self._reports.ready_at)
-        return self._reports.ready_epoch > 0 and is_compared and self.lag_bytes <= LAG_BYTES_MAX
-
-    def _observe(self, mode: Mode) -> Observation:
-        return Observation(
-            has_begun=self._reports.ready_epoch > 0 and not self.snapshots.code.is_new,
-            lag_bytes=self.lag_bytes,
-            is_stopped=self._follower.halt is not None,
-            differs=mode in DIFFERING,
-            is_connected=self.term > 0 and self.reader.is_connected,
-            lacks_state=mode is Mode.WAITING,
-        )
-
     # Received events.
 
     def _on_event(self, event: "NativeEvent") -> None:
@@ -447,7 +379,7 @@ class Host(ReplicaView):
                 self._leader.on_change()
                 _LOG.info("a leader accepts outputs", extra={"facts": {"term": term}})
             case ("outputs_refused", k, why):
-                self._on_refused(k, why)
+                self._outflow.on_refused(k, why, declare=self._duties.declare)
             case ("query_wanted", query_id, at_least, timeout_ms, schema_id, version, payload):
                 query = (schema_id, version, payload)
                 self.queries.on_wanted(query_id, at_least, timeout_ms, query, self._clock())
@@ -483,9 +415,9 @@ class Host(ReplicaView):
         if not isinstance(error, SubscriptionEndedError):
             raise error
         if error.reason == "trimmed":
-            self._follower.on_trimmed(error.position)
+            self._follower.way.on_trimmed(error.position)
         elif error.reason == OTHER_HISTORY:
-            self._follower.on_other_history(error.position)
+            self._follower.way.on_other_history(error.position)
         else:
             raise ended_error(self.settings, self.reader.position, error.reason, error.position)
 
@@ -502,41 +434,7 @@ class Host(ReplicaView):
             self.switches.read(frames, at, records)
         else:
             self._follower.read(frames, at)
-        self._send_outputs()
-
-    def _on_refused(self, k: int, why: "Why") -> None:
-        kind, message, _, _ = why
-        now_s = self._clock()
-        _LOG.debug("an output was refused", extra={"facts": {"k": k, "kind": kind}})
-        if kind == "unknown_schema":
-            # So the description of a new output lies in front of its first frame.
-            self._declare(now_s)
-            facts = facts_of(why)
-            schema, version = facts.get("schema"), facts.get("version")
-            if (
-                isinstance(schema, int)
-                and isinstance(version, int)
-                and self.requests.register_output(
-                    schema, version, now_s, has_owner=facts.get("newest") is not None
-                )
-            ):
-                self.sending.retry_later(now_s)
-                return
-        if kind == "skip_unknown":
-            # Invariant: a kernel names a skip only once it has checked that its state lacks the skipped input.
-            if isinstance(at := facts_of(why)["at"], int) and self.kernel.skipping.obeyed_to > at:
-                self._native.name_skips(at + 1)
-            self.sending.retry_later(now_s)
-            return
-        if kind == "cause_outside" and (self.switches.is_pending or not self.reader.has_read_all):
-            # Other replicas have halted at an input that this one has handled, and a switch continues their state.
-            self.sending.retry_later(now_s)
-            return
-        error = self.sending.on_refused(why, now_s)
-        if error is not None:
-            facts = {"k": k, "why": message}
-            _LOG.error("an output was refused permanently", extra={"facts": facts})
-            raise error
+        self._outflow.send_now()
 
     # News from the follower and from switches.
 
@@ -544,12 +442,12 @@ class Host(ReplicaView):
         self._native.name_skips(0)
         if self.kernel is not self.gauged[0]:
             self.gauged = self.kernel, self.kernel.gauge()
-        self._canary_due_s = self._duties_due_s = -math.inf
+        self._duties.canary_due_s = self._duties_due_s = -math.inf
         if self.kernel.is_in_charge and not self._canary_reads_always:
             # The canary's next turn ends its workers, which takes CPU time from the first answers.
-            self._canary_due_s = self._clock() + _DUTIES_EVERY_S
+            self._duties.canary_due_s = self._clock() + _DUTIES_EVERY_S
         self.switches.on_kernel()
-        self._choose_outputs()
+        self._outflow.choose()
         self.queries.replace(self.kernel)
         if self.canary is not None:
             self.canary.restart()
@@ -561,9 +459,9 @@ class Host(ReplicaView):
         if self.snapshots.code.is_new:
             self._acceptance.on_applied()
         if has_inputs:
-            self._reports.on_input(self._clock())
+            self._duties.reports.on_input(self._clock())
         if self.snapshots.unreported:
-            self._report_progress()
+            self._outflow.report_progress()
         if self.canary is not None and (self._canary_reads_always or not self.kernel.is_in_charge):
             self.canary.read(frames, at)
 
@@ -572,84 +470,12 @@ class Host(ReplicaView):
             self.canary.read(frames, at)
 
     def _on_awaited(self) -> None:
-        self._send_outputs()
+        self._outflow.send_now()
         self._native.flush()
 
     def _on_export(self, export: LoggedExport) -> None:
         if self.canary is not None:
             self.canary.on_export(export)
-
-    # Sent data.
-
-    def _choose_outputs(self) -> None:
-        """Send the remaining outputs of a halted version, or, once its epoch has ended, those of the kernel."""
-        remainder = self._follower.takeover.remainder
-        self.sending.replace(self.kernel if remainder is None else remainder)
-
-    def _send_outputs(self) -> None:
-        self._choose_outputs()
-        self._send(self.mode, self._clock())
-
-    def _send(self, mode: Mode, now_s: float) -> None:
-        if self._may_send(mode):
-            self.outputs += self.sending.turn(now_s)
-
-    def _may_send(self, mode: Mode) -> bool:
-        return mode.sends_outputs and self.reader.is_confirmed
-
-    def _declare(self, now_s: float) -> None:
-        kernel = self.kernel
-        is_running = self.reader.has_read_all and self.mode is Mode.RUNNING and self.term > 0
-        if is_running and kernel.is_registered and kernel.is_in_charge and kernel.awaited is None:
-            if self._declaration.is_orphaned(now_s):
-                self._build.renew()
-            self._build.turn(kernel.epoch, self._follower.extent, now_s)
-            if isinstance(kernel, Kernel):
-                self._declaration.turn(kernel, now_s)
-
-    def _check_contract(self, now_s: float) -> bool:
-        """Return False while the code of the active version must wait for other programs, if it has changed."""
-        kernel = self.kernel
-        is_active = isinstance(kernel, Kernel) and kernel.is_registered and kernel.is_in_charge
-        active = kernel.acting.version if isinstance(kernel, Kernel) and is_active else None
-        is_new = self.snapshots.code.is_new
-        if self.reader.has_read_all and self.term > 0:
-            self.contract.turn(now_s, active=active, is_new=is_new)
-        if active is None or not is_new:
-            return True
-        if self._declaration.meet_catalogue(active):
-            self._follower.restart(Restart(self._follower.extent.start))
-            return False
-        return self.contract.permits(active)
-
-    def _report_progress(self) -> None:
-        """Report progress as soon as the mode allows it; uploads and canaries wait for the digests at markers.
-
-        Invariant: progress enters the log behind the outputs that it counts. No later version answers the inputs in
-        front of it, so they would stay without an answer if this replica halted before it had sent those outputs.
-        """
-        unreported, kernel, ahead = self.snapshots.unreported, self.kernel, self._follower.ahead
-        is_all_logged = kernel.outbox_len == 0 or (ahead is not None and ahead.is_complete)
-        while unreported and self.mode.reports_progress and self.reader.is_confirmed:
-            if not is_all_logged and kernel.admitted < (unreported[0].epoch, unreported[0].k):
-                break
-            self.requests.tell_progress(unreported.popleft())
-
-    def _report(self, mode: Mode, now_s: float) -> None:
-        """Keep the offer, the report of a stop, and the report for verdicts up to date."""
-        kernel, has_read_all = self.kernel, self.reader.has_read_all
-        # Code that waits for another program shows itself in the status.
-        is_settled = has_read_all and (
-            mode is not Mode.CHECKING or bool(self.contract.trouble or self.obstacle)
-        )
-        self._reports.offer(kernel, is_settled=is_settled, metrics_port=self.metrics_port)
-        if kernel.stopped is not None and has_read_all and not self._past.is_waiting:
-            self._follower.stops.report(kernel, kernel.stopped)
-        if (offered := self._reports.offered) is not None:
-            self._recovery.report()
-            self._replica_reports.turn(mode, now_s, offered=offered)
-            # A runner must be able to restart. Without a hold, a trim may take the log behind its newest snapshot.
-            self.runs.notify(self.reads, now_s, is_steady=self._has_runs and self.settings.hold_bytes > 0)
 
     def _wait_s(self) -> float:
         mode, now_s = self.mode, self._clock()
@@ -662,8 +488,8 @@ class Host(ReplicaView):
         if self._duties_due_s == -math.inf:
             # The last turn has left its duties to this one.
             return 0.0
-        wait_s = min(self._follower.due_s, self.switches.due_s, self.records.due_s) - now_s
-        if self._may_send(mode) and (due_s := self.sending.due_s(now_s)) is not None:
+        wait_s = min(self._follower.way.due_s, self.switches.due_s, self.records.due_s) - now_s
+        if self._outflow.may_send(mode) and (due_s := self.sending.due_s(now_s)) is not None:
             wait_s = min(wait_s, due_s)
         is_canary_busy = self.canary is not None and not self.kernel.is_in_charge and self.canary.is_busy
         return max(0.0, min(wait_s, _CANARY_WAIT_S if is_canary_busy else WAIT_S_MAX))

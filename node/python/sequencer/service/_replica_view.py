@@ -1,14 +1,18 @@
 """Read-only view of a replica's position and mode, for its metrics, its reports and its canary."""
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from sequencer.service._code_acceptance import CodeAcceptance
 from sequencer.service._contract_checks import ContractChecks
 from sequencer.service._declaration import Declaration
+from sequencer.service._duties import Duties
 from sequencer.service._follower import Follower
 from sequencer.service._log_reader import LogReader
 from sequencer.service._mode import Mode, Stage
 from sequencer.service._native_kernel import NativeKernel
+from sequencer.service._outflow import Outflow
+from sequencer.service._readiness import ReadyState
 from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.service._unreadable_past import UnreadablePast
 from sequencer.service.machine_loader import Machines
@@ -32,6 +36,9 @@ class ReplicaView:
     _past: UnreadablePast
     _follower: Follower
     _machines: Machines
+    _outflow: Outflow
+    _duties: Duties
+    _clock: Callable[[], float]
 
     @property
     def kernel(self) -> Kernel | NativeKernel:
@@ -46,7 +53,7 @@ class ReplicaView:
     @property
     def history_end(self) -> Position:
         """Position before which the log is the history of the service; 0 without history."""
-        return self._follower.history_end
+        return self._follower.way.history_end
 
     @property
     def is_standby(self) -> bool:
@@ -129,6 +136,16 @@ class ReplicaView:
     def inputs(self) -> int:
         """Number of inputs applied so far."""
         return self._follower.inputs
+
+    @property
+    def outputs(self) -> int:
+        """Number of outputs sent so far, repeats included."""
+        return self._outflow.sent
+
+    @property
+    def ready_state(self) -> ReadyState:
+        """Readiness of the replica; thread-safe."""
+        return self._duties.readiness.state(self._clock())
 
     @property
     def commit(self) -> Position:

@@ -2,10 +2,8 @@
 
 A replica takes a snapshot after a certain amount of log if `_work_budget` allows it, at each marker in the log, and
 before it ends. It does so between two parts of the log, and repeats a failed one after a pause. `_snapshot_loader`
-chooses the snapshot from which it starts, `_snapshot_writer` encodes and writes them, and `_marker_uploads` passes
-those at markers on to the stores.
-
-Behind each switch, the active replicas request a marker. So the new state is compared, and stored.
+chooses the snapshot from which it starts, `_snapshot_writer` encodes and writes them, and `_replica_markers` requests
+markers, and passes the snapshots there on to the stores.
 """
 
 import contextlib
@@ -37,11 +35,9 @@ from sequencer.hosting.uploads import Uploads
 from sequencer.service._file_chores import FileChores
 from sequencer.service._held_tables import FREE_AFTER_S
 from sequencer.service._identity import build_of
-from sequencer.service._marker_age import MarkerAge
-from sequencer.service._marker_schedule import MarkerSchedule
-from sequencer.service._marker_uploads import MarkerUploads
 from sequencer.service._mode import mode_of
 from sequencer.service._native_kernel import NativeKernel
+from sequencer.service._replica_markers import ReplicaMarkers
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshot_loader import SnapshotLoader
 from sequencer.service._snapshot_writer import MARKING_MAX, SnapshotWriter
@@ -66,6 +62,7 @@ class ReplicaSnapshots:
         directory: As above.
         previous: As above.
         chores: Changes files in the directory, so that the replica need not wait for the disk.
+        markers: When it requests a marker, and which snapshots there are safe.
         stores: Object stores that the settings name.
         code: Record of the code that has computed the state.
         build: Build of this replica, which its snapshots name once the code is checked.
@@ -110,18 +107,14 @@ class ReplicaSnapshots:
         self._loader = SnapshotLoader(settings, machines, previous, self._saved)
         self._budget = WorkBudget(environment.clock, replica=settings.replica, replicas=settings.replicas)
         self._writer = SnapshotWriter(directory, self._saved.failures, self._budget, environment)
-        self._markers = MarkerSchedule(0, directory.last_marker(), replica=settings.replica)
         self.chores = FileChores(environment)
-        self._marker_age = MarkerAge(directory, self.chores)
-        self._storing: MarkerUploads | None = None
+        self.markers = ReplicaMarkers(settings, directory, self.chores)
         self._has_begun = False
         self._clock = environment.clock.monotonic
         self._released: deque[tuple[float, Kernel]] = deque()
         """Kernels that `release` has replaced, each with the time at which its state is freed."""
         self._began_at = Position(0)
-        self._marked_epoch, self._secured_epoch = 0, directory.secured_epoch()
-        """Newest epochs with a marker that this kernel has passed, and with a snapshot there that is safe."""
-        self._is_marker_demanded = self._has_failed = self._is_put_off = False
+        self._has_failed = self._is_put_off = False
         self.directory = directory
         self.previous = previous
         self.unreported: deque[Progress] = deque(maxlen=_UNREPORTED_MAX)
@@ -194,17 +187,16 @@ class ReplicaSnapshots:
     @property
     def stored(self) -> Mapping[str, Position]:
         """Position of the newest snapshot that this replica has found or written in each store, by URL."""
-        return {} if self._storing is None else self._storing.uploads.positions
+        return {} if (uploads := self.uploads) is None else uploads.positions
 
     @property
     def uploads(self) -> Uploads | None:
         """Snapshots on their way to the stores; None without stores."""
-        return None if self._storing is None else self._storing.uploads
+        return self.markers.uploads
 
     def store_with(self, uploads: Uploads) -> None:
         """Pass the snapshots at markers to these uploads."""
-        self._storing = MarkerUploads(uploads, service=self._settings.service, version=self._settings.version)
-        self._markers.every_bytes = self._settings.store_bytes
+        self.markers.store_with(uploads)
 
     # Starting.
 
@@ -248,7 +240,7 @@ class ReplicaSnapshots:
         self._migrations[loaded.kernel.epoch] = max(loaded.migrations, self._count_migrations())
         self.is_of_own_build |= loaded.build == self.build and not self.code.names_other_code
         if loaded.is_fetched:
-            self._secure(loaded.kernel.epoch)
+            self.markers.secure(loaded.kernel.epoch)
         return loaded.kernel
 
     def meet_build(self, build: int, checked_from: int, origin: Position) -> None:
@@ -312,9 +304,9 @@ class ReplicaSnapshots:
         self, kernel: Kernel | NativeKernel, inherited: Position, *, newest: Position, size: int
     ) -> None:
         self._kernel, self.inherited, self._has_begun = kernel, inherited, True
-        self.marked, self.is_paused, self._began_at, self._marked_epoch = None, False, kernel.position, 0
+        self.marked, self.is_paused, self._began_at = None, False, kernel.position
         self._loaded, self.applying = None, (b"", Position(0))
-        self._marker_age.assume_change()
+        self.markers.on_kernel()
         self.unreported.clear()
         self._writer.follow(kernel, newest=newest, size=size)
 
@@ -327,9 +319,7 @@ class ReplicaSnapshots:
         self.finish()
         self._saved.discard(anchor)
         self.schemas.clear()
-        self._markers.passed(self.directory.last_marker())
-        self._secured_epoch = 0
-        self.chores.rewrite("secured epoch", partial(self.directory.note_secured, 0))
+        self.markers.forget_log()
 
     def set_unchecked_aside(self) -> None:
         """Take no more snapshots, and set those of this process aside, because its code has failed the check.
@@ -388,9 +378,7 @@ class ReplicaSnapshots:
 
     def read(self, frames: bytes, at: Position) -> None:
         """Process a part of the log that the kernel has applied."""
-        if self._storing is not None:
-            self._storing.read(frames, at)
-            self._marker_age.read(self._kernel, frames, at)
+        self.markers.read(self._kernel, frames, at)
 
     def mark(self) -> None:
         """Compute a digest and take a snapshot, because the kernel stands at a marker. Every replica does so.
@@ -408,13 +396,7 @@ class ReplicaSnapshots:
             _LOG.warning(text, extra={"facts": facts})
             return
         _LOG.info("the log requests a snapshot", extra={"facts": facts})
-        self._markers.passed(kernel.position)
-        self._is_marker_demanded = False
-        if self._head() is not None and kernel.is_in_charge:
-            self._marked_epoch = kernel.epoch
-        if self._storing is not None:
-            self._storing.expect(kernel.epoch, kernel.position)
-            self._marker_age.passed(kernel)
+        self.markers.passed(kernel, is_saved=self._head() is not None)
         if self._writer.mark_in_copy(kernel, self._head()):
             return
         found = self._writer.mark_here(kernel)
@@ -442,37 +424,14 @@ class ReplicaSnapshots:
             is_due = self.failures.is_due(SNAPSHOT)
         else:
             is_due = kernel.position - max(writer.position, self._began_at) >= self._settings.snapshot_bytes
-            # Only snapshots at markers reach the stores, and the failed ones may have been such.
-            self._is_marker_demanded |= had_failed and self._storing is not None
+            if had_failed and self.uploads is not None:
+                # Only snapshots at markers reach the stores, and the failed ones may have been such.
+                self.markers.demand()
         head = self._head() if is_due and not writer.is_busy else None
         self._is_put_off = head is not None and not self._budget.allows_snapshot
         if head is not None and not self._is_put_off:
             writer.save(kernel, head)
-        if self._storing is not None:
-            self._storing.turn(reported_at=reported_at, is_writing=writer.is_busy)
-            self._secure(self._storing.epoch)
-        elif self._marked_epoch > max(1, self._secured_epoch) and not (writer.is_busy or self._has_failed):
-            self._secure(self._marked_epoch)
-
-    def _secure(self, epoch: int) -> None:
-        if epoch > max(1, self._secured_epoch):
-            self._secured_epoch = epoch
-            self.chores.rewrite("secured epoch", partial(self.directory.note_secured, epoch))
-
-    def wants_marker(self, now_s: float) -> bool:
-        """Return whether to request a marker now, after a switch or because the stores are due for a snapshot."""
-        kernel = self._kernel
-        is_needed = self._is_marker_demanded or (
-            kernel.epoch > max(1, self._marked_epoch, self._secured_epoch) and kernel.awaited is None
-        )
-        age_ns, has_changed = self._marker_age.age_ns(kernel), self._marker_age.has_changed
-        return self._markers.is_due(
-            kernel.position, now_s, is_needed=is_needed, age_ns=age_ns, has_changed=has_changed
-        )
-
-    def demand_marker(self) -> None:
-        """Request a marker soon, so that the replicas compare their states."""
-        self._is_marker_demanded = True
+        self.markers.turn(reported_at=reported_at, is_writing=writer.is_busy, has_failed=self._has_failed)
 
     def awaits_digest(self, upto: Position) -> bool:
         """Return whether changed code may still turn out to differ from the log, by a digest up to this position."""
@@ -484,8 +443,7 @@ class ReplicaSnapshots:
         self.marked = found
         if self._kernel.is_in_charge and self._kernel.divergence is None:
             self.unreported.append(found)
-            if self._storing is not None:
-                self._storing.mark(found, self._saved.directory.marked_path(found.applied))
+            self.markers.on_digest(found)
 
     def _head(self) -> SnapshotHead | None:
         """Return the metadata of a snapshot at the current position; None if none is to be taken."""

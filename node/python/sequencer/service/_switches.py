@@ -2,7 +2,7 @@
 
 1. At `switch`, every kernel holds in front of the record, and the replica reads ahead for the decision.
 2. An active replica exports its state once the log has its last output.
-3. At `exported`, a replica of the next version converts the state, and votes with the digest.
+3. At `exported`, a replica of the next version converts the state, and votes with the digest: `_pending_switch`.
 4. At `void`, every kernel goes on from the record. At `converted`, a replica with the code of the next version goes on
    with the converted state, and all others become standbys.
 
@@ -14,12 +14,9 @@ Invariants:
 2. A replica goes on with a converted state only if its digest is the one in the log.
 """
 
-import contextlib
 import logging
 import math
 from collections.abc import Callable, Sequence
-from concurrent.futures import Future
-from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
@@ -31,7 +28,6 @@ from sequencer._switch_records import (
     ExportPurpose,
     ExportWanted,
     Record,
-    SwitchMethod,
     SwitchRecord,
     Void,
     VoidReason,
@@ -47,54 +43,19 @@ from sequencer.service._follower import Follower
 from sequencer.service._held_tables import HeldTables
 from sequencer.service._log_reader import LogReader
 from sequencer.service._mode import Mode, Stage
-from sequencer.service._native_kernel import NativeKernel
+from sequencer.service._pending_switch import Converter, Pending
 from sequencer.service._readiness import LAG_BYTES_MAX
 from sequencer.service._record_sender import RecordSender
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshots import ReplicaSnapshots
-from sequencer.state_machine import HandoverError, Kernel, MisuseError
-from sequencer.state_machine._links import LoadedExport
-from sequencer.state_machine.exports import Continued, Query, read_export
+from sequencer.state_machine import MisuseError
+from sequencer.state_machine.exports import Query, read_export
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
-_FETCH_WAIT_S: Final = 0.02
-"""Time between two looks at the log while an export is fetched. The end of the download ends the wait."""
 _LINK_WAIT_S: Final = 0.5
 """Time that a replica which would export all rows leaves to another one, which may need only a link."""
-_KEPT_BYTES_MAX: Final = 256 << 10
-"""Frames behind a switch that a replica keeps for its next kernel."""
-
-
-@dataclass
-class _Pending:
-    """A switch whose decision the replica has not read yet."""
-
-    at: Position
-    record: SwitchRecord
-    began_s: float
-    export: LoggedExport | None = None
-    fetch: Future[bytes | LoadedExport] | None = None
-    continued: Continued[Kernel] | Continued[NativeKernel] | None = None
-    exported: tuple[Position, int] | None = None
-    """Position of this replica's export, and the last output of a dispute. Late outputs call for another export."""
-    has_voted: bool = False
-    frames: bytearray = field(default_factory=bytearray)
-    """The log from the `switch` record on, as far as it has been kept."""
-
-    def keep(self, frames: bytes, at: Position) -> None:
-        """Keep a part of the log, if it follows the kept frames and fits."""
-        if at == self.at + len(self.frames) and len(self.frames) + len(frames) <= _KEPT_BYTES_MAX:
-            self.frames += frames
-
-    def between(self, start: Position, end: Position) -> bytes | None:
-        """Return the log between two positions; None unless exactly that has been kept."""
-        return bytes(self.frames) if (start, end) == (self.at, self.at + len(self.frames)) else None
-
-    @property
-    def is_transfer(self) -> bool:
-        return self.record.method is SwitchMethod.TRANSFER
 
 
 class Switches:
@@ -130,12 +91,14 @@ class Switches:
         self._exporter = exporter
         self._tables = tables
         self._environment = environment
-        self._code = code
+        self._converter = Converter(
+            settings, follower, snapshots=snapshots, records=records, tables=tables, code=code
+        )
         self._queries = queries
         self._on_export = on_export
         self._exports = ExportReader(exporter.stores)
         self._bases = BaseSchedule()
-        self._pending: _Pending | None = None
+        self._pending: Pending | None = None
 
     @property
     def is_pending(self) -> bool:
@@ -227,7 +190,7 @@ class Switches:
         if follower.stage is Stage.RESTORING and origin is not None and at != origin.request:
             return
         _LOG.info("a switch to %s begins", LogVersion.read(record.version), extra={"facts": {"position": at}})
-        self._pending = _Pending(at, record, self._environment.clock.monotonic())
+        self._pending = Pending(at, record, self._environment.clock.monotonic())
         self._exporter.clear()
         follower.hold()
         if follower.stage is Stage.STANDING_BY and self._start.is_own(record.version):
@@ -285,11 +248,11 @@ class Switches:
             self._start.note_base(record.epoch)
             if self._follower.kernel.stopped is not None and record.epoch > self._follower.kernel.epoch:
                 # Another version has taken over, so this replica can stand by instead of waiting for a skip.
-                self._follower.ask_leader()
+                self._follower.way.ask_leader()
             if differs:
                 # The marker shows which replica is wrong, and the others then replace the base.
                 self._start.base_epoch = 0
-                self._snapshots.demand_marker()
+                self._snapshots.markers.demand()
 
     def _restore(self, export: LoggedExport, *, is_usable: bool) -> None:
         """Go on with the unconverted state in the export at the base; otherwise do without the base."""
@@ -305,12 +268,12 @@ class Switches:
         except MisuseError as error:
             if self._start.is_due:
                 raise
-            follower.fall_back(str(error))
+            follower.way.fall_back(str(error))
             return
         follower.read_to = Position(0)
         follower.adopt(kernel)
 
-    def _on_void(self, pending: _Pending, void: Void) -> None:
+    def _on_void(self, pending: Pending, void: Void) -> None:
         follower = self._follower
         self._end()
         self._exporter.on_void(pending.at)
@@ -323,14 +286,14 @@ class Switches:
         else:
             follower.resume()
 
-    def _on_converted(self, pending: _Pending, converted: Converted, at: Position) -> None:
+    def _on_converted(self, pending: Pending, converted: Converted, at: Position) -> None:
         follower, start = self._follower, self._start
         assert pending.export is not None  # noqa: S101  # the leader admits `converted` only behind `exported`
         self._end()
         start.note(converted, is_transfer=pending.is_transfer)
         facts = {"epoch": converted.epoch, "start": converted.start}
         _LOG.info("%s answers from now on", LogVersion.read(converted.version), extra={"facts": facts})
-        if start.has_code(converted.version) and (pending.continued or not self._obstacle(pending)):
+        if start.has_code(converted.version) and (pending.continued or not self._converter.obstacle(pending)):
             self._adopt(pending, converted, at)
         elif follower.stage is Stage.RESTORING:
             # The version that the base continues may return by a rewind, with the state that it has exported.
@@ -344,16 +307,16 @@ class Switches:
         else:
             follower.release()
 
-    def _adopt(self, pending: _Pending, converted: Converted, at: Position) -> None:
+    def _adopt(self, pending: Pending, converted: Converted, at: Position) -> None:
         follower, start = self._follower, self._start
         try:
-            continued = pending.continued or self._convert(pending)
+            continued = pending.continued or self._converter.convert(pending)
             if continued.digest != converted.digest:
                 raise converted_error(converted, continued.digest, replica=self._settings.replica)
         except SequencerError as error:
             if start.is_own(converted.version):
                 raise
-            follower.fall_back(str(error))
+            follower.way.fall_back(str(error))
             return
         if converted.is_strict:
             continued.kernel.expect_strict(converted.epoch)
@@ -381,7 +344,7 @@ class Switches:
             if pending.export is None:
                 self._export(pending, mode, now_s)
             elif not pending.has_voted and self._start.is_own(pending.record.version):
-                self._vote(pending, pending.export)
+                self._converter.vote(pending, pending.export)
         elif exporter.is_wanted and self._reader.has_read_all:
             self._rehearse(mode, now_s)
         elif (
@@ -419,7 +382,7 @@ class Switches:
         dispute = self._follower.dispute
         return None if dispute is None else partial(dispute.amend, mode=mode)
 
-    def _export(self, pending: _Pending, mode: Mode, now_s: float) -> None:
+    def _export(self, pending: Pending, mode: Mode, now_s: float) -> None:
         follower = self._follower
         kernel, ahead = follower.kernel, follower.ahead
         place = kernel.position, 0 if follower.dispute is None else follower.dispute.last_k
@@ -439,85 +402,3 @@ class Switches:
             self._exporter.export_for_switch(
                 pending.at, pending.record, kernel, source, problem, self._amend(mode)
             )
-
-    def _vote(self, pending: _Pending, export: LoggedExport) -> None:
-        record = pending.record
-        if export.needs_store:
-            pending.fetch = pending.fetch or self._tables.fetch(export)
-            with contextlib.suppress(TimeoutError):
-                pending.fetch.exception(_FETCH_WAIT_S)
-            if not pending.fetch.done():
-                return
-        pending.has_voted = True
-        if problem := self._try_conversion(pending):
-            _LOG.error("the state cannot be continued", extra={"facts": {"why": problem}})
-            text = f"replica {self._settings.replica}: {problem}"
-            self._records.send(Void(request=pending.at, reason=VoidReason.FAILED, text=text))
-        elif pending.continued is not None:
-            start, digest = export.record.position, pending.continued.digest
-            self._records.send(
-                Converted(
-                    request=pending.at, epoch=record.epoch, version=record.version, start=start, digest=digest
-                )
-            )
-
-    def _try_conversion(self, pending: _Pending) -> str:
-        """Convert the state; return the reason against the switch, if there is one."""
-        record = pending.record
-        if record.code not in {"", self._code}:
-            return "it runs other code than the approved one"
-        if obstacle := self._obstacle(pending):
-            return obstacle
-        try:
-            pending.continued = self._convert(pending)
-        except SequencerError as error:
-            return str(error)
-        finally:
-            pending.fetch = None
-        lost = [name for name in pending.continued.lost if name not in record.may_lose]
-        if lost and "*" not in record.may_lose:
-            return f"the conversion would drop {', '.join(lost)}, to which nobody has consented (--may-lose)"
-        return ""
-
-    # Converting.
-
-    def _obstacle(self, pending: _Pending) -> str:
-        """Return why this replica has nothing to convert; empty if it has."""
-        record, kernel = pending.record, self._follower.kernel
-        if not self._start.has_code(record.version):
-            return f"it lacks the code of {LogVersion.read(record.version)}"
-        if pending.is_transfer:
-            return ""
-        assert pending.export is not None  # noqa: S101  # the callers have looked
-        exported = pending.export.record
-        if (
-            self._follower.stage is not Stage.HOLDING
-            or not isinstance(kernel, Kernel)
-            or kernel.acting.version != record.continues
-        ):
-            return f"it has not computed the state of version {record.continues} (--previous)"
-        is_equal = (kernel.epoch, kernel.position, kernel.k) == (
-            exported.epoch,
-            exported.position,
-            exported.k,
-        )
-        if not is_equal or kernel.observed_difference is not None:
-            return f"its copy of version {record.continues} differs from the log"
-        return ""
-
-    def _convert(self, pending: _Pending) -> Continued[Kernel] | Continued[NativeKernel]:
-        record, follower = pending.record, self._follower
-        assert pending.export is not None  # noqa: S101  # the callers have looked
-        if pending.is_transfer:
-            if pending.fetch is None and self._tables.position is not None:
-                pending.fetch = self._tables.fetch(pending.export)
-            alone = partial(self._tables.load_alone, pending.export)
-            data = interruptibly(alone if pending.fetch is None else pending.fetch.result)
-            return self._snapshots.continue_from(
-                data, epoch=record.epoch, number=record.version, skips=follower.skips
-            )
-        kernel = follower.kernel
-        if not isinstance(kernel, Kernel):
-            raise HandoverError("a state machine in Rust needs a transfer", position=pending.at)
-        # The kernel stays valid until the new one applies a frame, so it can go on after void.
-        return kernel.continue_here(record.version, epoch=record.epoch)

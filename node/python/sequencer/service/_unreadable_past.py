@@ -103,4 +103,4 @@ class UnreadablePast:
         if now_s >= self._look_s:
             # The replica starts again as soon as the leader names another base.
             self._look_s = now_s + _LOOK_S
-            self._follower.ask_leader()
+            self._follower.way.ask_leader()
