@@ -2,7 +2,7 @@
 
 Usage: python -m bench connectors [ROW ...] [--rounds COUNT] [--messages COUNT] [--outage SECONDS]
 
-docs/reference/benchmarks.md describes the loops. All processes share the cores of this host. Data lies in
+docs/internals/benchmark-methods.md describes the loops. All processes share the cores of this host. Data lies in
 the temporary directory, so point TMPDIR at a real disk. The exit status is 0 only if all targets are met.
 """
 
