@@ -1,6 +1,5 @@
 """Compares each message that a gateway writes, and each that a counterparty accepts, with the ledger."""
 
-import re
 from collections import defaultdict
 from typing import NamedTuple
 
@@ -221,16 +220,6 @@ class Audit:
     def give_up_orders(self, peer):
         """A person skips the messages that a counterparty has numbered so far."""
         self._skipped.update(self._orders[peer.name])
-
-    def is_held_in_doubt(self, peer):
-        """Return whether a session is held because the log does not show that its counterparty has an unsent message.
-
-        A gateway has resent the message, and failed before any number of the counterparty had counted. To the next
-        gateway, that counterparty looks like one that has not reset its numbers.
-        """
-        book = self.ledger.books.get(peer.name)
-        owed = re.match(r"it does not ask for our message (\d+)", book.held_for if book else "")
-        return bool(owed) and not peer.is_out_of_step and peer.next_in > int(owed[1])
 
     def open_point(self, peer):
         """Return the property that does not hold yet for a counterparty, and why; None if all is settled."""

@@ -406,6 +406,24 @@ class History(System):
         peer.away_until_s, peer.is_hasty = max(peer.away_until_s, self.ground.time() + 0.5), True
         peer.drop()
 
+    async def _cut_resend(self, dice):
+        """Reset both sides, and end the first connection of the day at the first report that is resent.
+
+        The counterparty has tried in vain so often that the number of its Logon does not show the reset.
+        """
+        await self._recover(dice)
+        name = (peer := self._peer(dice)).name
+        peer.away_until_s = float("inf")
+        peer.drop()
+        await asyncio.sleep(0.3)
+        for _ in range(3):
+            self.service.fill(self.terms[name]["account"])
+        await self.until(lambda: self.service.is_idle, "the session comes back", "the service is busy")
+        number = peer.next_out
+        await self._reset_both(peer)
+        peer.next_out, peer.leaves_at_report = number, True
+        await self.until(lambda: not peer.leaves_at_report, "each report arrives", f"{name} gets none")
+
     async def _abandoned_logon(self, dice):
         """Let a Logon with a reset arrive from a socket that the counterparty has closed."""
         name = (peer := self._peer(dice)).name

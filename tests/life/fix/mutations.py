@@ -127,7 +127,15 @@ MUTATIONS = {
         "one-sided reset", 2, ("sequencer.fix._reset_guard:ResetGuard.on_logon", "", "return")
     ),
     "gap-fill-counts-before-the-hold": _mutation(
-        "crowded reset", 6, (f"{_CONNECTION}.work", "self._guard.owed and", "False and")
+        "crowded reset", 6, (f"{_CONNECTION}.work", "self._guard.awaits_request", "False")
+    ),
+    "resend-precedes-its-request-in-the-log": _mutation(
+        "cut resend", 0, (f"{_CONNECTION}._write_stored", "self._guard.delays_resend and", "False and")
+    ),
+    "request-for-unsent-reports-is-forgotten": _mutation(
+        "cut resend",
+        0,
+        ("sequencer.fix._reset_guard:ResetGuard.on_logon", "state.has_asked_for_unsent", "False"),
     ),
     "buffers-count-as-delivered": _mutation(
         "deaf end", 0, (f"{_CONNECTION}.close", "self._delivery.sent_below = 0", "pass")

@@ -26,6 +26,7 @@ class Peer:
         is_troubled: Whether the gateway may miss its heartbeats on this connection.
         has_stalled: Whether it has ever held up its own messages, which may then exceed its rate.
         skips: Whether it ignores the next message, as if that were garbled.
+        leaves_at_report: Whether it disconnects behind the next report.
     """
 
     def __init__(self, ground, name, terms, connect, audit):
@@ -38,7 +39,7 @@ class Peer:
             dice.random() < 0.5 for _ in range(4)
         )
         self.state, self.pipe, self.resets, self.wants_reset = "away", None, -1, False
-        self.periods, self.upsets, self.is_out_of_step = 0, 0, False
+        self.periods, self.upsets, self.is_out_of_step, self.leaves_at_report = 0, 0, False, False
         self.away_until_s = self.deaf_until_s = self._sent_s = self._heard_s = self._asked_s = 0.0
         self.is_troubled = self.has_stalled = self.is_hasty = self.skips = self._is_tested = (
             self._is_resetting
@@ -269,3 +270,6 @@ class Peer:
             self._send("0", [(112, message[112])])
         elif kind in "83j":
             self._audit.on_delivery(self, message)
+            if self.leaves_at_report:
+                self.leaves_at_report = False
+                self.drop()

@@ -10,7 +10,7 @@ from life.fix.host import Host
 from life.fix.peer import Peer
 from life.fix.wire import Pipe, fields_of
 from life.story import Violation, require
-from sequencer.fix._requests import Changed, ListSessions, ReleaseSessions, Reply
+from sequencer.fix._requests import Changed, ListSessions, Reply
 
 SETTLE_S = 40
 
@@ -127,10 +127,6 @@ class System:
                 self.tell(f"{name} follows the advice of a person, and resets its numbers")
                 self.peers[name].log_on_with_reset()
             self.audit.needs_reset.clear()
-            for name in [name for name, peer in self.peers.items() if self.audit.is_held_in_doubt(peer)]:
-                self.tell(f"a person finds that {name} has reset its numbers, and releases it")
-                self.ground.counts["holds in doubt"] += 1
-                await self.request(lambda _, name=name: ReleaseSessions((name,)))
             point = next(filter(None, map(self.audit.open_point, self.peers.values())), None)
             if point is None and self.service.is_idle:
                 return

@@ -94,6 +94,7 @@ class Connection(asyncio.Protocol):
         self._paused_ns: int | None = None
         self._silenced_ns: int | None = None
         self._is_full = self._is_closed = self._is_leaving = self._has_logged_out = self._has_garbled = False
+        self._has_published_request = False
         self._next_step: asyncio.Handle | None = None
 
     @property
@@ -166,6 +167,7 @@ class Connection(asyncio.Protocol):
     def rewind(self) -> None:
         """Return to the log's incoming number, and ask for what it lacks."""
         self._session.rewind(self._state.next_in)
+        self._has_published_request = False
         self._acceptor.waiting[self] = None
 
     def log_out(self, text: str) -> None:
@@ -207,13 +209,21 @@ class Connection(asyncio.Protocol):
                 session.excuse(clocks[1] - self._paused_ns, clocks)
                 self._paused_ns = None
                 self._transport.resume_reading()
-            if self._guard.owed and session.is_resending and (first := session.wanted(self._state.next_out)):
+            if (
+                self._guard.awaits_request
+                and session.is_resending
+                and (first := session.wanted(self._state.next_out))
+            ):
                 # Invariant: this hold precedes the counterparty's next message, behind which no connection would see
                 # its reason again.
                 self._guard.on_resend(first)
                 if self._guard.reason:
                     self._hold_unless_reset()
                     continue
+            if self._guard.delays_resend and not self._has_published_request:
+                self._has_published_request = True
+                self._publisher.publish(Step(name, self.id, "plain", 0, 0, b"", (), asks_for_unsent=True))
+                continue
             if (event := session.poll(clocks)) is None:
                 if session.is_opening:
                     self._pause()
@@ -326,13 +336,16 @@ class Connection(asyncio.Protocol):
             self._delivery.on_flushed()
 
     def _write_stored(self, number: int) -> None:
-        if self._guard.owed and self._session.is_resending:
+        if self._guard.awaits_request and self._session.is_resending:
             self._guard.on_resend(number)
             if self._guard.reason:
                 # This cannot wait for the end of the counterparty's own resend, which the connection may not see.
                 self._hold_unless_reset()
                 self._continue_in(RESEND_PAUSE_S)
                 return
+        if self._guard.delays_resend and self._session.is_resending:
+            self._acceptor.waiting[self] = None
+            return
         files, clocks = self._acceptor.store.days[self._name], self._clocks()
         try:
             with storage_errors(files.directory):

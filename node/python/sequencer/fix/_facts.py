@@ -83,6 +83,8 @@ class SessionState(msgspec.Struct, kw_only=True):
     """Logons since the reset, or since the last hold."""
     is_reconciled: bool = False
     """Whether a person has released it after `held_for`."""
+    has_asked_for_unsent: bool | msgspec.UnsetType = msgspec.UNSET
+    """Set from `Step.asks_for_unsent` until an incoming number counts. Otherwise a snapshot lacks it, as in 0.3.0."""
     unsent: Unsent = msgspec.field(default_factory=Unsent)
     discarded: int = 0
     """At most this many unsent messages have found no room, and got no new number.

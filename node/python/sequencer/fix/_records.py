@@ -78,6 +78,8 @@ class Step(_Record, frozen=True, tag=3):
 
     Such a step belongs to no connection. Without a reject, it has an empty name.
     """
+    asks_for_unsent: bool = False
+    """Whether the counterparty has asked for all unsent messages, before any of its numbers has counted."""
 
 
 class Mark(_Record, frozen=True, tag=4):

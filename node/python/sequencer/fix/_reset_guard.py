@@ -45,29 +45,42 @@ class ResetGuard:
     Attributes:
         has_counted: Whether a message of the counterparty has counted since the reset.
         old_below: Messages below this number may be from before the reset.
-        owed: Number of the first unsent message, if the counterparty may take it for one of the day before; else 0.
+        awaits_request: Whether the log does not show the reset, so that the first request for a resend matters.
         reason: Why the session must be held; empty if nothing speaks for that.
     """
 
     def __init__(self, state: SessionState, tolerance_ns: int) -> None:
         self._state, self._tolerance_ns = state, tolerance_ns
         self.has_counted, self.reason = state.next_in > 1, ""
-        self.old_below = self.owed = 0
+        self.old_below = 0
+        self.awaits_request = self._has_asked = False
+        self._owed = 0
+        """Number of the first unsent message, if the counterparty may take it for one of the day before; else 0."""
+
+    @property
+    def delays_resend(self) -> bool:
+        """Whether the counterparty has asked for all unsent messages, and the log does not show that yet.
+
+        Once it has the first of them, it never asks again, and the next connection would take that for a missed reset.
+        """
+        return self._has_asked and self._state.next_in == 1 and not self._state.has_asked_for_unsent
 
     def on_logon(self, number: int) -> None:
         """The first Logon of the connection is accepted."""
         state = self._state
-        is_open_question = state.reset_ns and not (
-            self.has_counted or state.is_reconciled or state.restored_ns
+        self.awaits_request = bool(state.reset_ns) and not (
+            self.has_counted or state.is_reconciled or state.restored_ns or state.has_asked_for_unsent
         )
-        if is_open_question and state.unsent.entries and not shows_reset(state, number):
-            self.owed = state.unsent.entries[0][0]
+        if self.awaits_request and state.unsent.entries and not shows_reset(state, number):
+            self._owed = state.unsent.entries[0][0]
 
     def on_resend(self, first: int) -> None:
         """The counterparty lacks the messages from this number on, and no others."""
-        if first > self.owed > 0:
-            self.reason = f"it does not ask for our message {self.owed}, which was never sent"
-        self.owed = 0
+        if first > self._owed > 0:
+            self.reason = f"it does not ask for our message {self._owed}, which was never sent"
+        elif self.awaits_request:
+            self._has_asked = not self._state.unsent.last_below(first)
+        self._owed, self.awaits_request = 0, False
 
     def on_opened(self) -> None:
         """The answer to a Logon is in the log."""

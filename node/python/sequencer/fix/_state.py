@@ -202,6 +202,8 @@ class FixState:
                         session.is_held, session.held_for, session.logons = False, "", 0
                     session.logons += 1
                 session.next_in = record.next_in or session.next_in
+                if record.asks_for_unsent:
+                    session.has_asked_for_unsent = True
                 if record.received:
                     self._add(session, 0, b"", record.received, position, time_ns)
                 for code, body in record.replies:
@@ -334,6 +336,7 @@ class FixState:
         session.digest = session.last_position = session.checked_digest = session.restored_ns = 0
         session.reset_ns = session.first_logon = session.logons = 0
         session.is_unconfirmed = session.is_reconciled = False
+        session.has_asked_for_unsent = msgspec.UNSET
         self._check_mapping(session)
         self._listener.on_day(session)
         return unsent
@@ -351,6 +354,8 @@ class FixState:
             # With a later reset, the number is one of the day before.
             if session.name in record.sent_below and session.day < record.before:
                 session.unsent.confirm(record.sent_below[session.name])
+            if session.next_in > 1:
+                session.has_asked_for_unsent = msgspec.UNSET
             session.is_unconfirmed = session.digest != session.checked_digest
             session.checked_digest = session.digest
         self.facts.checked_at = position
