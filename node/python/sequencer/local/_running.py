@@ -14,6 +14,7 @@ from sequencer import _tls
 from sequencer._cluster_file import LocalCluster
 from sequencer._native import CLUSTER_VERSION
 from sequencer.admin import Admin, Connection, wait_for
+from sequencer.admin._readiness import nodes_behind
 from sequencer.environment import SYSTEM
 from sequencer.errors import FailedError, RefusedError, RetryableError
 from sequencer.local.cluster import config_path, data_path, log_path
@@ -93,8 +94,7 @@ class RunningCluster:
 
     def is_caught_up(self) -> bool:
         """Return whether all nodes answer, follow one leader and have caught up with it."""
-        found = [one for one in self.admin.status().statuses if one.is_caught_up]
-        return self.nodes.keys() <= {one.node for one in found} and len({one.leader for one in found}) == 1
+        return bool(self.nodes) and not nodes_behind(self.admin.status(), self.nodes)
 
     def check(self) -> None:
         """Check that all nodes are running.
