@@ -66,13 +66,14 @@ def test_root_gets_it_installed(ci, folder, monkeypatch):
     assert said[1].endswith("its-package")
 
 
-def test_one_that_cannot_be_installed_there_fails_the_test(
-    folder: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.mark.parametrize(("is_root", "why"), [(False, "only by root"), (True, "failed")])
+def test_one_that_cannot_be_installed_in_ci_fails_the_test(is_root, why, folder, monkeypatch):
     monkeypatch.setenv("CI", "true")
+    monkeypatch.setattr(requirements, "is_root", lambda: is_root)
     write_apt(folder, "exit 100")
-    with pytest.raises(ClusterError, match="its-package"):
+    with pytest.raises(ClusterError, match=f"its-package.*{why}"):
         need(PROGRAM, package="its-package")
+    assert (folder / "said").exists() == is_root
 
 
 @pytest.mark.parametrize("is_root", [False, True])
