@@ -29,7 +29,8 @@ from sequencer.types import FrameKind, NodeId, Position, Term
 from support.exchange.browser import chromium_running
 from support.logs.timed import CLUSTER, START_NS
 from support.machines.shop import Order
-from support.processes.dev_cluster import running, wait_for
+from support.processes.dev_cluster import running
+from support.processes.readiness import wait_for_replica
 
 _PICTURE = Path(__file__).parents[1] / "docs/guides/analyze.png"
 _SEQUENCER = (sys.executable, "-m", "sequencer.cli")
@@ -91,14 +92,14 @@ def measure(directory: Path, millions: int) -> None:
 def record(directory: Path) -> None:
     """Run the story of the picture on a cluster in `directory`/.sequencer."""
 
-    def start(name: str, *words: str) -> subprocess.Popen[bytes]:
+    def start(name: str, *words: str, service: str = "", number: int = 0) -> subprocess.Popen[bytes]:
         log = directory / f"{name}.log"
         command = [*_SEQUENCER, "service", *words, "--stop-with-stdin"]
         output = stack.enter_context(log.open("wb"))
         process = stack.enter_context(
             subprocess.Popen(command, cwd=directory, stdin=subprocess.PIPE, stderr=output)
         )
-        wait_for(lambda: "ready:" in log.read_text() or None, f"readiness in {log}")
+        wait_for_replica(lambda: cluster.admin(cluster.leader()), service or name, number, process.poll)
         return process
 
     def command(at_s: float, *words: str) -> None:
@@ -128,7 +129,8 @@ def record(directory: Path) -> None:
             time.sleep(8)
         finally:
             ledger.send_signal(signal.SIGCONT)
-        start("canary", "canary", "start", f"{_SHOP}:Shop", "--version", "2", "--replica", "2")
+        canary = ("canary", "start", f"{_SHOP}:Shop", "--version", "2", "--replica", "2")
+        start("canary", *canary, service="shop", number=2)
         command(66, "service", "canary", "promote", "shop")
         command(88, "status")
 

@@ -23,10 +23,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from sequencer.admin import Admin, Connection
 from sequencer.backup import LogArchive, SnapshotFacts, SnapshotStore
 from sequencer.local import cpu_s, rss_kib
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
+from support.processes.readiness import wait_for_replica
 from support.processes.s3_server import KEY, SECRET, S3Server, build
 
 from bench.cluster import CLI, Dev, Figures, cluster
@@ -137,13 +139,14 @@ def replica(s3: S3Server, mib: int, rate: float) -> Figures:
     with cluster("--nodes", "1", "--durability", "memory", "--idle", "wait") as dev:
         copying = start_copy(dev, s3)
         first = start_replica(dev, s3, 1)
-        wait_for_text(dev, 1, "ready:")
+        leader = Admin(Connection.from_directory(dev.directory)).leader_endpoint
+        wait_for_replica(leader, "echo", 1, first.poll)
         fill(dev, rate * 1e6 / FRAME_BYTES, mib * (1 << 20) / (rate * 1e6))
         dev.run("service", "snapshot", "echo", "--store", s3.url, "--wait", "300")
         end = commit_of(dev)
         began_s = time.perf_counter()
         second = start_replica(dev, s3, 2)
-        wait_for_text(dev, 2, "ready:")
+        wait_for_replica(leader, "echo", 2, second.poll)
         ready_s = time.perf_counter() - began_s
         for process in (second, first, copying):
             process.communicate()
@@ -184,12 +187,6 @@ def start_replica(dev: Dev, s3: S3Server, number: int) -> "subprocess.Popen[byte
     command += ["--replica", str(number), "--replicas", "2", "--store", s3.url, "--stop-with-stdin"]
     with (dev.directory / f"replica-{number}.log").open("wb") as log:
         return subprocess.Popen(command, stdin=subprocess.PIPE, stderr=log)
-
-
-def wait_for_text(dev: Dev, number: int, text: str) -> None:
-    """Wait until a replica logs a text."""
-    while text not in (dev.directory / f"replica-{number}.log").read_text(encoding="utf-8"):
-        time.sleep(0.02)
 
 
 def commit_of(dev: Dev) -> int:

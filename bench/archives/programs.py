@@ -11,7 +11,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from sequencer.admin import Admin, Connection
 from sequencer.local.setup import free_ports
+from support.processes.readiness import wait_for_replica
 from support.processes.s3_server import S3Server
 from support.processes.store_proxy import StoreProxy
 
@@ -60,13 +62,14 @@ def archiver(dev: Dev, url: str, *options: str) -> Iterator[Callable[[], Figures
 def replica(directory: Path, url: str) -> Iterator[int]:
     """Run a replica of the echo service, and yield its pid once it is ready."""
     words = ("service", "run", "sequencer.service.echo:Echo", "--name", "echo")
-    with _program(directory, "replica", url, words, "ready:") as pid:
+    with _program(directory, "replica", url, words) as pid:
+        wait_for_replica(Admin(Connection.from_directory(directory)).leader_endpoint, "echo")
         yield pid
 
 
 @contextmanager
-def _program(directory: Path, name: str, url: str, words: tuple[str, ...], ready: str) -> Iterator[int]:
-    """Run a command beside the cluster in a directory, and yield its pid once it has logged a text."""
+def _program(directory: Path, name: str, url: str, words: tuple[str, ...], ready: str = "") -> Iterator[int]:
+    """Run a command beside the cluster in a directory, and yield its pid once it has logged the text, if any."""
     command, path = [*CLI, *words, "--dir", str(directory), "--store", url], directory / f"{name}.log"
     with (
         path.open("wb") as log,

@@ -18,6 +18,7 @@ from sequencer.errors import FailedError
 from sequencer.local import ClusterSettings, Process, RunningCluster, run_cluster
 from sequencer.local.processes import stop_all
 from sequencer.node.config import Durability
+from sequencer.node.logs import has_event
 
 from bench.cluster import until
 from bench.versions import bank, stall_probe
@@ -206,7 +207,8 @@ class Deployment:
 
 def _is_ready(replica: Process) -> bool:
     replica.check()
-    return "ready:" in replica.log.read_text(encoding="utf-8")
+    # Asking the leader every few milliseconds would disturb the latencies that are measured meanwhile.
+    return any(has_event(line, "ready") for line in replica.log.read_text(encoding="utf-8").splitlines())
 
 
 @contextlib.contextmanager

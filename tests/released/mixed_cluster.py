@@ -39,6 +39,8 @@ class MixedCluster(Cluster):
         builds: Build of each member, by its id; a change takes effect at the member's next start.
     """
 
+    has_reports = False
+
     def __init__(
         self, directory: Path, builds: Mapping[int, Build], *, limits: Limits = SMALL, start: bool = True
     ) -> None:

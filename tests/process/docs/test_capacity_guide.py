@@ -11,7 +11,7 @@ from sequencer.capacity import SweepResult
 from sequencer.capacity._findings import find_all
 from sequencer.cli.bench_sweep import print_sweep
 from sequencer.local import ClusterSettings, run_cluster
-from support.processes.dev_cluster import wait_for
+from support.processes.readiness import wait_for_replica
 from support.shown_output import ROOT, Guide, blocks
 
 SHORT = "--nodes 1 --rounds 1 --seconds 0.1 --window 16 -o json --plot"
@@ -44,7 +44,8 @@ def test_each_shard_has_its_own_keys(tmp_path, monkeypatch):
             cluster.start_replica([f"votes:Votes{one}"], service=f"votes{one}", options=["--from-clients"])
             for one in (0, 1)
         ]
-        wait_for(lambda: all(b"ready: " in one.log.read_bytes() for one in shards) or None, "both shards")
+        for number, shard in enumerate(shards):
+            wait_for_replica(cluster.admin.leader_endpoint, f"votes{number}", poll=shard.poll)
         with cluster.connection.client() as client, client.open_session("voters") as session:
             assert [votes["cast"](session, item) for item in "adaad"] == [1, 1, 2, 3, 2]
         assert {one.name: one.k for one in cluster.leader().services} == {"votes0": 2, "votes1": 3}

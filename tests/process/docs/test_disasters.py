@@ -231,7 +231,7 @@ def deploy_wrong_code(site):
     site.start(
         "wrong", "sequencer service canary start accounts:Accounts --version 2 --replica 2 --state state"
     )
-    site.wait_for_log("wrong", "ready:")
+    site.wait_for_replica("wrong", 2)
     promote = "sequencer service canary promote accounts --min-messages 0"
     wait_for(lambda: site.run(promote).returncode == 0 or None, "the promotion")
     position, balance = site.balance(40)
@@ -247,7 +247,7 @@ def keep_all_messages(site):
     deploy_wrong_code(site)
     with Steps(site, "Keep all messages") as steps:
         site.start("correct", steps.take())
-        site.wait_for_log("correct", "ready:")
+        site.wait_for_replica("correct", 3)
         assert "2" in site.run(steps.take()).stdout
         assert "cents=40" in site.run(steps.take()).stdout
         site.variables["COUNT"] = "2"

@@ -43,7 +43,7 @@ def test_its_gateway_takes_lines_and_goes_on_after_a_hand_over_and_a_crash(
         Cluster(tmp_path) as cluster,
         ReplicaProcess(cluster, "room", 0, machine="lines:Room", schemas=(501,)) as replica,
     ):
-        replica.wait_for_text("ready: this version is active")
+        replica.wait_until_ready()
         options = []
         for port in ports:
             config = tmp_path / f"{port}.toml"

@@ -48,7 +48,7 @@ def test_its_state_machine_counts_and_refuses(module: Path, monkeypatch: pytest.
         Cluster(module) as cluster,
         ReplicaProcess(cluster, "counter", 0, machine="counter:PyCounter", schemas=(COUNT,)) as replica,
     ):
-        replica.wait_for_text("ready: this version is active")
+        replica.wait_until_ready()
         with Client(list(cluster.addresses.values()), cluster=cluster.name) as client:
             with client.open_session("counts") as session:
                 for count in (3, 0, 4):

@@ -84,7 +84,7 @@ def cluster(tmp_path_factory):
     with Cluster(tmp_path_factory.mktemp("canaries")) as cluster:
         machine = "support.machines.gateways:Listener"
         with ReplicaProcess(cluster, "listener", 0, machine=machine, schemas=(WORD,)) as replica:
-            replica.wait_for_text("ready: this version is active")
+            replica.wait_until_ready()
         yield cluster
 
 

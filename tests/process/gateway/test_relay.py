@@ -46,7 +46,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
             cluster, "listener", 0, machine="support.machines.gateways:Listener", schemas=(WORD,)
         ) as replica,
     ):
-        replica.wait_for_text("ready: this version is active")
+        replica.wait_until_ready()
         yield cluster
 
 

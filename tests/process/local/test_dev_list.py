@@ -19,6 +19,7 @@ from sequencer.cli.exits import ExitCode
 from sequencer.client.blocking import Client
 from sequencer.local import ClusterSettings, free_ports, run_cluster
 from support.processes.dev_cluster import WAIT_S, is_running, running, sequencer, wait_for
+from support.processes.readiness import wait_for_replica
 from support.shown_output import ROOT
 
 EDGES = """
@@ -246,10 +247,10 @@ def test_the_number_of_a_version_that_was_taken_back_is_not_used_again():
         cluster.wait_for_leader()
         for version in (1, 2):
             options = [f"--version={version}"]
-            log = cluster.start_replica(
+            started = cluster.start_replica(
                 ["billing:Billing"], service="billing", replica=version, options=options
-            ).log
-            wait_for(lambda log=log: "ready: " in log.read_text() or None, "the replica")
+            )
+            wait_for_replica(cluster.admin.leader_endpoint, "billing", version, started.poll)
         service = cluster.admin.service("billing")
         service.force_promote(2, discard_state=True, wait_s=WAIT_S)
         service.rewind(discard_state=True, wait_s=WAIT_S)

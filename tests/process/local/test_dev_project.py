@@ -84,9 +84,9 @@ def test_a_project_is_run_shown_and_reloaded(tmp_path, monkeypatch):
     with started("dev cash:Cash --nodes 1 --replicas 1 --reload") as shows:
         shows("Version 1 of cash answers")
         with ExitStack() as others:
-            book = others.enter_context(started("service book:Book"))
+            others.enter_context(started("service book:Book"))
             others.enter_context(started("gateway idle:Idle --group idle --name one"))("message=active")
-            book("ready: ")
+            assert sequencer("wait", "service", "book").returncode == 0
             at = sequencer("publish", "--type", "msgs:Order", '{"n": 1}').stdout.strip()
             shows("Filled(n=1)")
         shows("Held(n=1)")

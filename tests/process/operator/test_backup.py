@@ -106,7 +106,7 @@ async def story(stage, site, stored):
         return stage.condition("SnapshotsStored", "accounts", SERVICES)
 
     await until(lambda: uploads()["status"] == "True", "no failure")
-    await asyncio.to_thread(site.wait_for_log, "replica", "ready:")
+    await asyncio.to_thread(site.wait_for_replica, "replica")
     # An upload may create the directory again.
     while not broken.is_file():
         shutil.rmtree(broken, ignore_errors=True)

@@ -19,6 +19,7 @@ from sequencer.cli.exits import ExitCode
 from sequencer.client.blocking import Client
 from sequencer.local import ClusterSettings, run_cluster
 from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.readiness import wait_for_replica
 
 MESSAGES = """
 import enum, msgspec
@@ -91,8 +92,7 @@ class Service:
                 stderr=errors,
             )
         self.stack.callback(kill, process)
-        wait_for(lambda: "ready: " in log.read_text() or process.poll(), f"a ready replica in {log}")
-        assert process.poll() is None, log.read_text()
+        wait_for_replica(self.dev.admin.leader_endpoint, self.name, replica or version, process.poll)
         return process
 
     def deposit(self, cents):

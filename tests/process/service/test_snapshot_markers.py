@@ -162,7 +162,7 @@ def test_replicas_in_rust_do_the_same(cluster: Cluster) -> None:
             for number in (1, 2)
         )
         # The client's timeout is shorter than the start of nodes on a busy host.
-        one.wait_for_text("ready: this version is active")
+        one.wait_until_ready()
         client = stack.enter_context(Client(list(cluster.addresses.values()), cluster=cluster.name))
         session = stack.enter_context(client.open_session("asker"))
         command = service_command(cluster, "snapshot", "rust")

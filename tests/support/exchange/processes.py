@@ -182,7 +182,7 @@ class Exchange:
                     wrap=place.wrap,
                 )
                 stack.enter_context(replica)
-                replica.wait_for_text("ready: this version is active")
+                replica.wait_until_ready()
                 self.replicas.append(replica)
         asyncio.run(self._open())
         self.hosts = [door.host for door in doors]

@@ -91,7 +91,7 @@ class Venue:
                 )
             )
             self.start(self._names[0], gateway=self._gateway)
-            self.replica.wait_for_text("ready: this version is active")
+            self.replica.wait_until_ready()
             self.gateways[self._names[0]].wait_for_text(IN_LINE)
             self.active()
             for name in self._names[1:]:

@@ -77,7 +77,10 @@ class Cluster:
     Attributes:
         directory: Directory for configurations, logs and data.
         configs: Configuration of each node, by its id.
+        has_reports: Whether any leader has the reports of the replicas.
     """
+
+    has_reports = True
 
     def __init__(
         self,

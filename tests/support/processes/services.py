@@ -16,6 +16,7 @@ from sequencer.types import FrameKind, Position
 from support.machines.services import ANSWER, ASK, LATER, POISON, Answer
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.readiness import wait_for_replica
 
 TESTS = Path(__file__).parents[2]
 SCHEMAS = (ASK, LATER, POISON)
@@ -50,6 +51,9 @@ class ReplicaProcess:
     ) -> None:
         machine = machine if ":" in machine else f"support.machines.services:{machine}"
         registered = [argument for schema in schemas for argument in ("--client-schema", str(schema))]
+        self._cluster, self._number = cluster, replica
+        self._name = options[options.index("--name") + 1] if "--name" in options else name
+        self._has_reports = python == sys.executable
         self.state = cluster.directory / f"{name}-{replica}"
         self._log = cluster.directory / f"{name}-{replica}.log"
         addresses = ",".join(cluster.addresses.values())
@@ -120,7 +124,14 @@ class ReplicaProcess:
 
     def wait_until_ready(self) -> None:
         """Wait until the running process has read the whole log. Replies may all come from another replica."""
-        wait_for(lambda: "ready: " in self._text_of_run() or None, f"readiness in {self._log}")
+        cluster = self._cluster
+        if self._has_reports and cluster.has_reports:
+            wait_for_replica(
+                lambda: cluster.admin(cluster.leader()), self._name, self._number, self.process.poll
+            )
+        else:
+            # The first releases state their readiness only in this line.
+            wait_for(lambda: "ready: " in self._text_of_run(), f"readiness in {self._log}")
 
     def _text_of_run(self) -> str:
         """Return the log output since the last start."""

@@ -28,6 +28,7 @@ from sequencer.object_store import ObjectStore, new_key
 from sequencer.types import FrameKind
 from support.processes.cluster import SMALL
 from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.readiness import wait_for_replica
 
 TESTS = Path(__file__).parents[2]
 CODE = (TESTS.parent / "examples/accounts/accounts.py").read_text(encoding="utf-8")
@@ -207,13 +208,20 @@ class Site:
         """Start some of the programs, and wait until they work."""
         commands = {
             "archiver": (_ARCHIVER, "copying the log"),
-            "replica": (f"{_REPLICA} --version {self.version}", "ready:"),
+            "replica": (f"{_REPLICA} --version {self.version}", ""),
             "gateway": (_GATEWAY, "ready:"),
         }
         for host in hosts:
             self.start(host, f"{commands[host][0]} {options}")
         for host in hosts:
-            self.wait_for_log(host, commands[host][1])
+            if host == "replica":
+                self.wait_for_replica(host)
+            else:
+                self.wait_for_log(host, commands[host][1])
+
+    def wait_for_replica(self, host: str, number: int = 0) -> None:
+        """Wait until the replica of a host is ready."""
+        wait_for_replica(self.admin.leader_endpoint, "accounts", number, self.processes[host].poll)
 
     def restart(self, *hosts: str, options: str = "") -> None:
         """Restart programs one after another, with the present variables."""
