@@ -21,7 +21,7 @@ from sequencer.state_machine import MisuseError
 from sequencer.types import FrameKind
 from support.machines.typed import Divide, Doubled, Quotient, Rest
 from support.processes.cluster import Cluster
-from support.processes.dev_cluster import WAIT_S, retry, wait_for
+from support.processes.dev_cluster import WAIT_S, wait_for
 from support.processes.needs import need
 from support.processes.services import ReplicaProcess
 
@@ -220,13 +220,11 @@ def test_a_condition_sees_each_output_once(session):
 
 
 def test_a_timeout_says_where_the_message_is(cluster, session):
-    def check():
-        with pytest.raises(NoAnswerError, match=r"absent did not answer Divide within 1\.0 s") as raised:
-            session.call("absent", Divide(1, 1), Quotient, timeout_s=1.0)
-        assert raised.value.position == messages_of(cluster, session)[-1].at
-        assert "may have sent nothing" in str(raised.value)
-
-    retry(check)
+    # The timeout also covers the way into the log, which a busy host may delay for seconds.
+    with pytest.raises(NoAnswerError, match=r"absent did not answer Divide within 8\.0 s") as raised:
+        session.call("absent", Divide(1, 1), Quotient, timeout_s=8.0)
+    assert raised.value.position == messages_of(cluster, session)[-1].at
+    assert "may have sent nothing" in str(raised.value)
     with pytest.raises(TimedOutError, match="with Quotient within 0 s"):
         session.ask("absent", Divide(1, 1), Quotient, timeout_s=0)
     with pytest.raises(MisuseError):

@@ -21,8 +21,9 @@ from reference.metrics import exporters
 from sequencer.admin import Admin, Connection
 from sequencer.client.blocking import Client
 from sequencer.local.setup import free_ports
-from support.processes.dev_cluster import WAIT_S, retry, running, wait_for
+from support.processes.dev_cluster import WAIT_S, running, wait_for
 from support.processes.leadership import hand_over
+from support.processes.readiness import wait_for_replica
 from support.shown_output import PAGES, ROOT, Guide, blocks, compare
 
 PROGRAMS = [block for page in PAGES for block in blocks(page) if block.is_program]
@@ -75,8 +76,8 @@ def replicas(cluster, directory, admin):
     with ExitStack() as stack:
         for number, address in enumerate(addresses, 1):
             stack.enter_context(replica(cluster, directory, number, "--metrics", address))
-        for log in ("replica-1.log", "replica-2.log"):
-            wait_for(lambda log=log: "ready:" in (directory / log).read_text() or None, "a ready replica")
+        for number in (1, 2):
+            wait_for_replica(admin.leader_endpoint, "accounts", number)
         deposit(cluster, [("ann", 500), *((f"a{number % 50}", number % 100) for number in range(1999))])
         admin.service("accounts").snapshot()
         yield addresses
@@ -150,7 +151,8 @@ def test_top_and_trace(cluster, directory, admin, replicas):
         (thread := threading.Thread(target=load)).start()
         try:
             wait_for(lambda: has_times() or None, "processing times of both replicas")
-            retry(lambda: guide.run("`sequencer top`", directory))
+            wait_for(lambda: not admin.status().verdicts(), "the end of all verdicts")
+            guide.run("`sequencer top`", directory)
         finally:
             done.set()
             thread.join()
@@ -196,8 +198,6 @@ def test_doctor_with_a_node_that_is_down(cluster, directory, admin):
     hand_over(cluster.leader, 1, lambda: admin.transfer_leadership(to=1))
     os.kill(cluster.pids[3], signal.SIGKILL)
     cluster.event("ended")
-    wait_for(
-        lambda: any(not one.is_connected for one in admin.leader().members if one.id == 3) or None, "the loss"
-    )
+    wait_for(lambda: [one.id for one in admin.leader().members if not one.is_alive] == [3], "the loss")
     with Guide("docs/guides/doctor.md") as guide:
-        retry(lambda: guide.run("", directory, exit_code=1))
+        guide.run("", directory, exit_code=1)

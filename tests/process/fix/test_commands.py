@@ -34,7 +34,7 @@ from support.fix.quickfix import Terms
 from support.fix.venue import GATEWAY, GROUP, Venue, counterparties
 from support.fix.wire import Peer, order
 from support.operator.plugin_stage import plugin_stage
-from support.processes.dev_cluster import retry, wait_for
+from support.processes.dev_cluster import wait_for
 from support.processes.gateways import GatewayProcess
 from support.processes.secure_cluster import SecureCluster
 
@@ -295,17 +295,15 @@ def test_the_plugin_asks_through_its_tunnel_and_recommends_its_own_command(venue
         assert stage.lines(*advice.split())[0].startswith("tunnel is released.")
 
 
-def test_with_two_groups_a_command_needs_a_name_and_reaches_only_that_group(venue):
+def test_with_two_groups_a_command_needs_a_name_and_reaches_only_that_group(venue, monkeypatch):
     config = venue.cluster.directory / "second.toml"
     config.write_text('port = 0\ncomp_id = "SECOND"\n')
     with GatewayProcess(venue.cluster, GATEWAY, "second", "a", "--config", str(config)):
         assert fix(venue, "hold", "--all", "--group", "second").out == "The group second has no sessions.\n"
         assert not session(venue, "moved").held_by
-
-        def is_ambiguous():
-            assert "gateways: fix, second. Name one" in fix(venue, "sessions", "--group", "").error
-
-        retry(is_ambiguous)
+        # A gateway that replies later than this is not seen, and a busy host may pause one.
+        monkeypatch.setattr("sequencer.gateway._asking._SURVEY_EVERY_S", 5.0)
+        assert "gateways: fix, second. Name one" in fix(venue, "sessions", "--group", "").error
 
 
 def test_commands_outlast_elections(venue):

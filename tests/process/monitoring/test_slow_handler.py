@@ -18,7 +18,7 @@ from sequencer.admin import Admin, Connection
 from sequencer.client.blocking import Client
 from support.alert_series import ALERTS
 from support.machines import market
-from support.processes.dev_cluster import WAIT_S, retry, running, wait_for
+from support.processes.dev_cluster import WAIT_S, running, wait_for
 from support.processes.prometheus_server import Prometheus, find_program, scrape
 from support.processes.services import ReplicaProcess
 
@@ -86,8 +86,7 @@ def check_commands(dev):
     (quiet,) = [one for one in top["services"] if one["name"] == "auditor"]
     assert (quiet["state"], quiet["lag_s"], quiet["lag_bytes"]) == ("ok", 0, 0)
     done = dev.run("doctor", "--check", "services", "-o", "json")
-    if not done.stdout:
-        raise RuntimeError(f"doctor has ended with {done.returncode}, and without findings: {done.stderr}")
+    assert done.stdout, done.stderr
     doctor = json.loads(done.stdout)
     assert [one["code"] for one in doctor["findings"] if one["verdict"] != "ok"] == ["slowing_handler"]
 
@@ -124,7 +123,14 @@ def test_a_handler_that_slows_down_is_named_and_nothing_else(tmp_path):
         )
         while (printed := dev.event("verdict")["verdict"])["kind"] in VERDICTS_OF_PAUSES:
             pass
-        retry(lambda: check_commands(dev))
+        # Without inputs, no pause of the host causes a lag. The verdict on a handler outlasts them by two minutes.
+        done.set()
+        sending.result(WAIT_S)
+        wait_for(
+            lambda: sorted(one.state for one in admin.status().figures) == ["ok", "ok", NAMED[0]],
+            "the end of all lags",
+        )
+        check_commands(dev)
 
     assert subject(printed) == NAMED
     assert summary.endswith("because of the handler Auctions.bid.")

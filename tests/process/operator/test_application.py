@@ -11,7 +11,6 @@ import sqlite3
 
 from support.operator.bank_code import AUDIT, OPENING, REPORT, SPEC, TOGETHER
 from support.operator.replica_stage import SERVICES, play
-from support.processes.dev_cluster import retry, wait_for
 
 
 def test_an_application_starts_together_and_its_reader_is_replaced_stopped_and_deleted(tmp_path):
@@ -33,7 +32,6 @@ def test_an_application_starts_together_and_its_reader_is_replaced_stopped_and_d
             return [one.name for one in stage.dev.statuses()[1].readers]
 
         def check_overview():
-            wait_for(lambda: status()["performance"]["summary"] == "reader_stopped" or None, "the stop")
             overview = json.loads(stage.plugin.lines("status", "--output", "json")[0])
             assert [(one["name"], one["phase"]) for one in overview["readers"]] == [("report", "Degraded")]
             said = [one["message"] for one in overview["attention"] if one["name"] == "report"]
@@ -68,8 +66,7 @@ def test_an_application_starts_together_and_its_reader_is_replaced_stopped_and_d
         await stage.pay(OPENING)
         await stage.until(lambda: status()["performance"]["summary"] == "reader_stopped", "the stop")
         assert rows() == [(1, OPENING - 100), (2, OPENING - 200)]
-        # After a pause of the host, the other instance takes over, and tries the message again.
-        await asyncio.to_thread(retry, check_overview)
+        await asyncio.to_thread(check_overview)
         assert "kubectl delete sms report" in await asyncio.to_thread(
             stage.plugin.refusal, "reader", "delete", "report"
         )

@@ -13,8 +13,10 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, TypeVar
 
+from sequencer import admin
 from sequencer._cluster_file import read_local_cluster
 from sequencer.admin.endpoint import AdminClient
+from sequencer.environment import SYSTEM
 from sequencer.errors import UnavailableError
 from sequencer.node.status import NodeStatus
 
@@ -26,25 +28,11 @@ T = TypeVar("T")
 
 
 def wait_for(look: Callable[[], T | None], what: str) -> T:
-    """Poll `look` until it returns a value other than None and False."""
-    deadline = time.monotonic() + WAIT_S
-    while time.monotonic() < deadline:
-        found = look()
-        if found is not None and found is not False:
-            return found
-        time.sleep(LOOK_EVERY_S)
-    raise AssertionError(f"{what}: not within {WAIT_S:.0f} s")
-
-
-def retry(check: Callable[[], T], attempts: int = 4) -> T:
-    """Run `check` until its assertions hold, and fail with the last attempt.
-
-    For checks that a pause of the host can truly break: a command then reports a lag, or a short timeout expires early.
-    """
-    for _ in range(attempts - 1):
-        with contextlib.suppress(AssertionError):
-            return check()
-    return check()
+    """As `sequencer.admin.wait_for`, but the timeout fails the test."""
+    found = admin.wait_for(look, clock=SYSTEM.clock, timeout_s=WAIT_S, every_s=LOOK_EVERY_S)
+    if found is None:
+        raise AssertionError(f"{what}: not within {WAIT_S:.0f} s")
+    return found
 
 
 def sequencer(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
