@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import typer
 from sequencer import performance
-from sequencer._problems import Step, step_of
+from sequencer._problems import Step, as_sentences, in_shell, step_of
 from sequencer.cli.doctor import _adapted
 from sequencer.cli.kubectl.advice import FINDINGS, PHRASES, Advice
 from sequencer.cli.kubectl.plugin import make_app
@@ -165,8 +165,17 @@ def test_the_plugin_accepts_the_commands_that_it_advises():
 
 
 def test_the_plugin_accepts_the_commands_in_the_advice_of_verdicts():
-    source = " ".join(path.read_text("utf-8") for path in Path(performance.__file__).parent.glob("_*.py"))
-    said = re.sub(r"\{.*?\}", "8", " ".join(set(re.findall(r"`sequencer [^`]+`", source))))
+    steps = [
+        Step(
+            "To do it",
+            call.args[1].value,
+            tuple(getattr(one, "value", "8") for given in call.args[2:] for one in given.elts),
+        )
+        for path in Path(performance.__file__).parent.glob("_*.py")
+        for call in ast.walk(ast.parse(path.read_text("utf-8")))
+        if isinstance(call, ast.Call) and ast.unparse(call.func) == "Step" and len(call.args) > 1
+    ]
+    said = as_sentences(steps, in_shell())
     for shown in (advice().adapt(said), _for_plugin(said, "main", "trading")):
         # A sweep runs on a cluster of its own.
         assert re.findall(r"`sequencer ([^`]+)`", shown) == ["bench --sweep"]

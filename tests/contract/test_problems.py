@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from reference.command_tree import PROGRAM, commands
-from sequencer._problems import GROUPS, LOCAL, Step, in_shell, respell, step_of
+from sequencer._problems import GROUPS, LOCAL, Step, as_sentences, in_shell, respell, step_of, steps_of
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.kubectl.advice import Advice
 from sequencer.cli.kubectl.shared_commands import CHECKS
@@ -163,3 +163,25 @@ def test_steps_know_the_tree_of_commands():
 )
 def test_a_command_in_a_sentence_keeps_its_words(said, shown):
     assert respell(said, in_shell(" --profile prod")) == shown
+
+
+@pytest.mark.parametrize(
+    ("said", "commands"),
+    [
+        ("", []),
+        ("Check its target.", [""]),
+        (
+            "Run `sequencer reader retry a`, or `sequencer reader skip a 8`. Wait.",
+            ["reader retry", "reader skip"],
+        ),
+        (
+            "See `sequencer top`. If it is slow, run `sequencer trace 8` and `sequencer doctor`",
+            ["top", "trace", "doctor"],
+        ),
+        ("Run `sequencer subscribe | head`, and then `sequencer reader retry 'a b'`.", ["reader retry"]),
+    ],
+)
+def test_advice_that_arrives_as_text_becomes_steps_and_keeps_its_words(said, commands):
+    steps = steps_of(said)
+    assert [step.command for step in steps] == commands
+    assert as_sentences(steps, in_shell()) == said

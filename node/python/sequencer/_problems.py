@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 import msgspec
+from msgspec.structs import replace
 
 from sequencer._wordings import Wording
 from sequencer.errors import FailedError, UnavailableError
@@ -96,14 +97,43 @@ def step_of(words: list[str], purpose: str = "") -> Step:
     return Step(purpose, " ".join(words[:count]), tuple(words[count:]))
 
 
+def steps_of(advice: str) -> tuple[Step, ...]:
+    """Return the steps of advice that arrives as text, from a released node or in the report of a reader.
+
+    Each command becomes a step. `as_sentences` restores the text.
+    """
+    steps: list[Step] = []
+    rest = advice
+    for found in reversed(list(Wording.COMMAND.pattern.finditer(advice))):
+        step = step_of(_split(found[1]))
+        # A command with a pipe, or with other quotes, stays in the prose.
+        if step.command and step.words == found[1]:
+            before, behind = rest[: found.start()], rest[found.end() :]
+            if steps:
+                # The words between two commands are divided at the end of a sentence, or else of a clause.
+                gap = next((one for one in (". ", "; ", ", ", " ") if one in behind), "")
+                end = behind.rfind(gap) + len(gap)
+                steps[0] = replace(steps[0], purpose=behind[end:] + steps[0].purpose)
+                behind = behind[:end].removesuffix(" ")
+            steps.insert(0, replace(step, purpose=_PLACE + behind))
+            rest = before
+    if not steps:
+        return (Step(advice),) if advice else ()
+    return replace(steps[0], purpose=rest + steps[0].purpose), *steps[1:]
+
+
+def _split(line: str) -> list[str]:
+    try:
+        return shlex.split(line)
+    except ValueError:
+        return line.split()
+
+
 def respell(text: str, spell: Spelling) -> str:
-    """Spell the commands in a text that has no steps, such as the advice in the verdict of a node."""
+    """Spell the commands in a text that has no steps, such as the message of an error."""
 
     def spelled(found: re.Match[str]) -> str:
-        try:
-            step = step_of(shlex.split(found[1]))
-        except ValueError:
-            step = step_of(found[1].split())
+        step = step_of(_split(found[1]))
         # The text may quote its arguments in another way, or continue with a pipe.
         return spell(step).replace(step.words, found[1], 1) if step.command else found[0]
 

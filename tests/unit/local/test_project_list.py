@@ -229,7 +229,7 @@ def test_outputs_are_followed_through_variables():
 @pytest.mark.parametrize(("mode", "can_activate"), [("copy", True), ("drill", False)])
 def test_dev_advises_an_activation_only_where_it_works(mode, can_activate):
     retention = Retention(restores=(Restore(ancestor="a", position=8, start=16, mode=mode),))
-    assert ("backup activate --dir dr" in why_off(retention, " --dir dr")[1]) == can_activate
+    assert [step.command for step in why_off(retention)[1]] == ["backup activate" * can_activate]
 
 
 def test_a_gateway_with_new_code_finds_no_stored_snapshot(shop):

@@ -112,6 +112,9 @@ def test_the_remedy_of_a_stopped_reader_becomes_advice_for_this_cluster():
     (verdict,) = cluster(state="stopped", problem=problem).verdicts(" --profile prod")
     assert verdict.text == "Reader report has stopped: Paid in v1.2 has failed. Twice."
     assert verdict.advice == "Fix it, or run `sequencer reader skip report 96 --profile prod`. Take care."
+    assert (verdict.problem.code, verdict.problem.facts) == ("reader_stopped", {"reader": "report"})
+    assert [step.words for step in verdict.problem.steps] == ["reader skip report 96"]
+    assert cluster(state="stopped", problem=problem).readers()[0].problem == verdict.problem
 
 
 def test_dev_reports_a_recovery_only_with_evidence():

@@ -96,6 +96,17 @@ def test_status_prints_each_verdict_with_advice_for_this_cluster(monkeypatch, ca
     found = msgspec.json.decode(status(monkeypatch, capsys, slowing(), "-o", "json"))
     assert [one["handler"] for one in found["verdicts"]] == ["Auctions.bid"]
     assert [one["state"] for one in found["figures"]] == ["slowing_handler", "ok"]
+    problem = found["verdicts"][0]["problem"]
+    assert problem["code"] == "slowing_handler"
+    assert problem["facts"] == {"service": "auctions", "handler": "Auctions.bid"}
+    assert [step["command"] for step in problem["steps"]] == ["top", "bench"]
+
+
+def test_the_steps_of_a_node_count_and_not_its_sentences():
+    step = {"purpose": "To see the input", "command": "trace", "arguments": ["8"]}
+    problem = {"code": "slowing_handler", "text": SLOWING["text"], "steps": [step]}
+    (verdict,) = cluster(slowing(problem=problem)).verdicts(" --profile prod")
+    assert verdict.advice == "To see the input, run `sequencer trace 8 --profile prod`."
 
 
 def test_top_names_handlers_and_does_not_call_a_quiet_service_behind(capsys):

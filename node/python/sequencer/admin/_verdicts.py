@@ -5,9 +5,10 @@ Invariant: a service that the leader has not judged is `unknown`, never `ok`.
 
 import msgspec
 
-from sequencer._problems import in_shell, respell
+from sequencer._problems import as_sentences, in_shell, steps_of
 from sequencer.node.reader_health import ReaderHealth, judge_readers
 from sequencer.node.status import NodeStatus
+from sequencer.performance._verdicts import make_verdict
 from sequencer.performance.values import UNKNOWN, PerformanceVerdict, ServiceFigures
 
 
@@ -32,8 +33,12 @@ def reader_health(leader: NodeStatus, options: str = "") -> list[ReaderHealth]:
 
 
 def _with_options(verdict: PerformanceVerdict, options: str) -> PerformanceVerdict:
-    advice = respell(verdict.advice, in_shell(options))
-    return msgspec.structs.replace(verdict, advice=advice)
+    if verdict.problem is None:
+        # A released node sends only sentences.
+        fields = msgspec.structs.asdict(verdict)
+        del fields["advice"], fields["problem"]
+        verdict = make_verdict(steps=steps_of(verdict.advice), **fields)
+    return msgspec.structs.replace(verdict, advice=as_sentences(verdict.steps, in_shell(options)))
 
 
 def service_figures(leader: NodeStatus) -> list[ServiceFigures]:

@@ -4,12 +4,14 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from msgspec import convert
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
+from sequencer._problems import Step
 from sequencer.analysis._measured import Measured, Periods, SampledPeriod, Service
 from sequencer.analysis._text import count_text, ns_text, period_text, time_text
 from sequencer.analysis._values import LogVerdict, Period, UnansweredInputs, Unknown
 from sequencer.performance import VerdictKind
+from sequencer.performance._verdicts import make_verdict
 from sequencer.performance.trend import find_trend
 
 _GROWTH_FOR_NS: Final = 30 * 10**9
@@ -21,7 +23,7 @@ _GROWTH_AGREEMENT: Final = 0.8
 _SCHEMAS_MAX: Final = 3
 """Schemas that a sentence names."""
 
-_HANDLERS: Final = "If it happens again, `sequencer top` names the handler that takes the most time."
+_HANDLERS: Final = Step("If it happens again, {command} names the handler that takes the most time.", "top")
 
 UNKNOWN: Final = (
     Unknown(
@@ -72,8 +74,16 @@ def judge(measured: Measured, name_of: Callable[[int], str]) -> list[LogVerdict]
                 "",
                 measured.jumps,
                 f"The log's clock jumped by {ns_text(jump.peak_ns)}, {_when(jump)}, although ticks were due",
-                "Either no leader ran for so long, or a new leader has set the clock forward. Overdue timers then "
-                "fired at once. Unless the cluster was stopped, check the clocks of the hosts with `sequencer doctor`.",
+                [
+                    Step(
+                        "Either no leader ran for so long, or a new leader has set the clock forward. Overdue timers "
+                        "then fired at once."
+                    ),
+                    Step(
+                        "Unless the cluster was stopped, check the clocks of the hosts with {command}.",
+                        "doctor",
+                    ),
+                ],
             )
         )
     order = list(VerdictKind)
@@ -126,10 +136,14 @@ def _judge_service(name: str, service: Service) -> Iterator[LogVerdict]:
             waits.stalls,
             f"{name} sent nothing for at least {ns_text(stall.peak_ns)} while an input or a timer waited, "
             f"{_when(stall)}",
-            "Look for a restart, a halt or a slow handler in the logs of its replicas. It may also have been busy "
-            "with a backlog, if its handlers became slow all at once or it runs release 0.2.0 or older. "
-            "If all services waited, look "
-            f"at the disks of the nodes. `sequencer trace {stall.output}` shows the late output and its cause.",
+            [
+                Step(
+                    "Look for a restart, a halt or a slow handler in the logs of its replicas. It may also have been "
+                    "busy with a backlog, if its handlers became slow all at once or it runs release 0.2.0 or older."
+                ),
+                Step("If all services waited, look at the disks of the nodes."),
+                Step("{command} shows the late output and its cause.", "trace", (str(stall.output),)),
+            ],
             service.total.max_ns,
         )
     if waits.lags.worst:
@@ -139,8 +153,15 @@ def _judge_service(name: str, service: Service) -> Iterator[LogVerdict]:
             name,
             waits.lags,
             f"{name} lagged {_when(lag)}, and was at least {ns_text(lag.peak_ns)} behind at its worst",
-            f"Compare that time with the rate of messages and the last promotion; `sequencer trace {lag.output}` "
-            f"shows a late output and its cause. {_HANDLERS}",
+            [
+                Step(
+                    "Compare that time with the rate of messages and the last promotion; {command} shows a late "
+                    "output and its cause.",
+                    "trace",
+                    (str(lag.output),),
+                ),
+                _HANDLERS,
+            ],
             service.total.max_ns,
         )
     if rises := [rise for one in waits.backlogs.worst if (rise := _rise(one))]:
@@ -151,7 +172,12 @@ def _judge_service(name: str, service: Service) -> Iterator[LogVerdict]:
             Periods(len(rises), rises),
             f"The backlog of {name} grew steadily {_when(rises[0])}: the shortest waits of new inputs rose from "
             f"{ns_text(first_ns)} to {ns_text(last_ns)}",
-            f"Inputs arrived faster than it processed them. Check whether their rate rose at that time. {_HANDLERS}",
+            [
+                Step(
+                    "Inputs arrived faster than it processed them. Check whether their rate rose at that time."
+                ),
+                _HANDLERS,
+            ],
         )
 
 
@@ -183,7 +209,7 @@ def _when(period: Period) -> str:
 
 
 def _verdict(
-    kind: VerdictKind, service: str, periods: Periods, text: str, advice: str, longest_ns: int = 0
+    kind: VerdictKind, service: str, periods: Periods, text: str, steps: list[Step], longest_ns: int = 0
 ) -> LogVerdict:
     again = f" That is the worst of {count_text(periods.count, 'such period')}." if periods.count > 1 else ""
     if longest_ns > 1.1 * periods.worst[0].peak_ns:
@@ -191,11 +217,14 @@ def _verdict(
             " Elections, switches and pauses of the log divide a wait into periods; the longest whole round trip of "
             f"{service} was {ns_text(longest_ns)}."
         )
-    return LogVerdict(
-        kind=kind,
+    worst = convert(periods.worst, list[Period], from_attributes=True)
+    verdict = make_verdict(
+        kind,
+        f"{text}.{again}",
+        steps,
         is_critical=kind in (VerdictKind.STUCK, VerdictKind.LAGGING),
         service=service,
-        text=f"{text}.{again}",
-        advice=advice,
-        periods=convert(periods.worst, list[Period], from_attributes=True),
+        peak_ns=worst[0].peak_ns,
+        position=worst[0].position,
     )
+    return LogVerdict(**asdict(verdict), periods=worst)

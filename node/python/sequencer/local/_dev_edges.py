@@ -14,6 +14,7 @@ from typing import ClassVar, Final, Generic, TypeVar
 
 from sequencer import _paths
 from sequencer._printable import printable
+from sequencer._problems import as_sentences, in_shell
 from sequencer._project import EdgeEntry, ProgramEntry, expand_variables
 from sequencer._reader_records import reader_group
 from sequencer._toml_text import toml_text
@@ -115,8 +116,9 @@ class EdgeSupervisor(ABC, Generic[_E]):
         """
         must_wait = leader.retention.are_gateways_off and isinstance(self.entry, EdgeEntry)
         if must_wait and not self._must_wait:
-            option = directory_option(self._cluster.directory)
-            self._notify("inactive", f"{self._title('')} {' '.join(why_off(leader.retention, option))}")
+            why, steps = why_off(leader.retention)
+            advice = as_sentences(steps, in_shell(directory_option(self._cluster.directory)))
+            self._notify("inactive", f"{self._title('')} {why} {advice}")
         self._must_wait = must_wait
         for instance, one in self._processes.items():
             how = one.poll()

@@ -6,15 +6,17 @@ Invariants:
 - Without a recent report a reader is unknown, never fine.
 """
 
-import shlex
+from collections.abc import Sequence
 from typing import Final
 
 from msgspec import Struct
 
+from sequencer._problems import Problem, Step, steps_of
 from sequencer._units import size_text, span_text
 from sequencer._wordings import Wording
 from sequencer.node.reader_status import ReaderStatus
 from sequencer.node.status import NodeStatus, Retention
+from sequencer.performance._verdicts import make_verdict
 from sequencer.performance.values import OK, UNKNOWN, PerformanceVerdict, VerdictKind
 
 _LAGGING_S: Final = 5.0
@@ -35,6 +37,7 @@ class ReaderHealth(Struct, frozen=True, kw_only=True):
         why_unknown: Which evidence is missing, as a sentence.
         behind_s: Least age of the oldest message that it has not finished; 0 for none, and None if it is unknown.
         verdict: What is wrong, and what to do; None if nothing is known to be wrong.
+        problem: The problem of that verdict: a code, facts, and steps.
         status: Its cursor, hold, newest report and orders.
     """
 
@@ -43,6 +46,7 @@ class ReaderHealth(Struct, frozen=True, kw_only=True):
     why_unknown: str = ""
     behind_s: float | None = None
     verdict: PerformanceVerdict | None = None
+    problem: Problem | None = None
     status: ReaderStatus
 
 
@@ -60,8 +64,10 @@ def _judge(reader: ReaderStatus, retention: Retention, led_s: float) -> ReaderHe
         return ReaderHealth(name=name, state=UNKNOWN, why_unknown=why, status=reader)
 
     def found(verdict: PerformanceVerdict | None, behind_s: float | None = None) -> ReaderHealth:
-        state = OK if verdict is None else verdict.kind
-        return ReaderHealth(name=name, state=state, behind_s=behind_s, verdict=verdict, status=reader)
+        state, problem = (OK, None) if verdict is None else (verdict.kind, verdict.problem)
+        return ReaderHealth(
+            name=name, state=state, behind_s=behind_s, verdict=verdict, problem=problem, status=reader
+        )
 
     if reader.is_retired:
         return ReaderHealth(name=name, state="retired", status=reader)
@@ -91,38 +97,50 @@ def _judge(reader: ReaderStatus, retention: Retention, led_s: float) -> ReaderHe
 
 
 def _verdict(
-    kind: VerdictKind, name: str, text: str, advice: str, *, is_critical: bool
+    kind: VerdictKind,
+    name: str,
+    text: str,
+    steps: Sequence[Step],
+    *,
+    is_critical: bool,
+    behind_s: float | None = None,
+    position: int = 0,
 ) -> PerformanceVerdict:
-    return PerformanceVerdict(
-        kind=kind, is_critical=is_critical, reader=name, text=f"Reader {name} {text}", advice=advice
+    return make_verdict(
+        kind,
+        f"Reader {name} {text}",
+        steps,
+        is_critical=is_critical,
+        reader=name,
+        behind_s=behind_s,
+        position=position or None,
     )
 
 
-def why_off(retention: Retention, command_options: str = "") -> tuple[str, str]:
-    """Return the rest of a sentence about a gateway or reader that the cluster keeps inactive, and the advice."""
+def why_off(retention: Retention) -> tuple[str, list[Step]]:
+    """Return the rest of a sentence about a gateway or reader that the cluster keeps inactive, and the steps."""
     if retention.is_replaced:
         return (
             "does not run, because this cluster is closed.",
-            "Run it with the cluster that replaces this one.",
+            [Step("Run it with the cluster that replaces this one.")],
         )
     if any(one.mode == "drill" for one in retention.restores):
-        return "does not run in a drill.", "Restore a copy or a replacement to run it."
+        return "does not run in a drill.", [Step("Restore a copy or a replacement to run it.")]
     return (
         "waits until this copy is activated.",
-        "If the original cluster no longer acts on the same targets, run "
-        f"`sequencer backup activate{command_options}`.",
+        [Step("If the original cluster no longer acts on the same targets", "backup activate")],
     )
 
 
 def _absent(reader: ReaderStatus) -> PerformanceVerdict:
     text = "has no active instance" if reader.reported_ns else "is announced, but has never run"
     held = "" if reader.held_from is None else f", and holds {size_text(reader.held_bytes)} of log"
-    advice = (
-        "Start it, or look at the log of its process. If it is no longer needed, run "
-        f"`sequencer reader delete {shlex.quote(reader.name)}`."
+    steps = (
+        Step("Start it, or look at the log of its process."),
+        Step("If it is no longer needed", "reader delete", (reader.name,)),
     )
     stop = f" Its last instance {_stop_text(reader)}" if reader.state == "stopped" else ""
-    return _verdict(VerdictKind.READER_ABSENT, reader.name, f"{text}{held}.{stop}", advice, is_critical=True)
+    return _verdict(VerdictKind.READER_ABSENT, reader.name, f"{text}{held}.{stop}", steps, is_critical=True)
 
 
 def _stop_text(reader: ReaderStatus) -> str:
@@ -133,9 +151,16 @@ def _stop_text(reader: ReaderStatus) -> str:
 def _stopped(reader: ReaderStatus) -> PerformanceVerdict:
     # The reader knows best what helps, and says so behind the problem.
     remedy = Wording.BEFORE_ADVICE.pattern.split(reader.problem, maxsplit=1)[1:]
-    name = shlex.quote(reader.name)
-    advice = remedy[0] if remedy else f"Remove the cause, and run `sequencer reader retry {name}`."
-    return _verdict(VerdictKind.READER_STOPPED, reader.name, _stop_text(reader), advice, is_critical=True)
+    retry = Step("Remove the cause, and run {command}.", "reader retry", (reader.name,))
+    steps = steps_of(remedy[0]) if remedy else (retry,)
+    return _verdict(
+        VerdictKind.READER_STOPPED,
+        reader.name,
+        _stop_text(reader),
+        steps,
+        is_critical=True,
+        position=reader.problem_at,
+    )
 
 
 def _retrying(reader: ReaderStatus, behind_s: float) -> PerformanceVerdict:
@@ -143,7 +168,12 @@ def _retrying(reader: ReaderStatus, behind_s: float) -> PerformanceVerdict:
     text = f"{behind}tries again after a failure: {reader.problem.rstrip('. ')}."
     advice = f"Check its target. It continues by itself; the log of {reader.holder_name} has the whole error."
     return _verdict(
-        VerdictKind.READER_RETRYING, reader.name, text, advice, is_critical=behind_s >= _CRITICAL_S
+        VerdictKind.READER_RETRYING,
+        reader.name,
+        text,
+        [Step(advice)],
+        is_critical=behind_s >= _CRITICAL_S,
+        behind_s=behind_s,
     )
 
 
@@ -153,4 +183,11 @@ def _lagging(name: str, behind_s: float) -> PerformanceVerdict:
         "handlers or its target faster: only one instance works at a time."
     )
     text = f"is {span_text(behind_s)} behind."
-    return _verdict(VerdictKind.READER_LAGGING, name, text, advice, is_critical=behind_s >= _CRITICAL_S)
+    return _verdict(
+        VerdictKind.READER_LAGGING,
+        name,
+        text,
+        [Step(advice)],
+        is_critical=behind_s >= _CRITICAL_S,
+        behind_s=behind_s,
+    )

@@ -4,8 +4,10 @@ import math
 from collections.abc import Sequence
 from typing import Final
 
+from sequencer._problems import Step
 from sequencer._units import size_text, span_text
 from sequencer.performance._growth import find_growth
+from sequencer.performance._verdicts import make_verdict
 from sequencer.performance._words import growth_text
 from sequencer.performance.samples import Look
 from sequencer.performance.values import PerformanceVerdict, VerdictKind
@@ -20,8 +22,10 @@ _SLEW: Final = 8
 def judge_disk(history: Sequence[Look]) -> PerformanceVerdict | None:
     """Return the verdict on the disk; None if it will not be full."""
     node, disk = history[-1].node, history[-1].disk
-    held = f"{disk.holder} holds the oldest part of the log. " if disk.holder else ""
-    advice = f"{held}Release holds and trim the log, or enlarge the disk; `sequencer doctor` shows the steps."
+    steps = [Step(f"{disk.holder} holds the oldest part of the log.")] if disk.holder else []
+    steps.append(
+        Step("Release holds and trim the log, or enlarge the disk; {command} shows the steps.", "doctor")
+    )
     is_log = True
     if disk.is_full:
         text = f"The disk of node {node} is full, so the node stores nothing."
@@ -34,21 +38,22 @@ def judge_disk(history: Sequence[Look]) -> PerformanceVerdict | None:
             f"{'the log takes' if is_log else 'other files take'} {growth_text(per_s)}, "
             f"and {size_text(disk.room_bytes)} are left."
         )
-        advice = (
-            advice if is_log else "Find the files that grow beside the log, or give the log its own disk."
-        )
+        if not is_log:
+            steps = [Step("Find the files that grow beside the log, or give the log its own disk.")]
     elif disk.is_filling:
         text = f"The log will fill the disk of node {node}: it has {size_text(disk.log_bytes)} already."
     else:
         return None
     is_critical = disk.is_full or disk.is_low
-    return PerformanceVerdict(
-        kind=VerdictKind.DISK_FILLING,
+    return make_verdict(
+        VerdictKind.DISK_FILLING,
+        text,
+        steps,
         is_critical=is_critical,
         node=node,
         is_log_the_cause=is_log,
-        text=text,
-        advice=advice,
+        room_bytes=disk.room_bytes,
+        log_bytes=disk.log_bytes,
     )
 
 
@@ -77,11 +82,14 @@ def judge_clock(look: Look) -> PerformanceVerdict | None:
     offset, until = span_text(offset_s), span_text(_SLEW * offset_s)
     if look.clock_ahead_s < 0:
         text = f"The log's clock is {offset} behind that of node {look.node}, so timestamps are old and timers late."
-        advice = (
+        step = Step(
             f"It catches up in {until}. If the node's clock is right, a new term corrects it at once: run "
-            "`sequencer leader transfer`, or restart a single node."
+            "{command}, or restart a single node.",
+            "leader transfer",
         )
     else:
         text = f"The log's clock is {offset} ahead of that of node {look.node}."
-        advice = f"Check the node's clock. The log's clock never goes back: it runs slower until they meet, in {until}."
-    return PerformanceVerdict(kind=VerdictKind.CLOCK_OFF, node=look.node, text=text, advice=advice)
+        step = Step(
+            f"Check the node's clock. The log's clock never goes back: it runs slower until they meet, in {until}."
+        )
+    return make_verdict(VerdictKind.CLOCK_OFF, text, [step], node=look.node, ahead_s=look.clock_ahead_s)

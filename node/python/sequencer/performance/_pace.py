@@ -1,10 +1,11 @@
 """Verdicts on the pace of one service: stuck, lagging, growing backlog, slowing handler, busy, and slow replica."""
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import Final
 
+from sequencer._problems import Step
 from sequencer._units import duration_text, span_text
 from sequencer.performance._handlers import (
     PERIODS,
@@ -18,6 +19,7 @@ from sequencer.performance._handlers import (
     same_run,
 )
 from sequencer.performance._stalls import explain_stall
+from sequencer.performance._verdicts import make_verdict
 from sequencer.performance._window import FRESH_S, Window
 from sequencer.performance._words import number_text, share_text
 from sequencer.performance.trend import find_trend
@@ -35,7 +37,7 @@ _REPLICA_STUCK_S: Final = 10.0
 _REPLICA_CATCHES_UP_S: Final = 60.0
 _REPLICA_RATIO: Final = 2.0
 _STARVED: Final = 0.3
-_SWEEP: Final = "`sequencer bench --sweep` shows how much one core can take."
+_SWEEP: Final = Step("{command} shows how much one core can take.", "bench", ("--sweep",))
 
 
 class Pace:
@@ -109,10 +111,10 @@ class Pace:
         replica, window = self.deciding.replica, self._window
         if self._stalled[replica] < _STUCK_S or window.may_have_ended(replica):
             return None
-        why, handler, advice = explain_stall(window, replica)
+        why, handler, steps = explain_stall(window, replica)
         waits = f"; its oldest input has waited for {duration_text(self.deciding.behind_s)}"
         text = f"{self._name} is stuck: {why}{waits if self.deciding.behind_s else ''}."
-        return self._verdict(VerdictKind.STUCK, text, advice, handler, is_critical=True)
+        return self._verdict(VerdictKind.STUCK, text, steps, handler, is_critical=True)
 
     def _behind(self, slowdowns: list[Slowdown]) -> PerformanceVerdict | None:
         replica = self.deciding.replica
@@ -126,9 +128,9 @@ class Pace:
             )
         else:
             return None
-        cause, handler, advice = self._cause(self.deciding, slowdowns)
+        cause, handler, steps = self._cause(self.deciding, slowdowns)
         return self._verdict(
-            kind, f"{text}; {cause}.", advice, handler, is_critical=kind is VerdictKind.LAGGING
+            kind, f"{text}; {cause}.", steps, handler, is_critical=kind is VerdictKind.LAGGING
         )
 
     def _slowdowns(self) -> list[Slowdown]:
@@ -150,7 +152,7 @@ class Pace:
         if slowdown.share_per_s and busy < 1 and (left_s := (1 - busy) / slowdown.share_per_s) < 3600:
             text += f", and will need all of it in about {span_text(left_s)}"
         return self._verdict(
-            VerdictKind.SLOWING_HANDLER, f"{text}.", _slowdown_advice(slowdown), slowdown.name
+            VerdictKind.SLOWING_HANDLER, f"{text}.", _slowdown_steps(slowdown), slowdown.name
         )
 
     def _busy(self) -> PerformanceVerdict | None:
@@ -164,9 +166,8 @@ class Pace:
         text = (
             f"The handlers of {self._name} use {share_text(self.deciding.busy)} of a core; {_cost_text(top)}."
         )
-        return self._verdict(
-            VerdictKind.BUSY, text, f"Make `{top.name}` faster, or split the service. {_SWEEP}", top.name
-        )
+        steps = Step(f"Make `{top.name}` faster, or split the service."), _SWEEP
+        return self._verdict(VerdictKind.BUSY, text, steps, top.name)
 
     # One replica.
 
@@ -193,7 +194,7 @@ class Pace:
             text = f"{subject} is slow: `{handler}` takes {own} there, and {other} elsewhere."
         else:
             return None
-        return self._verdict(VerdictKind.SLOW_REPLICA, text, advice, handler, replica=replica)
+        return self._verdict(VerdictKind.SLOW_REPLICA, text, [Step(advice)], handler, replica=replica)
 
     def _is_left_behind(self, replica: int) -> bool:
         """Return whether a replica's lag grows, or lasts longer than the usual catch-up after a start."""
@@ -251,52 +252,54 @@ class Pace:
         )
         return f"{duration_text(figures.behind_s)} behind{direction}"
 
-    def _cause(self, figures: ReplicaFigures, slowdowns: list[Slowdown]) -> tuple[str, str, str]:
-        """Return why a replica is behind, as a clause; the handler; and the advice."""
+    def _cause(self, figures: ReplicaFigures, slowdowns: list[Slowdown]) -> tuple[str, str, list[Step]]:
+        """Return why a replica is behind, as a clause; the handler; and the steps."""
         recent = same_run(self._window.recent(figures.replica, _PRESENT_S))
         first, last = recent[0], recent[-1]
         waited = (last.sample.waited_s - first.sample.waited_s) / max(1.0, last.at_s - first.at_s)
         starved = f"replica {figures.replica} waits for a core {share_text(waited)} of the time"
-        core = f"Give replica {figures.replica} a core of its own, or raise its CPU limit."
-        also, first_step = (f", and {starved}", f"{core} ") if waited >= _STARVED else ("", "")
+        core = Step(f"Give replica {figures.replica} a core of its own, or raise its CPU limit.")
+        also, first_steps = (f", and {starved}", [core]) if waited >= _STARVED else ("", [])
         shares = {one.name: one.share for one in figures.handlers}
         if (
             slowdown := next((one for one in slowdowns if shares[one.name] >= figures.busy / 4), None)
         ) is not None:
-            return _slowdown_text(slowdown) + also, slowdown.name, first_step + _slowdown_advice(slowdown)
+            return _slowdown_text(slowdown) + also, slowdown.name, first_steps + _slowdown_steps(slowdown)
         if figures.busy >= max(0.1, (1 - waited) / 2):
             top = figures.handlers[0]
-            advice = (
-                f"{first_step}Make `{top.name}` faster, send fewer inputs, or split the service. {_SWEEP}"
-            )
-            return _cost_text(top) + also, top.name, advice
+            faster = Step(f"Make `{top.name}` faster, send fewer inputs, or split the service.")
+            return _cost_text(top) + also, top.name, [*first_steps, faster, _SWEEP]
         if waited >= _STARVED:
-            return starved, "", core
+            return starved, "", [core]
         name, count = Counter(one.sample.running for one in recent).most_common(1)[0]
         if name and count > len(recent) / 2:
             advice = f"Look for calls in `{name}` that wait, such as those of libraries with threads, and for swapping."
-            return f"`{name}` runs most of the time, but waits instead of computing", name, advice
+            return f"`{name}` runs most of the time, but waits instead of computing", name, [Step(advice)]
         advice = f"Look at the log of replica {figures.replica}: queries, snapshots or reading the log take its time."
-        return f"its handlers use only {share_text(figures.busy)} of a core", "", advice
+        return f"its handlers use only {share_text(figures.busy)} of a core", "", [Step(advice)]
 
     def _verdict(
         self,
         kind: VerdictKind,
         text: str,
-        advice: str,
+        steps: Sequence[Step],
         handler: str,
         *,
         is_critical: bool = False,
         replica: int | None = None,
     ) -> PerformanceVerdict:
-        return PerformanceVerdict(
-            kind=kind,
+        figures = self.deciding if replica is None else self.replicas[replica]
+        return make_verdict(
+            kind,
+            text,
+            steps,
             is_critical=is_critical,
             service=self._name,
             replica=replica,
             handler=handler,
-            text=text,
-            advice=advice,
+            behind_s=figures.behind_s,
+            backlog=figures.backlog,
+            busy=figures.busy,
         )
 
 
@@ -309,8 +312,8 @@ def _slowdown_text(slowdown: Slowdown) -> str:
     return f"`{slowdown.name}` takes {duration_text(slowdown.mean_s)}, {ratio} times as long as {ago} ago"
 
 
-def _slowdown_advice(slowdown: Slowdown) -> str:
-    return (
-        f"Look for work in `{slowdown.name}` that grows with the state, or for larger inputs. "
-        "`sequencer replay` runs the same inputs on your own host, for a profiler."
-    )
+def _slowdown_steps(slowdown: Slowdown) -> list[Step]:
+    return [
+        Step(f"Look for work in `{slowdown.name}` that grows with the state, or for larger inputs."),
+        Step("{command} runs the same inputs on your own host, for a profiler.", "replay"),
+    ]

@@ -3,9 +3,11 @@
 import math
 from typing import Final
 
+from sequencer._problems import Step
 from sequencer._units import size_text, span_text
 from sequencer.performance._growth import Growth, find_growth
 from sequencer.performance._handlers import same_run
+from sequencer.performance._verdicts import make_verdict
 from sequencer.performance._window import Window
 from sequencer.performance._words import growth_text
 from sequencer.performance.samples import Arrival
@@ -34,17 +36,22 @@ def judge_state(window: Window) -> PerformanceVerdict | None:
             text += f", in a snapshot or a switch, which needs {peak} now"
     first = next(one for one in arrivals if one.at_s >= arrivals[-1].at_s - growth.span_s - 1e-3).sample
     gains = {name: count - first.entries.get(name, 0) for name, count in last.entries.items()}
-    advice = "Remove the entries that the service no longer needs, or give its replicas more memory."
+    steps = [Step("Remove the entries that the service no longer needs, or give its replicas more memory.")]
     # The sizes of the entries are not known, so the one that gains most need not be the cause.
     if gaining := [name for name, gain in gains.items() if gain > last.entries[name] // 100]:
         listed = (f"`{name}` has {last.entries[name]:,} entries, {gains[name]:,} more" for name in gaining)
         text += f"; {', and '.join(listed)} than {ago} ago"
     else:
-        advice = (
-            f"No attribute gains entries, so look inside their values, and at caches in modules. {advice}"
+        steps.insert(
+            0, Step("No attribute gains entries, so look inside their values, and at caches in modules.")
         )
-    return PerformanceVerdict(
-        kind=VerdictKind.GROWING_STATE, service=window.now.name, text=f"{text}.", advice=advice
+    return make_verdict(
+        VerdictKind.GROWING_STATE,
+        f"{text}.",
+        steps,
+        service=window.now.name,
+        memory_bytes=last.memory_bytes,
+        bytes_per_s=growth.per_s,
     )
 
 

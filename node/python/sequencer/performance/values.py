@@ -8,6 +8,8 @@ from typing import Annotated, Final
 
 from msgspec import Meta, Struct
 
+from sequencer._problems import Problem, Step
+
 OK: Final = "ok"
 UNKNOWN: Final = "unknown"
 
@@ -64,6 +66,17 @@ class PerformanceVerdict(Struct, frozen=True, kw_only=True):
     ] = False
     text: Annotated[str, Meta(description="The verdict, as a sentence.")]
     advice: Annotated[str, Meta(description="What to look at next, in sentences.")]
+    problem: Annotated[
+        Problem | None,
+        Meta(
+            description="The same for programs; its code is the kind. A node up to release 0.3.0 sends none."
+        ),
+    ] = None
+
+    @property
+    def steps(self) -> tuple[Step, ...]:
+        """The steps of its problem."""
+        return () if self.problem is None else self.problem.steps
 
     @property
     def identity(self) -> VerdictIdentity:

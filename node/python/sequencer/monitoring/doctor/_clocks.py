@@ -36,7 +36,7 @@ def judge_clocks(seen: Observations) -> Iterator[Finding]:
         if seen.nodes:
             yield NO_LEADER_STATUS
     elif off:
-        yield Finding(Verdict.WARNING, "log_clock", off[0].text, off[0].advice)
+        yield Finding(Verdict.WARNING, "log_clock", off[0].text, off[0].advice, steps=off[0].steps)
     else:
         yield Finding(Verdict.OK, "log_clock", "The time of the log follows the leader's clock.")
 

@@ -48,7 +48,7 @@ def judge_disks(seen: Observations) -> Iterator[Finding]:
         lines = [
             line
             for one in filling.values()
-            for line in (_space_advice(seen, newest) if one.is_log_the_cause else [(Step(one.advice),)])
+            for line in (_space_advice(seen, newest) if one.is_log_the_cause else [one.steps])
         ]
         text = " ".join(one.text for one in filling.values())
         yield advised(Verdict.WARNING, "disk_filling", text, *dict.fromkeys(lines), options=seen.options)

@@ -20,7 +20,13 @@ def judge_reader_health(seen: Observations) -> Iterator[Finding]:
     for one in readers:
         if (found := one.verdict) is not None:
             mild = Verdict.NOTE if found.kind == VerdictKind.READER_OFF else Verdict.WARNING
-            yield Finding(Verdict.FAILED if found.is_critical else mild, found.kind, found.text, found.advice)
+            yield Finding(
+                Verdict.FAILED if found.is_critical else mild,
+                found.kind,
+                found.text,
+                found.advice,
+                steps=found.steps,
+            )
         elif one.why_unknown:
             text = f"It is unknown whether reader {one.name} keeps up. {one.why_unknown}"
             advice = "Repeat this check in a few seconds, and then look at the log of the reader."

@@ -65,7 +65,11 @@ def _pace(seen: Observations, up: set[str], verdicts: list[PerformanceVerdict]) 
     for one in verdicts:
         if one.service in up:
             yield Finding(
-                Verdict.FAILED if one.is_critical else Verdict.WARNING, one.kind, one.text, one.advice
+                Verdict.FAILED if one.is_critical else Verdict.WARNING,
+                one.kind,
+                one.text,
+                one.advice,
+                steps=one.steps,
             )
     figures = [one for one in seen.status.figures if one.name in up]
     for found in figures:
