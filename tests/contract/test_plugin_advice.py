@@ -4,19 +4,23 @@ import ast
 import re
 import shlex
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import typer
 from sequencer import performance
 from sequencer._problems import Step, as_sentences, in_shell, step_of
 from sequencer.cli.doctor import _adapted
-from sequencer.cli.kubectl.advice import FINDINGS, PHRASES, Advice
+from sequencer.cli.kubectl.advice import FINDINGS, Advice
 from sequencer.cli.kubectl.plugin import make_app
 from sequencer.cli.kubectl.shared_commands import CHECKS
 from sequencer.kubernetes import Kubectl, _resources
 from sequencer.kubernetes._ownership import Ownership
 from sequencer.monitoring import doctor
-from sequencer_operator.plan.performance import _for_plugin
+from sequencer.monitoring.doctor import _disks
+from sequencer.monitoring.doctor._findings import advised
+from sequencer_operator.plan.log_facts import Slowness
+from sequencer_operator.plan.performance import _advice
 
 HOLD_EVERYWHERE = {
     *(
@@ -82,10 +86,26 @@ def test_each_finding_of_doctor_has_advice_for_kubernetes():
     calls = [
         one for one in DOCTOR if isinstance(one, ast.Call) and ast.unparse(one.func) in ("Finding", "advised")
     ]
-    advised = {code for one in calls if len(one.args) > 3 for code in texts(ast.walk(one.args[1]))}
-    assert advised - FINDINGS.keys() == HOLD_EVERYWHERE
+    with_advice = {code for one in calls if len(one.args) > 3 for code in texts(ast.walk(one.args[1]))}
+    assert with_advice - FINDINGS.keys() == HOLD_EVERYWHERE
     assert FINDINGS.keys() <= texts(DOCTOR)
-    assert all(any(phrase.is_in(text) for text in texts(DOCTOR)) for phrase in PHRASES)
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "shown"),
+    [
+        ("archive", None, "Check that pod main-backup-0 runs. If"),
+        ("archive", "s3://books", "Check that pod main-backup-0 runs, and reaches this store. If"),
+        ("service", "risk", "To let the archive keep this log instead, set `spec.backup`. If"),
+    ],
+)
+def test_doctor_names_no_process_or_setting_that_the_operator_manages(kind, name, shown):
+    steps = _disks._release_steps(SimpleNamespace(kind=kind, name=name))
+    found = _adapted(
+        advised(doctor.Verdict.WARNING, "trim_held", "", steps, [_disks.SET_LIMIT], options=""), advice()
+    )
+    assert found.advice.startswith(shown) and shown.startswith(found.steps[0].purpose)
+    assert found.advice.splitlines()[1].startswith("Set `spec.log.retainBytes`")
 
 
 @pytest.mark.parametrize(
@@ -118,7 +138,6 @@ def test_each_finding_of_doctor_has_advice_for_kubernetes():
         ),
         ("Start one with `sequencer service canary start`.", "Start one with `kubectl edit sms risk`."),
         ("Run `sequencer finalize`.", "Run `kubectl sequencer finalize main`."),
-        ("Check that `sequencer backup archiver` runs.", "Check that pod main-backup-0 runs."),
     ],
 )
 def test_a_refused_command_is_replaced(said, shown):
@@ -176,7 +195,8 @@ def test_the_plugin_accepts_the_commands_in_the_advice_of_verdicts():
         if isinstance(call, ast.Call) and ast.unparse(call.func) == "Step" and len(call.args) > 1
     ]
     said = as_sentences(steps, in_shell())
-    for shown in (advice().adapt(said), _for_plugin(said, "main", "trading")):
+    of_operator = _advice(Slowness(kind="stuck", text="", advice=said), "main", "trading")
+    for shown in (advice().adapt(said), of_operator):
         # A sweep runs on a cluster of its own.
         assert re.findall(r"`sequencer ([^`]+)`", shown) == ["bench --sweep"]
         for words in map(shlex.split, re.findall(r"`kubectl sequencer ([^`]+)`", shown)):

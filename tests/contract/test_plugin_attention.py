@@ -77,6 +77,19 @@ def test_the_next_command_follows_the_cause_and_only_without_one_the_reason(caus
         status = plugin.ClusterStatus(conditions=[false("Ready", "MembersUnwell")], members=members)
         (found,) = needs_attention(plugin.Cluster(plugin.Metadata("main"), status=status), [], "")
         assert found.command == command
+        assert (found.problem.code, found.problem.facts["reason"]) == ("condition", "MembersUnwell")
+        assert [f"{step.program} {step.words}" for step in found.problem.steps] == [command]
+
+
+@pytest.mark.parametrize(
+    ("reason", "command"),
+    [("NotFinalized", "kubectl sequencer finalize main"), ("NoLeader", "kubectl describe seq main")],
+)
+def test_the_command_for_a_service_that_waits_for_its_cluster_needs_no_message(reason, command):
+    status = plugin.ServiceStatus(conditions=[false("Ready", reason)])
+    service = plugin.Service(plugin.Metadata("door"), plugin.ServiceSpec(cluster_ref="main"), status)
+    (found,) = needs_attention(plugin.Cluster(plugin.Metadata("main")), [service], "")
+    assert found.command == command
 
 
 def test_an_unknown_verdict_is_listed_if_it_lasts_and_has_no_other_cause():

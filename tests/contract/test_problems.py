@@ -29,6 +29,8 @@ MODULES = {
     for path, source in SOURCES.items()
     if "sequencer._problems" in source or path.parent.name == "doctor"
 }
+GENERIC = {"_problems.py", "cli/kubectl/advice.py", "kubernetes/_attention.py"}
+"""Modules that make steps of other steps or of whole commands."""
 CODE_NAMES = {"code", "CODES", "HALTED"}
 """Names of the variables, constants and keyword arguments through which a code may reach its problem."""
 
@@ -95,7 +97,7 @@ def as_text(node):
 
 def steps_in(name, tree):
     for call in calls(tree, "Step"):
-        if len(call.args) > 1 and name not in ("_problems.py", "cli/kubectl/advice.py"):
+        if len(call.args) > 1 and name not in GENERIC:
             given = next(choices(call.args[2])).elts if len(call.args) > 2 else ()
             arguments = [
                 one.value if isinstance(one, ast.Constant) else "1"

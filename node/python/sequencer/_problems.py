@@ -45,19 +45,21 @@ class Step(msgspec.Struct, frozen=True):
     Attributes:
         purpose: With a command, the case in which it helps, such as "To drop the message", or a sentence in which
             `{command}` stands for it. Otherwise a whole sentence.
-        command: Words of the command behind `sequencer`, such as `service skip`; empty if the step is no command.
+        command: Words of the command behind its program, such as `service skip`; empty if the step is no command.
         arguments: Its arguments and flags, without those of the connection.
         needs_change: Whether the user must first correct the code or the options with which the command runs.
+        program: `sequencer`; in the status of the plugin, `kubectl`.
     """
 
     purpose: str
     command: str = ""
     arguments: tuple[str, ...] = ()
     needs_change: bool = False
+    program: str = "sequencer"
 
     @property
     def words(self) -> str:
-        """The command line behind `sequencer`."""
+        """The command line behind its program."""
         return f"{self.command} {shlex.join(self.arguments)}".rstrip()
 
     @property
@@ -72,7 +74,7 @@ Spelling = Callable[[Step], str]
 
 def in_shell(options: str = "") -> Spelling:
     """Return the spelling for the `sequencer` command; `options` select the cluster, and begin with a space."""
-    return lambda step: f"`sequencer {step.words}{'' if step.is_local else options}`"
+    return lambda step: f"`{step.program} {step.words}{'' if step.is_local else options}`"
 
 
 def as_sentences(steps: Iterable[Step], spell: Spelling) -> str:
@@ -105,7 +107,7 @@ def steps_of(advice: str) -> tuple[Step, ...]:
     steps: list[Step] = []
     rest = advice
     for found in reversed(list(Wording.COMMAND.pattern.finditer(advice))):
-        step = step_of(_split(found[1]))
+        step = step_of(split_words(found[1]))
         # A command with a pipe, or with other quotes, stays in the prose.
         if step.command and step.words == found[1]:
             before, behind = rest[: found.start()], rest[found.end() :]
@@ -122,7 +124,8 @@ def steps_of(advice: str) -> tuple[Step, ...]:
     return replace(steps[0], purpose=rest + steps[0].purpose), *steps[1:]
 
 
-def _split(line: str) -> list[str]:
+def split_words(line: str) -> list[str]:
+    """Return the words of a command line, also if a quote is not closed."""
     try:
         return shlex.split(line)
     except ValueError:
@@ -133,7 +136,7 @@ def respell(text: str, spell: Spelling) -> str:
     """Spell the commands in a text that has no steps, such as the message of an error."""
 
     def spelled(found: re.Match[str]) -> str:
-        step = step_of(_split(found[1]))
+        step = step_of(split_words(found[1]))
         # The text may quote its arguments in another way, or continue with a pipe.
         return spell(step).replace(step.words, found[1], 1) if step.command else found[0]
 

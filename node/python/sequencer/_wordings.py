@@ -1,9 +1,9 @@
-"""The one table of our own sentences that this package reads.
+"""Patterns for the messages of this project that this package parses. No other module may parse them.
 
-Each row stands for a fact that arrives only as text: from a released node, replica or operator, or in a message that
-has no field for it. Do not add a row for a fact that a field can carry.
+Some facts arrive only as text: a released node, replica or operator sends no field for them, or the protocol has none.
+For a new fact, add a field instead of a pattern.
 
-Invariant: a row matches the wording of each release, so its writer keeps that wording.
+Invariant: each pattern matches the messages of every release. So do not reword a message that a pattern matches.
 """
 
 import re
@@ -11,18 +11,18 @@ from enum import Enum
 from typing import Final
 
 NO_SKIP: Final = "a skip does not help"
-"""First words of a halted replica's reason, if only other code lets it continue."""
+"""Prefix of a halt reason if the replica needs corrected code to continue."""
 DISPUTED: Final = f"{NO_SKIP}, because replicas differ from the log"
-"""The same, while it recomputes the state after a divergence."""
+"""Prefix of a halt reason while the replica recomputes its state after a divergence."""
 STILL_RUN: Final = f"{NO_SKIP}, because a service that is not strict still runs the handler"
-"""The same, for a handler that does not return."""
+"""Prefix of a halt reason if a handler does not return."""
 SKIPS_MESSAGES: Final = "so it would skip acknowledged messages"
-"""End of the reason against a version that reads only older schema versions than the log admits."""
+"""Suffix of the reason for refusing a version that cannot decode the newest schema versions in the log."""
 STATE_NOT_COMPARED: Final = "it has not compared the state yet"
 
 
 class Wording(Enum):
-    """A pattern for sentences of one kind."""
+    """A regular expression for one kind of message."""
 
     # The client protocol reports a halt as a position and a text.
     HALT_NEEDS_CODE = f"^{NO_SKIP}"
@@ -47,12 +47,9 @@ class Wording(Enum):
     # A business reject of FIX has no code for a rate limit.
     RATE_EXCEEDED = r" messages per second is exceeded\."
 
-    # Advice in the texts of errors, in the verdicts of nodes, and in the reports of readers.
+    # Advice in the texts of errors, in the verdicts of released nodes, and in the reports of readers.
     COMMAND = r"`sequencer ([^`]+)`"
     BEFORE_ADVICE = r"(?<=\. )(?=(?:(?!\. ).)*`sequencer )"
-    RETAIN_BYTES = r"`limits\.retain_bytes`"
-    CHECK_ARCHIVER = "Check that `sequencer backup archiver` runs"
-    START_ARCHIVER = "run `sequencer backup archiver`, and give its --store to the replicas too"
 
     # A released operator does not write the `cause` of a member.
     MEMBER_HAS_NO_LOG = "contains no log"
@@ -72,14 +69,14 @@ class Wording(Enum):
         return re.compile(self.value)
 
     def is_in(self, text: str) -> bool:
-        """Return whether a text has this wording."""
+        """Return whether the pattern occurs in a text."""
         return self.pattern.search(text) is not None
 
     def read(self, text: str) -> str:
-        """Return the value that the first match contains; empty without a match."""
+        """Return the first group of the first match; empty without a match."""
         found = self.pattern.search(text)
         return "" if found is None else found[1]
 
     def cut(self, text: str) -> str:
-        """Return a text without this wording."""
+        """Return a text with all matches removed."""
         return self.pattern.sub("", text)

@@ -200,6 +200,14 @@ class VerdictFacts:
     reports: tuple[CanaryFacts, ...] = ()
 
 
+@dataclass(frozen=True)
+class AdvisedStep:
+    """One step of a verdict: its sentence, in which `{command}` stands for the words behind `sequencer`."""
+
+    sentence: str
+    words: str = ""
+
+
 @dataclass(frozen=True, kw_only=True)
 class Slowness:
     """One verdict of a node on performance."""
@@ -210,7 +218,9 @@ class Slowness:
     replica: int | None = None
     handler: str = ""
     text: str
-    advice: str
+    advice: str = ""
+    steps: tuple[AdvisedStep, ...] = ()
+    """The advice as values. Without them, `advice` counts."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -15,7 +15,7 @@ from sequencer_operator.api.common import SUMMARY_MAX, PerformanceStatus
 from sequencer_operator.api.service import ServiceKind, StateMachineServiceStatus
 from sequencer_operator.plan.conditions import DISKS_AND_CLOCK, KEEPING_UP, MESSAGE_MAX, Claim, write_time
 from sequencer_operator.plan.facts import ClusterFacts, Identity, ServiceFacts
-from sequencer_operator.plan.log_facts import Slowness
+from sequencer_operator.plan.log_facts import AdvisedStep, Slowness
 from sequencer_operator.plan.permissions import reader_name
 from sequencer_operator.plan.wordings import Wording
 
@@ -63,14 +63,17 @@ def reader_verdicts(facts: ServiceFacts) -> list[Slowness]:
     if facts.reader is None and (facts.are_gateways_off or facts.is_log_closed):
         # The log learns of a reader only from its active instance.
         text = f"Reader {name} does not run in a restored copy, or in a cluster that was replaced."
-        advice = "If no other cluster acts on the same targets, run `sequencer backup activate`."
-        return [Slowness(kind="reader_off", service=name, text=text, advice=advice)]
+        step = AdvisedStep("If no other cluster acts on the same targets, run {command}.", "backup activate")
+        return [Slowness(kind="reader_off", service=name, text=text, steps=(step,))]
     return verdicts
 
 
 def slow_claim(name: str, verdicts: Sequence[Slowness], facts: ServiceFacts) -> Claim:
     """Return a false condition of a reader, with the texts of its verdicts."""
-    return _slow(name, [(one, None) for one in verdicts], facts.spec.cluster_ref, facts.owner.namespace)[0]
+    owner = facts.owner
+    return _slow(
+        name, [(one, None) for one in verdicts], facts.spec.cluster_ref, owner.namespace, owner.name
+    )[0]
 
 
 def _judge_reader(facts: ServiceFacts) -> Judgement:
@@ -114,7 +117,7 @@ def judge_disks_and_clock(facts: ClusterFacts, identity: Identity, leader: int |
 
 
 def _slow(
-    name: str, verdicts: Sequence[tuple[Slowness, int | None]], cluster: str, namespace: str
+    name: str, verdicts: Sequence[tuple[Slowness, int | None]], cluster: str, namespace: str, reader: str = ""
 ) -> tuple[Claim, str]:
     """Return the condition and the summary for verdicts, each with the number of its replica or member."""
     words = []
@@ -125,23 +128,32 @@ def _slow(
     sentences = dict.fromkeys(
         [
             *(one.text for one, _ in verdicts),
-            *(_for_plugin(one.advice, cluster, namespace) for one, _ in verdicts),
+            *(_advice(one, cluster, namespace, reader) for one, _ in verdicts),
         ]
     )
     reason = "".join(re.findall("[A-Za-z]+", verdicts[0][0].kind.title()))[:64] or "Slow"
     return Claim(name, False, reason, " ".join(sentences)), ",".join(words)[:SUMMARY_MAX]
 
 
-def _for_plugin(advice: str, cluster: str, namespace: str) -> str:
-    def adapt(found: re.Match[str]) -> str:
-        words = f"{found[1]} --cluster {cluster} --namespace {namespace}"
-        if found[1].split()[:1] == ["status"]:
-            words = f"connect --cluster {cluster} --namespace {namespace} -- sequencer {found[1]}"
-        return f"`kubectl sequencer {words}`"
+def _advice(verdict: Slowness, cluster: str, namespace: str, reader: str = "") -> str:
+    """Return the advice of a verdict with commands for Kubernetes; `reader` names the resource of a reader."""
+    place = f"--cluster {cluster} --namespace {namespace}"
 
-    return Wording.RETAIN_BYTES.pattern.sub(
-        "`spec.log.retainBytes`", Wording.COMMAND.pattern.sub(adapt, advice)
-    )
+    def spell(words: str) -> str:
+        match words.split():
+            case ["bench" | "dev" | "lint", *_]:
+                return f"`sequencer {words}`"
+            case ["status", *_]:
+                return f"`kubectl sequencer connect {place} -- sequencer {words}`"
+            case ["reader", "delete", *_] if reader:
+                # The plugin refuses that command, because a pod would create the reader again.
+                return f"`kubectl delete sms {reader} --namespace {namespace}`"
+            case _:
+                return f"`kubectl sequencer {words} {place}`"
+
+    if not verdict.steps:
+        return Wording.COMMAND.pattern.sub(lambda found: spell(found[1]), verdict.advice)
+    return " ".join(step.sentence.replace("{command}", spell(step.words)) for step in verdict.steps)
 
 
 def _steady(

@@ -22,9 +22,8 @@ class Wording(Enum):
     EMPTY_DISK_WITH_ADVICE = r"(contains|holds) no log\. If this node is new.*"
     RESTORE_STEP = "(?s)is restoring a backup: (.*)"
 
-    # Advice in the verdicts of the leader, which is meant for a shell.
-    COMMAND = r"`sequencer (?!bench|dev|lint)([^`]+)`"
-    RETAIN_BYTES = r"`limits\.retain_bytes`"
+    # Advice in the verdicts of a released leader, which is meant for a shell.
+    COMMAND = r"`sequencer ([^`]+)`"
     EXPECT_FLAG = r"`--expect '?([^.=`]+)\.?([^=`]*)=REASON'?`"
     NO_WAY_BACK = "there is no way back|a return to the previous version would lose"
 

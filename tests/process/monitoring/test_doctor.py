@@ -91,7 +91,8 @@ def test_faults_of_members_clocks_and_disks(tmp_path, capsys, monkeypatch):
         # A command that reads up to the end of the log needs a leader, and leads to `doctor` without one.
         monkeypatch.setitem(ClusterLog.__init__.__kwdefaults__, "timeout_s", 0.2)
         assert run(["subscribe", "--no-follow", *nodes]) == ExitCode.UNAVAILABLE
-        assert "`sequencer doctor`" in capsys.readouterr().err
+        (advised,) = re.findall("`sequencer (doctor.*?)`", capsys.readouterr().err)
+        assert "--node" in shlex.split(advised)
         monkeypatch.undo()
 
         change_limits(cluster, first, reserve_bytes=1 << 60)

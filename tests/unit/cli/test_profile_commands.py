@@ -8,10 +8,11 @@ import sys
 from pathlib import Path
 
 import pytest
-from sequencer.admin import Profile, Profiles
+from sequencer.admin import Admin, Profile, Profiles
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.cli.service.options import ReplicaOptions
+from sequencer.errors import FailedError
 from support.processes.dev_cluster import WAIT_S
 
 SAVE = ["profile", "save", "prod", "--offline", "--node", "prod:7401"]
@@ -114,3 +115,24 @@ def test_a_script_is_told_that_the_default_does_not_apply(capsys, monkeypatch):
     assert run(SAVE) == run(["profile", "use", "prod"]) == ExitCode.OK
     assert run(["status"]) == ExitCode.FAILED
     assert "select it with --profile prod" in " ".join(capsys.readouterr().err.split())
+
+
+@pytest.mark.parametrize(
+    ("advised", "flags"),
+    [
+        ("finalize", " --profile prod"),
+        ("schema show 7", " --profile prod"),
+        ("reader retry report --profile prod", ""),
+        ("log dump --log data", ""),
+        ("backup activate", ""),
+        ("dev --dir copy", ""),
+    ],
+)
+def test_the_command_in_an_error_reaches_the_cluster_of_the_profile(advised, flags, monkeypatch, capsys):
+    def fail(*_, **__):
+        raise FailedError(f"Run `sequencer {advised}`.")
+
+    assert run(SAVE) == ExitCode.OK
+    monkeypatch.setattr(Admin, "readers", fail)
+    assert run(["reader", "list", "--profile", "prod"]) == ExitCode.FAILED
+    assert capsys.readouterr().err.endswith(f"Run `sequencer {advised}{flags}`.\n")

@@ -137,6 +137,7 @@ def test_dev_advises_for_its_own_directory_and_not_about_readers_that_it_starts(
 
 def test_the_status_says_that_a_cluster_is_a_copy_or_a_drill():
     assert "is a restored copy of cluster old." in headlines(cluster(retention=COPY))[1]
+    assert "`sequencer backup activate --profile a`" in headlines(cluster(retention=COPY), " --profile a")[1]
     assert "is a drill" in headlines(cluster(retention=DRILL))[1]
     assert len(headlines(cluster())) == 1
 

@@ -128,6 +128,14 @@ def test_the_status_says_why_a_reader_does_not_work(found, summary, keeping_up, 
     assert "`sequencer " not in versions.condition(facts, "KeepingUp").message
 
 
+def test_the_advice_for_an_absent_reader_deletes_its_resource():
+    advice = "If it is no longer needed, run `sequencer reader delete till`."
+    verdict = Slowness(kind="reader_absent", service="till", text="It is absent.", advice=advice)
+    facts = replace(running(), performance=PerformanceFacts(of_readers=(verdict,)))
+    command = f"`kubectl delete sms {facts.owner.name} --namespace {facts.owner.namespace}`."
+    assert versions.condition(facts, "KeepingUp").message.endswith(command)
+
+
 @pytest.mark.parametrize(
     ("age_s", "waiting_ns", "is_reporting"), [(60, 0, True), (200, 0, False), (5, 1, True), (60, 1, False)]
 )

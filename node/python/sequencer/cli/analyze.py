@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from sequencer._problems import as_sentences
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.log_options import (
     FromOption,
@@ -16,7 +17,15 @@ from sequencer.cli.log_options import (
     open_history,
     open_stored,
 )
-from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
+from sequencer.cli.output import (
+    Output,
+    OutputOption,
+    make_table,
+    print_json,
+    print_table,
+    print_text,
+    spelling,
+)
 from sequencer.cli.progress import byte_progress
 from sequencer.cli.typed_messages import TypesOption, load_types, with_catalogue
 
@@ -81,10 +90,10 @@ def analyze(
     if output is Output.JSON:
         print_json(analysis)
     else:
-        _print_summary(analysis, file)
+        _print_summary(analysis, file, options)
 
 
-def _print_summary(analysis: "Analysis", file: Path) -> None:
+def _print_summary(analysis: "Analysis", file: Path, options: ConnectionOptions) -> None:
     from sequencer.analysis._text import count_text, ns_text, period_text
 
     when = f", {period_text(analysis.first_ns, analysis.last_ns)}" if analysis.frames else ""
@@ -107,10 +116,10 @@ def _print_summary(analysis: "Analysis", file: Path) -> None:
         print_table(make_table(columns, rows, right=columns[1:]))
     for missed in analysis.unanswered[:_LINES_MAX]:
         print_text(missed.text, color="yellow")
-        print_text(f"  {missed.advice}")
+        print_text(f"  {options.with_flags(missed.advice)}")
     for one in analysis.verdicts[:_LINES_MAX]:
         print_text(one.text, color="red" if one.is_critical else "yellow")
-        print_text(f"  {one.advice}")
+        print_text(f"  {as_sentences(one.steps, spelling(options.flags()))}")
     verdicts = count_text(len(analysis.verdicts), "verdict") if analysis.verdicts else "no verdict"
     if analysis.unanswered:
         verdicts += f", and unanswered inputs of {count_text(len(analysis.unanswered), 'service')}"

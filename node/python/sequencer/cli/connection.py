@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from sequencer._cluster_file import CLUSTER_FILE, DEFAULT_DIRECTORY, default_stores
-from sequencer._problems import problem_of
+from sequencer._problems import Step, in_shell, problem_of, respell
 from sequencer._text_files import marked_encoding
 from sequencer.admin import Admin, Connection, Profile, Profiles
 from sequencer.admin._selection import (
@@ -24,7 +24,7 @@ from sequencer.admin._selection import (
     split_addresses,
 )
 from sequencer.cli.old_spellings import without_variable
-from sequencer.cli.output import print_note, spelling
+from sequencer.cli.output import current_platform, print_note, spelling
 from sequencer.errors import ConfigError, NotAuthorizedError, RejectedError, SequencerError
 
 if TYPE_CHECKING:
@@ -37,6 +37,12 @@ LeaseOption = Annotated[
         help="Take over the `operator` lease first, which stops its previous holder from making changes.",
     ),
 ]
+
+_WHOLE_COMMANDS = frozenset({"status", "doctor", "finalize", "service status", "schema list", "fix sessions"})
+"""Advised commands that are complete without arguments. A text names others only to refer to them, or means another
+cluster, as with `backup activate` after a restore."""
+_PLACES = frozenset({"--profile", "--node", "--connect", "--cluster", "--dir", "--log"})
+"""Flags with which an advised command selects its cluster already."""
 
 
 def _option(flag: str, metavar: str, variable: str, text: str) -> Any:  # noqa: ANN401  # as `typer.Option`
@@ -194,11 +200,27 @@ class ConnectionOptions:
         pairs = [*given.items(), *(("--store", url) for url in self.store or ())]
         return "".join(f" {flag} {shlex.quote(str(value))}" for flag, value in pairs if value)
 
+    def with_flags(self, text: str) -> str:
+        """Return a text in which each command that is meant to be run selects the same cluster as this one."""
+
+        def spell(step: Step) -> str:
+            is_whole = bool(step.arguments) or step.command in _WHOLE_COMMANDS
+            is_open = is_whole and not step.is_local and _PLACES.isdisjoint(step.arguments)
+            return in_shell(self._flags_for(step) if is_open else "")(step)
+
+        return respell(text, spell)
+
+    def _flags_for(self, step: Step) -> str:
+        # The plugin for kubectl adds its own flags when it prints the text.
+        flags = self.flags() if current_platform() is None else ""
+        return "" if flags in step.words else flags
+
     def with_advice(self, error: SequencerError) -> str:
-        """Return the message of an error, with a sentence on credentials or a default profile that did not apply."""
+        """Return the message of an error, with the flags in its commands, and a sentence on unused settings."""
         if (problem := problem_of(error)) is not None:
             return problem.render(spelling(self.flags()))
-        text = str(error)
+        is_selection_wrong = isinstance(error, ConfigError) and error.path == "cluster"
+        text = str(error) if is_selection_wrong else self.with_flags(str(error))
         if _lacks_default_cluster(error) and (name := Profiles().default()):
             return (
                 f"{text} The default profile does not apply to this command; select it with --profile {name}."

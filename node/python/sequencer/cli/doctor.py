@@ -64,8 +64,14 @@ def _adapted(finding: Finding, platform: Platform) -> Finding:
         return replace(finding, advice=advice, steps=(Step(advice),))
     if finding.code in REMEDIED and any(step.command for step in finding.steps):
         return replace(finding, advice="\n".join(map(platform.remedy, finding.steps)))
-    steps = tuple(step if step.command else Step(platform.adapt(step.purpose)) for step in finding.steps)
-    return replace(finding, advice=platform.adapt(finding.advice), steps=steps)
+    advice, instead = finding.advice, platform.by_step()
+    for step in instead.keys() & finding.steps:
+        advice = advice.replace(step.purpose, instead[step])
+    steps = tuple(
+        step if step.command else Step(instead.get(step) or platform.adapt(step.purpose))
+        for step in finding.steps
+    )
+    return replace(finding, advice=platform.adapt(advice), steps=steps)
 
 
 def _print_findings(found: Diagnosis) -> None:

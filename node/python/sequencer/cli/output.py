@@ -37,6 +37,9 @@ class Platform(Protocol):
     def by_code(self) -> Mapping[str, str]:
         """Return the advice that replaces that of the findings with these codes."""
 
+    def by_step(self) -> Mapping[Step, str]:
+        """Return the sentences that replace single steps of findings."""
+
     def spell(self, step: Step) -> str:
         """Return the command of a step, in quotes."""
 

@@ -1,5 +1,6 @@
 """`sequencer status`: prints the status of all nodes of a cluster."""
 
+import shlex
 from collections.abc import Iterator
 
 from sequencer.admin import ClusterStatus, ServiceHealth
@@ -49,7 +50,7 @@ def status(options: ConnectionOptions, output: OutputOption = Output.TEXT) -> No
             }
         )
     else:
-        for line in headlines(cluster):
+        for line in headlines(cluster, options.flags()):
             print_text(line)
         print_table(make_table(COLUMNS, rows(cluster), right=NUMBERS))
         if services:
@@ -75,8 +76,8 @@ def to_json(cluster: ClusterStatus) -> dict[str, object]:
     }
 
 
-def headlines(cluster: ClusterStatus) -> list[str]:
-    """Return the most important facts as sentences."""
+def headlines(cluster: ClusterStatus, options: str = "") -> list[str]:
+    """Return the most important facts as sentences. `options` select the cluster in commands."""
     leader, statuses = cluster.leader, cluster.statuses
     lines = []
     if leader is not None:
@@ -108,7 +109,7 @@ def headlines(cluster: ClusterStatus) -> list[str]:
     elif (
         copy := next((one.retention for one in statuses if one.retention.are_gateways_off), None)
     ) is not None:
-        lines.append(_describe_copy(copy))
+        lines.append(_describe_copy(copy, options))
     if any(found.insecure for found in statuses):
         lines.append("The cluster is insecure: clients need no credentials.")
     lines += [
@@ -122,7 +123,7 @@ def headlines(cluster: ClusterStatus) -> list[str]:
         lines.append(describe_holder(leader.retention.holder))
     lines += [
         f"Service {one.name} is announced at position {one.position}, and has not registered. Start it, or release its "
-        f"log with `sequencer service delete {one.name}`."
+        f"log with `sequencer service delete {shlex.quote(one.name)}{options}`."
         for one in (leader.expected if leader else ())
     ]
     lines += [
@@ -151,11 +152,12 @@ def performance_lines(
         yield f"Keeping up: {', '.join(well)}.", ""
 
 
-def _describe_copy(retention: Retention) -> str:
+def _describe_copy(retention: Retention, options: str) -> str:
     origin = f" of cluster {retention.restores[-1].ancestor}" if retention.restores else ""
     if any(one.mode == "drill" for one in retention.restores):
         return f"This cluster is a drill of the backup{origin}. Its gateways and readers never become active."
-    return f"This cluster is a restored copy{origin}. Its gateways and readers wait for `sequencer backup activate`."
+    activate = f"`sequencer backup activate{options}`"
+    return f"This cluster is a restored copy{origin}. Its gateways and readers wait for {activate}."
 
 
 def describe_holder(holder: Holder) -> str:

@@ -8,6 +8,9 @@ excuses a condition only if the operator's reason says so, and only for `_PATIEN
 import shlex
 from collections.abc import Iterator, Sequence
 
+from msgspec.structs import replace
+
+from sequencer._problems import Problem, Step, split_words
 from sequencer._wordings import Wording
 from sequencer.kubernetes._operations import describe_past, newest, seconds_since, went_back
 from sequencer.kubernetes._resources import Cluster, Condition, Member, Part, Service
@@ -40,6 +43,20 @@ class Attention(Part, frozen=True):
     message: str
     command: str
     """Command to run next."""
+    problem: Problem
+    """The same for programs: a code, facts, and the command as a step."""
+
+
+def attention(resource: Cluster | Service, reason: str, problem: Problem, command: str) -> Attention:
+    """Return the entry for a problem of a resource, with a command of `kubectl` as its step."""
+    kind = "SequencerCluster" if isinstance(resource, Cluster) else "StateMachineService"
+    program, *words = split_words(command)
+    count = 2 if words[:1] == ["sequencer"] else 1
+    step = Step("To continue", " ".join(words[:count]), tuple(words[count:]), program=program)
+    facts = {"kind": kind, "name": resource.name, "reason": reason, **problem.facts}
+    return Attention(
+        kind, resource.name, reason, problem.text, command, replace(problem, facts=facts, steps=(step,))
+    )
 
 
 def needs_attention(cluster: Cluster, services: Sequence[Service], suffix: str) -> list[Attention]:
@@ -50,12 +67,7 @@ def needs_attention(cluster: Cluster, services: Sequence[Service], suffix: str) 
         services: Its services.
         suffix: Option that selects the namespace, for the end of each command.
     """
-    found = [
-        Attention(
-            "SequencerCluster", cluster.name, one.reason, one.message, _for_cluster(cluster, one) + suffix
-        )
-        for one in _of_cluster(cluster)
-    ]
+    found = [_of_condition(cluster, one, _for_cluster(cluster, one) + suffix) for one in _of_cluster(cluster)]
     last = newest(cluster.status.history)
     if any(one.reason == "Rejected" for one in found):
         # This condition already tells why the cluster went back.
@@ -68,21 +80,22 @@ def needs_attention(cluster: Cluster, services: Sequence[Service], suffix: str) 
         and went_back(last, cluster.image)
     ):
         command = f"kubectl sequencer upgrade {cluster.name} --image IMAGE{suffix}"
-        found.append(Attention("SequencerCluster", cluster.name, last.result, describe_past(last), command))
+        problem = Problem(
+            "operation_undone", describe_past(last), {"operation": last.type, "image": last.image}
+        )
+        found.append(attention(cluster, last.result, problem, command))
     found += _paused(cluster, services, suffix)
     found += _orphans(cluster, suffix)
     for service in services:
         found += [
-            Attention(
-                "StateMachineService",
-                service.name,
-                one.reason,
-                one.message,
-                _for_service(service, one) + suffix,
-            )
-            for one in _of_service(service)
+            _of_condition(service, one, _for_service(service, one) + suffix) for one in _of_service(service)
         ]
     return found
+
+
+def _of_condition(resource: Cluster | Service, condition: Condition, command: str) -> Attention:
+    facts = {"condition": condition.type, "status": condition.status}
+    return attention(resource, condition.reason, Problem("condition", condition.message, facts), command)
 
 
 def _paused(cluster: Cluster, services: Sequence[Service], suffix: str) -> Iterator[Attention]:
@@ -92,7 +105,7 @@ def _paused(cluster: Cluster, services: Sequence[Service], suffix: str) -> Itera
     if names:
         command = f"kubectl sequencer resume {cluster.name}{' --services' if others else ''}{suffix}"
         text = f"Paused: {', '.join(names)}. The operator changes nothing there."
-        yield Attention("SequencerCluster", cluster.name, "Paused", text, command)
+        yield attention(cluster, "Paused", Problem("paused", text, {"paused": names}), command)
 
 
 def _orphans(cluster: Cluster, suffix: str) -> Iterator[Attention]:
@@ -103,7 +116,8 @@ def _orphans(cluster: Cluster, suffix: str) -> Iterator[Attention]:
             f"Service {one.name} has neither a resource nor a replica, and the cluster keeps the log for it. Apply its "
             "manifest to continue it. If it is gone for good, release the log:"
         )
-        yield Attention("SequencerCluster", cluster.name, "OrphanedService", text, command)
+        problem = Problem("orphaned_service", text, {"service": one.name, "service_id": one.id})
+        yield attention(cluster, "OrphanedService", problem, command)
 
 
 def _unusual(conditions: Sequence[Condition]) -> dict[str, Condition]:
@@ -257,8 +271,10 @@ def _for_service(service: Service, condition: Condition) -> str:
         case _, reason if reason.startswith("Reader"):
             # The commands in these messages skip a message, or turn on effects. So a person must read the cause first.
             return f"kubectl sequencer reader status {name} --cluster {service.spec.cluster_ref}"
-        case "Ready", ("NotFinalized" | "NoLeader"):
-            return _quoted(condition)
+        case "Ready", "NotFinalized":
+            return f"kubectl sequencer finalize {service.spec.cluster_ref}"
+        case "Ready", "NoLeader":
+            return f"kubectl describe seq {service.spec.cluster_ref}"
         case "KeepingUp", _:
             return f"kubectl sequencer top --cluster {service.spec.cluster_ref}"
         case "BackupVerified", _:

@@ -2,7 +2,8 @@
 
 from collections.abc import Sequence
 
-from sequencer.kubernetes._attention import Attention, needs_attention
+from sequencer._problems import Problem
+from sequencer.kubernetes._attention import Attention, attention, needs_attention
 from sequencer.kubernetes._calls import NO_REACTION, Kubectl
 from sequencer.kubernetes._freshness import read_operator_absence, why_old
 from sequencer.kubernetes._operations import newest
@@ -105,11 +106,11 @@ def _make_overview(
     """
     own = [one for one in services if one.follows(cluster)]
     spec, status = cluster.spec, cluster.status
-    outdated, attention = why_old([cluster, *own], pods, absence), needs_attention(cluster, own, suffix)
+    outdated, to_do = why_old([cluster, *own], pods, absence), needs_attention(cluster, own, suffix)
     if outdated:
         command = f"kubectl sequencer doctor --cluster {cluster.name}{suffix}"
         text = f"{outdated} {NO_REACTION} The members themselves answer this command:"
-        attention.insert(0, Attention("SequencerCluster", cluster.name, "StatusOld", text, command))
+        to_do.insert(0, attention(cluster, "StatusOld", Problem("status_old", text), command))
     backup = None
     if spec.backup is not None:
         backup = BackupPart(spec.backup.stores, None if status.backup is None else status.backup.snapshot_at)
@@ -131,7 +132,7 @@ def _make_overview(
         gateways=[_part(one, _active_pod(one, pods)) for one in own if one.spec.kind == "Gateway"],
         readers=[_part(one, one.status.active_reader) for one in own if one.spec.kind == "Reader"],
         backup=backup,
-        attention=attention,
+        attention=to_do,
         outdated=outdated,
         operator_runs=None if absence is None else not absence,
     )

@@ -1,7 +1,7 @@
-"""The operator's resources and their pods, as far as this package uses them. Fields that are absent have defaults.
+"""Models of the operator's resources and pods, with only the fields that this package reads.
 
-The names in JSON are those of the resources, also in the output for programs. docs/reference/resources.md describes
-them. An older operator lacks some fields, and unknown fields are ignored.
+docs/reference/resources.md describes the fields. JSON output uses the same camel-case names as the resources. A missing
+field gets its default, because an older operator does not write every field. Unknown fields are ignored.
 """
 
 from collections.abc import Sequence
@@ -19,7 +19,7 @@ _PODS = "app.kubernetes.io/managed-by=sequencer-operator"
 
 
 class Part(msgspec.Struct, frozen=True, rename="camel"):
-    """Part of a resource or of the output."""
+    """Base class of the models: frozen, with camel-case names in JSON."""
 
 
 class Metadata(Part, frozen=True):
@@ -55,7 +55,7 @@ class Member(Part, frozen=True):
     leaving: bool | None = None
     """None with an operator up to release 0.2.0."""
     cause: str = ""
-    """The reason as a word, such as `NoPod`; empty with an operator up to release 0.3.0."""
+    """Code for `reason`, such as `NoPod`; empty with an operator up to release 0.3.0."""
 
 
 class Operation(Part, frozen=True):
@@ -73,7 +73,7 @@ class Operation(Part, frozen=True):
 
 
 class PastOperation(Part, frozen=True):
-    """Operation that has ended."""
+    """Finished operation."""
 
     type: str
     result: str = ""
@@ -86,14 +86,14 @@ class PastOperation(Part, frozen=True):
 
 
 class Rejected(Part, frozen=True):
-    """Image with which a member has failed."""
+    """Record of an image that has failed on a member."""
 
     running: str
-    """Image that the members have instead."""
+    """Image that the members run instead."""
 
 
 class Versions(Part, frozen=True):
-    """Versions of the formats and rules that the members share."""
+    """Cluster versions: the finalized one, and the highest one that all members support."""
 
     finalized: int = 1
     supported: int = 1
@@ -108,7 +108,7 @@ class OrphanedService(Part, frozen=True):
 
 
 class BackupState(Part, frozen=True):
-    """State of the copies in object storage."""
+    """Status of the backup."""
 
     snapshot_at: str | None = None
 
@@ -121,7 +121,7 @@ class BackupSpec(Part, frozen=True):
 
 
 class TlsStatus(Part, frozen=True):
-    """State of encryption. Only in the state `Plain` may the members lack TLS."""
+    """TLS status. The members use TLS in every state except `Plain`."""
 
     state: str = "Starting"
 
@@ -192,7 +192,7 @@ class Cluster(Part, frozen=True, tag_field="kind", tag="SequencerCluster"):
 
     @property
     def image(self) -> str:
-        """Requested image: that of the spec, or else the one that the operator has recorded."""
+        """Requested image: `spec.image`, or `status.image` if the spec names none."""
         return self.spec.image or self.status.image
 
     def member(self, number: int) -> Member:
@@ -209,13 +209,13 @@ class Cluster(Part, frozen=True, tag_field="kind", tag="SequencerCluster"):
 
 
 class ActiveVersion(Part, frozen=True):
-    """Version of a service that answers. Operators up to release 0.2.0 do not name its image and entrypoints."""
+    """Active version of a service. An operator up to release 0.2.0 omits `image` and `entrypoints`."""
 
     version: int
     run_by: int | None = None
     epoch: int = 0
     strict: bool | None = None
-    """None if the operator is of a release before 0.4.0."""
+    """None with an operator up to release 0.3.0."""
     image: str | None = None
     entrypoints: list[str] | None = None
     client_schemas: list[int] | None = None
@@ -269,7 +269,7 @@ class ServiceSpec(Part, frozen=True):
 
 
 class Performance(Part, frozen=True):
-    """Verdicts on a service, in one word each."""
+    """Summary of the performance verdicts on a service."""
 
     summary: str = "unknown"
 
@@ -302,7 +302,7 @@ class Service(Part, frozen=True, tag_field="kind", tag="StateMachineService"):
         return self.metadata.name
 
     def condition(self, name: str) -> Condition:
-        """Return a condition; one that is absent has no reason."""
+        """Return the condition of this type. A missing condition has the status `Unknown` and an empty reason."""
         return next((one for one in self.status.conditions if one.type == name), Condition(name, "Unknown"))
 
     def follows(self, cluster: Cluster) -> bool:
@@ -346,17 +346,17 @@ class Pod(Part, frozen=True):
 
     @property
     def service(self) -> str:
-        """Name of the service to which the pod belongs; empty for others."""
+        """Name of the pod's service; empty for a member or backup pod."""
         return self.metadata.labels.get(f"{PREFIX}/service", "")
 
     @property
     def part(self) -> str:
-        """Its job, such as `member`, `backup` or `replica`."""
+        """Role of the pod, such as `member`, `backup` or `replica`."""
         return self.metadata.labels.get(f"{PREFIX}/part", "")
 
     @property
     def container(self) -> ContainerStatus:
-        """The operator's container. It is selected by name, because a service mesh may put its own first."""
+        """Status of the main container. It is found by name, because a service mesh may insert a sidecar before it."""
         name = "node" if self.part == "member" else self.part
         return next(
             (one for one in self.status.container_statuses if one.name == name), ContainerStatus(name)
@@ -364,7 +364,7 @@ class Pod(Part, frozen=True):
 
     @property
     def is_running(self) -> bool:
-        """Whether that container runs."""
+        """Whether the main container runs."""
         return "running" in self.container.state
 
     @property
@@ -397,7 +397,7 @@ def read_secret(kubectl: Kubectl, name: str) -> dict[str, bytes]:
 
 
 def read_all(kubectl: Kubectl, *options: str) -> tuple[list[Cluster], list[Service]]:
-    """Read all clusters and services of the namespace, or of all with the option `--all-namespaces`."""
+    """Read the clusters and services of the namespace, or of every namespace with `--all-namespaces`."""
     found = kubectl.read(_Resources, f"{CLUSTERS},{SERVICES}", *options).items
     return [one for one in found if isinstance(one, Cluster)], [
         one for one in found if isinstance(one, Service)
@@ -419,8 +419,8 @@ def read_cluster(
     """Read a cluster and its services.
 
     Args:
-        name: Name or UUID of the cluster; None for the only one.
-        or_only: Whether to take the only cluster if none has this UUID.
+        name: Name or UUID of the cluster; None if the namespace has exactly one.
+        or_only: Whether to ignore `name` if the namespace has exactly one cluster.
 
     Raises:
         FailedError: There is no such cluster, or there are several.

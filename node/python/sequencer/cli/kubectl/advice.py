@@ -11,7 +11,6 @@ from itertools import pairwise
 from typing import Any, NamedTuple
 
 from sequencer._problems import Step, in_shell, respell
-from sequencer._wordings import Wording
 from sequencer.errors import FailedError
 from sequencer.kubernetes._ownership import Ownership
 
@@ -26,13 +25,6 @@ _INSTEAD = {
     "service canary rollback": "kubectl sequencer rollback {service}",
 }
 """Commands that replace refused ones. The others work after the step that their refusal names."""
-
-PHRASES = {
-    Wording.RETAIN_BYTES: "`spec.log.retainBytes`",
-    Wording.CHECK_ARCHIVER: "Check that pod {cluster}-backup-0 runs",
-    Wording.START_ARCHIVER: "set `spec.backup`",
-}
-"""Parts of advice whose other parts hold everywhere."""
 
 _STATUS = "`kubectl sequencer status {cluster}{suffix}`"
 _MEMBERS = (
@@ -113,10 +105,21 @@ class Advice:
         names = {"cluster": self.owner.cluster.name, "suffix": self.owner.kubectl.suffix}
         return {code: text.format(**names) for code, text in FINDINGS.items()}
 
+    def by_step(self) -> dict[Step, str]:
+        """Return the sentences that replace single steps of findings."""
+        # Only `doctor` needs this import, and each command would wait for it.
+        from sequencer.monitoring.doctor import _disks
+
+        runs = f"Check that pod {self.owner.cluster.name}-backup-0 runs"
+        return {
+            _disks.SET_LIMIT: "Set `spec.log.retainBytes`, so that the leader trims the log that nobody holds.",
+            _disks.CHECK_ARCHIVER: f"{runs}.",
+            _disks.CHECK_STORE: f"{runs}, and reaches this store.",
+            _disks.START_ARCHIVER: "To let the archive keep this log instead, set `spec.backup`.",
+        }
+
     def adapt(self, text: str) -> str:
-        """Return a text whose commands and settings refer to the cluster on Kubernetes."""
-        for phrase, instead in PHRASES.items():
-            text = phrase.pattern.sub(instead.format(cluster=self.owner.cluster.name), text)
+        """Return a text whose commands refer to the cluster on Kubernetes."""
         return respell(text, self.spell)
 
     def spell(self, step: Step) -> str:

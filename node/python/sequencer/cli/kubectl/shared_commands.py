@@ -163,9 +163,9 @@ def _on_kubernetes(command: Callable[..., None], path: str) -> Callable[..., Non
         if path in {"gateway", "reader run"} and values["takeover_after"] == own["takeover_after"].default:
             least_s = _ELECTIONS_PER_TAKEOVER * owner.cluster.spec.consensus.election_timeout_ms / 1000
             values["takeover_after"] = max(values["takeover_after"], least_s)
+        advice = Advice(owner, CHECKS, is_selected=bool(selected), service=values.get("name"))
         if path not in {"subscribe", "query", "trace"} and not path.startswith("log "):
             # Those commands print the content of messages, which must stay as it is.
-            advice = Advice(owner, CHECKS, is_selected=bool(selected), service=values.get("name"))
             advise_for(advice)
         if "replica_address" in values:
             # The command needs an answer from each replica that it is given.
@@ -177,7 +177,12 @@ def _on_kubernetes(command: Callable[..., None], path: str) -> Callable[..., Non
                     "command, so the services of a cluster on this host could not read their state. Restore on "
                     "Kubernetes with spec.bootstrap.restore, or give --store a URL that this host reaches."
                 )
-            command(**values)
+            try:
+                command(**values)
+            except SequencerError:
+                # The error is no content of a message, so its advice is adapted for every command.
+                advise_for(advice)
+                raise
 
     run.__signature__ = inspect.Signature(list(offered.values()))  # type: ignore[attr-defined]
     run.__annotations__ = {name: one.annotation for name, one in offered.items()}

@@ -5,12 +5,11 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from sequencer._problems import Step, in_shell, problem_of, respell
+from sequencer._problems import Step
 from sequencer.admin import Admin
 from sequencer.admin._selection import split_addresses
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.old_spellings import OldFlag, without_variable
-from sequencer.errors import SequencerError
 
 if TYPE_CHECKING:
     from sequencer.admin import Service
@@ -87,23 +86,12 @@ class ServiceOptions(ConnectionOptions):
         name = name_of(name, self.service_id)
         return self.admin(changes=changes).service(name, service_id=self.service_id)
 
-    def with_advice(self, error: SequencerError) -> str:
-        """Also add the flags to each advised command, which would otherwise reach another cluster."""
-        text = super().with_advice(error)
-        return text if problem_of(error) else self.with_flags(text)
-
-    def with_flags(self, text: str) -> str:
-        """Return a text in which each advised command selects the same cluster and service as this one."""
-
-        def complete(step: Step) -> str:
-            # Only a command with its arguments is meant to be run as it stands.
-            if step.command.split()[0] != "service" or not step.arguments:
-                return in_shell()(step)
-            has_id = "--service-id" in step.arguments or step.command == "service status"
-            number = "" if self.service_id is None or has_id else f" --service-id {self.service_id}"
-            return in_shell(number + self.flags())(step)
-
-        return respell(text, complete)
+    def _flags_for(self, step: Step) -> str:
+        if step.command.split()[0] != "service" or not step.arguments:
+            return super()._flags_for(step)
+        has_id = "--service-id" in step.arguments or step.command == "service status"
+        number = "" if self.service_id is None or has_id else f" --service-id {self.service_id}"
+        return number + self.flags()
 
 
 @dataclass(frozen=True)

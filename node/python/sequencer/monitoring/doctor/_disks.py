@@ -1,6 +1,7 @@
 """Judges the free space of the nodes, the growth of the log, and the speed of syncs."""
 
 from collections.abc import Iterator
+from typing import Final
 
 from sequencer._problems import Step
 from sequencer._units import size_text, span_text
@@ -10,6 +11,15 @@ from sequencer.monitoring.doctor._observations import Observations
 from sequencer.node.config import Durability
 from sequencer.node.status import Holder, MemberRole, NodeStatus, Role
 from sequencer.performance.values import VerdictKind
+
+# The plugin for kubectl replaces these steps, because the operator manages the settings and the archiver.
+SET_LIMIT: Final = Step("Set `limits.retain_bytes`, so that the leader trims the log that nobody holds.")
+CHECK_ARCHIVER: Final = Step("Check that `sequencer backup archiver` runs.")
+CHECK_STORE: Final = Step("Check that `sequencer backup archiver` runs, and reaches this store.")
+START_ARCHIVER: Final = Step(
+    "To let the archive keep this log instead, run `sequencer backup archiver`, and give its --store to the replicas "
+    "too."
+)
 
 _SPACE = {
     "is_full": Finding(
@@ -77,9 +87,7 @@ def _space_advice(seen: Observations, newest: NodeStatus) -> list[tuple[Step, ..
     if (holder := newest.retention.holder) is not None:
         lines.append((Step(_holds(holder)), *_release_steps(holder)))
     if newest.process is None or newest.process.retain_bytes == 0:
-        lines.append(
-            (Step("Set `limits.retain_bytes`, so that the leader trims the log that nobody holds."),)
-        )
+        lines.append((SET_LIMIT,))
     return lines
 
 
@@ -95,7 +103,7 @@ def _growth(seen: Observations, newest: NodeStatus) -> Iterator[Finding]:
             Verdict.NOTE,
             "no_log_limit",
             f"{stored}, and grows without a limit.{held}",
-            "Set `limits.retain_bytes`, so that the leader trims the log that nobody holds.",
+            SET_LIMIT.purpose,
         )
     elif holder is not None and holder.held_bytes > 2 * limit:
         # A hold moves in steps, so it may exceed the limit a little in normal operation.
@@ -112,21 +120,18 @@ def _holds(holder: Holder) -> str:
 def _release_steps(holder: Holder) -> tuple[Step, ...]:
     if holder.kind == "archive" and holder.name is not None:
         return (
-            Step("Check that `sequencer backup archiver` runs, and reaches this store."),
+            CHECK_STORE,
             Step("If the store is lost or no longer used", "backup release-hold", (holder.name,)),
         )
     if holder.kind == "archive":
         return (
-            Step("Check that `sequencer backup archiver` runs."),
+            CHECK_ARCHIVER,
             Step("If you want no backup any more", "backup release-hold"),
         )
     if holder.kind == "service":
         name = holder.name or str(holder.id)
         return (
-            Step(
-                "To let the archive keep this log instead, run `sequencer backup archiver`, and give its --store to "
-                "the replicas too."
-            ),
+            START_ARCHIVER,
             Step(
                 "If the service is no longer needed, stop its replicas, and run {command}.",
                 "service delete",

@@ -28,11 +28,18 @@ def judge_stores(seen: Observations) -> Iterator[Finding]:
         text = "The cluster's log is archived, but no store with it is known here."
         yield Finding(Verdict.UNKNOWN, "no_store_named", text, "Name the stores with --store.")
     elif not stores:
-        yield Finding(
+        yield advised(
             Verdict.NOTE,
             "no_backup",
             "The log is not archived, so the cluster cannot be restored after the loss of a majority.",
-            "For a backup, run `sequencer backup archiver --store URL`; see docs/guides/backup-and-restore.md.",
+            [
+                Step(
+                    "For a backup, run {command}; see docs/guides/backup-and-restore.md.",
+                    "backup archiver",
+                    ("--store", "URL"),
+                )
+            ],
+            options=seen.options,
         )
 
 
