@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 import msgspec
+from msgspec.structs import replace
 
 from sequencer._wordings import Wording
 from sequencer.errors import FailedError, UnavailableError
@@ -44,19 +45,21 @@ class Step(msgspec.Struct, frozen=True):
     Attributes:
         purpose: With a command, the case in which it helps, such as "To drop the message", or a sentence in which
             `{command}` stands for it. Otherwise a whole sentence.
-        command: Words of the command behind `sequencer`, such as `service skip`; empty if the step is no command.
+        command: Words of the command behind its program, such as `service skip`; empty if the step is no command.
         arguments: Its arguments and flags, without those of the connection.
         needs_change: Whether the user must first correct the code or the options with which the command runs.
+        program: `sequencer`; in the status of the plugin, `kubectl`.
     """
 
     purpose: str
     command: str = ""
     arguments: tuple[str, ...] = ()
     needs_change: bool = False
+    program: str = "sequencer"
 
     @property
     def words(self) -> str:
-        """The command line behind `sequencer`."""
+        """The command line behind its program."""
         return f"{self.command} {shlex.join(self.arguments)}".rstrip()
 
     @property
@@ -71,7 +74,7 @@ Spelling = Callable[[Step], str]
 
 def in_shell(options: str = "") -> Spelling:
     """Return the spelling for the `sequencer` command; `options` select the cluster, and begin with a space."""
-    return lambda step: f"`sequencer {step.words}{'' if step.is_local else options}`"
+    return lambda step: f"`{step.program} {step.words}{'' if step.is_local else options}`"
 
 
 def as_sentences(steps: Iterable[Step], spell: Spelling) -> str:
@@ -96,14 +99,44 @@ def step_of(words: list[str], purpose: str = "") -> Step:
     return Step(purpose, " ".join(words[:count]), tuple(words[count:]))
 
 
+def steps_of(advice: str) -> tuple[Step, ...]:
+    """Return the steps of advice that arrives as text, from a released node or in the report of a reader.
+
+    Each command becomes a step. `as_sentences` restores the text.
+    """
+    steps: list[Step] = []
+    rest = advice
+    for found in reversed(list(Wording.COMMAND.pattern.finditer(advice))):
+        step = step_of(split_words(found[1]))
+        # A command with a pipe, or with other quotes, stays in the prose.
+        if step.command and step.words == found[1]:
+            before, behind = rest[: found.start()], rest[found.end() :]
+            if steps:
+                # The words between two commands are divided at the end of a sentence, or else of a clause.
+                gap = next((one for one in (". ", "; ", ", ", " ") if one in behind), "")
+                end = behind.rfind(gap) + len(gap)
+                steps[0] = replace(steps[0], purpose=behind[end:] + steps[0].purpose)
+                behind = behind[:end].removesuffix(" ")
+            steps.insert(0, replace(step, purpose=_PLACE + behind))
+            rest = before
+    if not steps:
+        return (Step(advice),) if advice else ()
+    return replace(steps[0], purpose=rest + steps[0].purpose), *steps[1:]
+
+
+def split_words(line: str) -> list[str]:
+    """Return the words of a command line, also if a quote is not closed."""
+    try:
+        return shlex.split(line)
+    except ValueError:
+        return line.split()
+
+
 def respell(text: str, spell: Spelling) -> str:
-    """Spell the commands in a text that has no steps, such as the advice in the verdict of a node."""
+    """Spell the commands in a text that has no steps, such as the message of an error."""
 
     def spelled(found: re.Match[str]) -> str:
-        try:
-            step = step_of(shlex.split(found[1]))
-        except ValueError:
-            step = step_of(found[1].split())
+        step = step_of(split_words(found[1]))
         # The text may quote its arguments in another way, or continue with a pipe.
         return spell(step).replace(step.words, found[1], 1) if step.command else found[0]
 

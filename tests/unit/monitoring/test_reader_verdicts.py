@@ -112,6 +112,9 @@ def test_the_remedy_of_a_stopped_reader_becomes_advice_for_this_cluster():
     (verdict,) = cluster(state="stopped", problem=problem).verdicts(" --profile prod")
     assert verdict.text == "Reader report has stopped: Paid in v1.2 has failed. Twice."
     assert verdict.advice == "Fix it, or run `sequencer reader skip report 96 --profile prod`. Take care."
+    assert (verdict.problem.code, verdict.problem.facts) == ("reader_stopped", {"reader": "report"})
+    assert [step.words for step in verdict.problem.steps] == ["reader skip report 96"]
+    assert cluster(state="stopped", problem=problem).readers()[0].problem == verdict.problem
 
 
 def test_dev_reports_a_recovery_only_with_evidence():
@@ -134,6 +137,7 @@ def test_dev_advises_for_its_own_directory_and_not_about_readers_that_it_starts(
 
 def test_the_status_says_that_a_cluster_is_a_copy_or_a_drill():
     assert "is a restored copy of cluster old." in headlines(cluster(retention=COPY))[1]
+    assert "`sequencer backup activate --profile a`" in headlines(cluster(retention=COPY), " --profile a")[1]
     assert "is a drill" in headlines(cluster(retention=DRILL))[1]
     assert len(headlines(cluster())) == 1
 
