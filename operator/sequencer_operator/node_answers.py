@@ -4,6 +4,7 @@ Fields that a release lacks have defaults. Each function raises `ValueError`, `K
 """
 
 import math
+import shlex
 from dataclasses import replace
 from datetime import UTC, datetime
 
@@ -11,6 +12,7 @@ from sequencer_operator.api.common import JsonObject
 from sequencer_operator.plan.backup_facts import BackupFacts, StoredService, StoredSnapshot, Window
 from sequencer_operator.plan.facts import Checkpoint, NodeFacts
 from sequencer_operator.plan.log_facts import (
+    AdvisedStep,
     CanaryFacts,
     Halt,
     LoggedReader,
@@ -85,7 +87,16 @@ def _slowness(found: JsonObject) -> Slowness:
         handler=str(found.get("handler", "")),
         text=str(found["text"]),
         advice=str(found["advice"]),
+        steps=tuple(map(_step, (found.get("problem") or {}).get("steps", ()))),
     )
+
+
+def _step(found: JsonObject) -> AdvisedStep:
+    purpose, command = str(found["purpose"]), str(found.get("command", ""))
+    if not command:
+        return AdvisedStep(purpose)
+    words = f"{command} {shlex.join(found.get('arguments', ()))}".rstrip()
+    return AdvisedStep(purpose if "{command}" in purpose else f"{purpose}, run {{command}}.", words)
 
 
 def _logged_reader(found: JsonObject) -> LoggedReader:

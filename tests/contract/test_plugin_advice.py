@@ -6,6 +6,7 @@ import shlex
 from pathlib import Path
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 import typer
 from sequencer import performance
@@ -19,7 +20,7 @@ from sequencer.kubernetes._ownership import Ownership
 from sequencer.monitoring import doctor
 from sequencer.monitoring.doctor import _disks
 from sequencer.monitoring.doctor._findings import advised
-from sequencer_operator.plan.log_facts import Slowness
+from sequencer_operator.node_answers import _slowness
 from sequencer_operator.plan.performance import _advice
 
 HOLD_EVERYWHERE = {
@@ -195,8 +196,11 @@ def test_the_plugin_accepts_the_commands_in_the_advice_of_verdicts():
         if isinstance(call, ast.Call) and ast.unparse(call.func) == "Step" and len(call.args) > 1
     ]
     said = as_sentences(steps, in_shell())
-    of_operator = _advice(Slowness(kind="stuck", text="", advice=said), "main", "trading")
-    for shown in (advice().adapt(said), of_operator):
+    sent = {"kind": "stuck", "text": "", "advice": said}
+    problem = {"problem": {"steps": msgspec.json.decode(msgspec.json.encode(steps))}, "advice": "Any words."}
+    of_operator = [_advice(_slowness(one), "main", "trading") for one in (sent, sent | problem)]
+    assert of_operator[0] == of_operator[1]
+    for shown in (advice().adapt(said), *of_operator):
         # A sweep runs on a cluster of its own.
         assert re.findall(r"`sequencer ([^`]+)`", shown) == ["bench --sweep"]
         for words in map(shlex.split, re.findall(r"`kubectl sequencer ([^`]+)`", shown)):
