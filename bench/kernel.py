@@ -19,7 +19,7 @@ from typing import Any
 
 import msgspec
 from sequencer._native import encode_body, encode_frame
-from sequencer._starts import STRICT_EPOCH
+from sequencer._records._starts import STRICT_EPOCH
 from sequencer.state_machine import Context, Kernel, StateMachine, handles, message
 from sequencer.state_machine.engine_view import read_records
 from sequencer.types import FrameKind, Position, Term

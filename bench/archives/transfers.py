@@ -13,7 +13,7 @@ from pathlib import Path
 
 import obstore
 from obstore.store import S3Store
-from sequencer._store_provider import READS_AT_ONCE
+from sequencer._system._store_provider import READS_AT_ONCE
 from sequencer.backup import LogArchive, SnapshotFacts, SnapshotStore
 from sequencer.backup._log_parts import PART_BYTES_MAX
 from sequencer.object_store import Location, ObjectStore

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import msgspec
 from confluent_kafka import Producer
-from sequencer._bodies import OwnerKind, schema_body
+from sequencer._records._bodies import OwnerKind, schema_body
 from sequencer.local import ClusterSettings, RunningCluster, run_cluster
 from sequencer.types import FrameKind
 from support.kafka.broker import Broker, running_broker

@@ -15,7 +15,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Any, Final
 
-from sequencer._switch_records import Exported
+from sequencer._records._switch_records import Exported
 from sequencer.backup import hash_of
 from sequencer.hosting.exports import ExportStores
 from sequencer.hosting.garbage_collection import collect_rarely

@@ -1,7 +1,7 @@
 """No module of the package builds or splits the body of a frame by hand, or has its own copy of a reserved value.
 
-`sequencer._bodies` decodes bodies with the native module, so that `sequencer-wire` is the only place that knows their
-layouts. The check reads the source, and so sees only the usual ways of slicing, packing and masking.
+`sequencer._records._bodies` decodes bodies with the native module, so that `sequencer-wire` is the only place that
+knows their layouts. The check reads the source, and so sees only the usual ways of slicing, packing and masking.
 """
 
 import ast
@@ -63,7 +63,7 @@ def test_only_the_native_module_knows_the_layouts() -> None:
         path.relative_to(PACKAGE).as_posix(): path.read_text("utf-8") for path in PACKAGE.rglob("*.py")
     }
     found = {name: by_hand for name, source in sources.items() if (by_hand := find_by_hand(source))}
-    assert found == OWN_FORMATS, "decode bodies with a function of sequencer._bodies"
+    assert found == OWN_FORMATS, "decode bodies with a function of sequencer._records._bodies"
 
 
 @pytest.mark.parametrize(

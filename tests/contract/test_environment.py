@@ -10,25 +10,27 @@ import pytest
 import sequencer
 
 ROOT = Path(sequencer.__file__).parent
-SOURCES = ("admin/*.py", "archiving/*.py", "hosting/*.py", "service/*.py", "gateway/_snapshots.py")
+SOURCES = ("admin/**/*.py", "archiving/*.py", "hosting/*.py", "service/**/*.py", "gateway/_snapshots.py")
 BANNED = {
     "environment.clock": "time datetime.datetime.now datetime.datetime.utcnow datetime.date.today",
-    "environment.executor": "threading _thread queue multiprocessing subprocess asyncio.to_thread sequencer._threads "
+    "environment.executor": "threading _thread queue multiprocessing subprocess asyncio.to_thread "
     "concurrent.futures.ThreadPoolExecutor concurrent.futures.ProcessPoolExecutor concurrent.futures.wait "
-    "concurrent.futures.as_completed",
-    "environment.transport": "socket select http.client urllib.request sequencer._http sequencer._nearest_node "
-    "sequencer._native.Client()",
+    "sequencer._system._threads concurrent.futures.as_completed",
+    "environment.transport": "socket select http.client urllib.request sequencer._system._http "
+    "sequencer._system._nearest_node sequencer._native.Client()",
     "environment.forks": "os.fork",
     "a value that the caller chooses": "secrets os.urandom random.random random.choice random.uniform",
 }
 """Modules and names, by their replacement. A name with brackets may still appear in annotations."""
 EXEMPT = {
+    "hosting/_probes.py",
     "hosting/process_copies.py",
-    "service/_canary_workers.py",
+    "service/_trial/_canary_workers.py",
     "service/_sampler.py",
     "service/_process_figures.py",
 }
-"""The forks, which an environment without `forks` does not reach, and the samples, which need the system's clock."""
+"""The forks, which an environment without `forks` does not reach, the samples, which need the system's clock,
+and the server of probes and metrics."""
 
 
 def used_names(source):

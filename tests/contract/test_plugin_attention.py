@@ -118,14 +118,14 @@ def test_an_update_of_a_service_excuses_neither_a_failure_nor_an_outage_nor_a_lo
 
 def test_a_canary_is_listed_if_it_differs_or_does_not_get_on():
     assert of_service(false("Canary", "Starting")) == []
-    assert of_service(false("Canary", "Starting", 6), canary=plugin.Canary(2, "Starting")) == ["Starting"]
-    assert of_service(false("Canary", "Comparing", 60), canary=plugin.Canary(2, "Comparing")) == []
-    differs = plugin.Canary(2, "Comparing", different=1)
+    assert of_service(false("Canary", "Starting", 6), canary=plugin.CanarySpec(2, "Starting")) == ["Starting"]
+    assert of_service(false("Canary", "Comparing", 60), canary=plugin.CanarySpec(2, "Comparing")) == []
+    differs = plugin.CanarySpec(2, "Comparing", different=1)
     assert of_service(false("Canary", "Comparing"), canary=differs) == ["Comparing"]
     # The canary of a gateway waits for traffic, and its update waits for the canary.
     assert of_service(false("Ready", "Updating", 6), false("Canary", "Comparing", 6)) == ["Comparing"]
     long_trial = false("Ready", "Updating", 60), false("Canary", "Comparing", 60)
-    assert of_service(*long_trial, canary=plugin.Canary(2, "Comparing")) == []
+    assert of_service(*long_trial, canary=plugin.CanarySpec(2, "Comparing")) == []
     no_image = false("Ready", "ChangeBlocked"), false("Canary", "Starting")
     assert of_service(*no_image, plugin.Condition("Stalled", "True", "Failed")) == ["Starting"]
     assert of_service(false("Ready", "ChangeBlocked")) == ["ChangeBlocked"]

@@ -20,13 +20,13 @@ TABLES = {
 }
 FOREIGN = {
     "the Python runtime": {
-        "_text_files.py",
+        "_text/_text_files.py",
         "cli/json_messages.py",
         "fix/testing/_strict.py",
         "hosting/loading.py",
     },
-    "msgspec": {"node/config_file.py", "state_machine/_field_types.py"},
-    "OpenSSL": {"_tls.py"},
+    "msgspec": {"node/config_file.py", "state_machine/_codec/_field_types.py"},
+    "OpenSSL": {"_system/_tls.py"},
     "PostgreSQL": {"connectors/sql/_postgres.py"},
     "object stores": {"object_store/_bucket_errors.py"},
     "Kubernetes": {"kubernetes/_calls.py", "observe/events.py"},

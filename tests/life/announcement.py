@@ -5,8 +5,8 @@ import random
 from life.log_facts import NAME, SERVICE
 from life.releases import DEPOSIT, HOLD
 from life.story import require
-from sequencer._bodies import OwnerKind, schema_body
-from sequencer._starts import expectation_body
+from sequencer._records._bodies import OwnerKind, schema_body
+from sequencer._records._starts import expectation_body
 from sequencer.types import FrameKind
 
 

@@ -7,7 +7,7 @@ import msgspec
 from life import oracle
 from life.releases import AUDIT, DEPOSIT, HOLD, POISON
 from sequencer import _native
-from sequencer._bodies import read_record
+from sequencer._records._bodies import read_record
 from sequencer.types import FrameKind, service_id
 
 NAME = "bank"

@@ -79,7 +79,7 @@ MUTATIONS = {
     "wrong-copy-of-the-state-is-trusted": _mutation(
         141,
         "wrong previous",
-        (f"{_SERVICE}._digest_check:DigestCheck.turn", "", "self.epoch = epoch; return"),
+        (f"{_SERVICE}._trial._digest_check:DigestCheck.turn", "", "self.epoch = epoch; return"),
     ),
     "rollback-admits-newer-messages": _mutation(
         136,
@@ -89,8 +89,8 @@ MUTATIONS = {
     "rewind-is-not-checked": _mutation(
         76,
         "promote.*rewind",
-        ("sequencer.admin._rewind_check:find_rewind_harm", "", "return None"),
-        ("sequencer.admin._rewind_check:find_rewind_obstacle", "", "return None"),
+        ("sequencer.admin._frame_switch._rewind_check:find_rewind_harm", "", "return None"),
+        ("sequencer.admin._frame_switch._rewind_check:find_rewind_obstacle", "", "return None"),
     ),
     "version-is-promoted-unseen": _mutation(
         55,
@@ -177,7 +177,7 @@ MUTATIONS = {
         53,
         "rewind.*take over|force promote.*crash active.*rewind",
         (
-            f"{_SERVICE}._epoch_takeover:EpochTakeover._begin",
+            f"{_SERVICE}._switching._epoch_takeover:EpochTakeover._begin",
             "successor_number(self._settings.replica)",
             "self._settings.replica",
         ),
@@ -224,7 +224,7 @@ MUTATIONS = {
     "restart-erases-differences": _mutation(
         4,
         "examine.*lose disk",
-        (f"{_SERVICE}._canary_objections:objection_of", "", "return None"),
+        (f"{_SERVICE}._trial._canary_objections:objection_of", "", "return None"),
     ),
     "expectation-hides-long-text": _mutation(
         14,
@@ -254,7 +254,7 @@ MUTATIONS = {
     "trial-begins-in-an-earlier-epoch": _mutation(
         15,
         "fee.recompute.*equal.previous",
-        (f"{_SERVICE}._canary:Canary._follow", "", "return self._is_on_trial"),
+        (f"{_SERVICE}._trial._canary:ReplicaCanary._follow", "", "return self._is_on_trial"),
     ),
     "version-is-blamed-for-an-earlier-one": _mutation(
         14,

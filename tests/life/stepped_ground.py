@@ -16,19 +16,13 @@ from unittest import mock
 from life import shell
 from life.story import Violation
 from sequencer import _native
-from sequencer._bodies import rollback_body
+from sequencer._records._bodies import rollback_body
 from sequencer.admin import Admin
 from sequencer.archiving._process import ArchiverProcess, ArchiverSettings
 from sequencer.errors import SequencerError
 from sequencer.hosting import exports
-from sequencer.service import (
-    _export_chain,
-    _export_delivery,
-    _identity,
-    _table_upkeep,
-    _unread_parts,
-    open_replica,
-)
+from sequencer.service import _identity, _unread_parts, open_replica
+from sequencer.service._switching import _export_chain, _export_delivery, _table_upkeep
 from sequencer.types import FrameKind
 from support.stepped.cluster import ADMIN_ADDRESS, SteppedCluster
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from sequencer._bodies import OwnerKind, schema_body
+from sequencer._records._bodies import OwnerKind, schema_body
 from sequencer.types import FrameKind
 from support.machines.bank import SERVICE, TAKE_OVER_S, Balance, Bank, Till
 

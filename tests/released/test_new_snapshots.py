@@ -6,7 +6,7 @@ from uuid import uuid4
 
 from released.build import CURRENT, RELEASES, SECOND
 from released.mixed_cluster import with_each_release
-from sequencer._anchors import Anchor
+from sequencer._records._anchors import Anchor
 from sequencer.backup import Origin, SnapshotFacts, SnapshotStore
 from sequencer.backup._origin import create_origin
 from sequencer.backup._replacement import replace_cluster

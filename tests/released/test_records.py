@@ -19,8 +19,8 @@ from released.scene import Scene, audit
 from released.stores import Store
 from released.tellers import Tellers
 from sequencer import _native
-from sequencer._bodies import read_record, service_body
-from sequencer._switch_records import (
+from sequencer._records._bodies import read_record, service_body
+from sequencer._records._switch_records import (
     PART_BYTES_MAX,
     Converted,
     Exported,

@@ -2,7 +2,7 @@
 
 from released.build import CURRENT
 from released.mixed_cluster import MixedCluster
-from sequencer._bodies import OwnerKind, schema_body
+from sequencer._records._bodies import OwnerKind, schema_body
 from sequencer.admin import Admin, Connection
 from sequencer.cli.exits import ExitCode
 from sequencer.types import FrameKind

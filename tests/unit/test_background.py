@@ -7,9 +7,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from sequencer import _background
-from sequencer._background import SLICE_BYTES, give_way, in_background, in_slices, is_in_background
-from sequencer._platform import HAS_SHORTCUTS
+from sequencer._system import _background
+from sequencer._system._background import SLICE_BYTES, give_way, in_background, in_slices, is_in_background
+from sequencer._system._platform import HAS_SHORTCUTS
 from sequencer.state_machine import _guard
 
 

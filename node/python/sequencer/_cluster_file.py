@@ -4,8 +4,8 @@ from pathlib import Path
 
 import msgspec
 
-from sequencer import _paths
-from sequencer._text_files import EncodingError, read_text_file
+from sequencer._system import _paths
+from sequencer._text._text_files import EncodingError, read_text_file
 from sequencer.errors import ConfigError
 
 CLUSTER_FILE = "cluster.json"

@@ -1515,7 +1515,7 @@ _Plan: TypeAlias = tuple[str, Sequence[type], bool, Sequence[_Plan], Sequence[st
 
 @final
 class TypeWalk:
-    """Compares the classes in a state with a type; see `sequencer.state_machine._round_trip`."""
+    """Compares the classes in a state with a type; see `sequencer.state_machine._codec._round_trip`."""
 
     def __new__(cls, plan: _Plan) -> Self: ...
     def run(self, items: Iterable[object]) -> tuple[list[object], list[list[object]]] | None:

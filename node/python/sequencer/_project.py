@@ -14,8 +14,8 @@ from typing import Annotated, Any, Final, Literal, TypeVar
 
 import msgspec
 
-from sequencer import _paths
-from sequencer._text_files import parse_toml, read_text_file
+from sequencer._system import _paths
+from sequencer._text._text_files import parse_toml, read_text_file
 from sequencer.errors import ConfigError
 
 _T = TypeVar("_T")

@@ -14,7 +14,7 @@ import struct
 from dataclasses import dataclass
 from pathlib import Path
 
-from sequencer._platform import process_start_s
+from sequencer._system._platform import process_start_s
 from sequencer.errors import SequencerError
 
 COUNTERS_FILE = "counters"

@@ -10,8 +10,8 @@ from concurrent.futures import Executor
 from dataclasses import dataclass, field
 
 from sequencer import _native
-from sequencer._store_provider import Provider
-from sequencer._threads import DaemonThreads
+from sequencer._system._store_provider import Provider
+from sequencer._system._threads import DaemonThreads
 
 __all__ = ["SYSTEM", "Clock", "Environment", "Response", "Transport"]
 
@@ -97,7 +97,7 @@ class Transport:
             ConfigError: The certificates in `tls` cannot be used.
         """
         # Most programs send no request, and the import takes long.
-        from sequencer import _http
+        from sequencer._system import _http
 
         return _http.request(
             method,
@@ -122,7 +122,7 @@ class Transport:
             read_at: The user's choice. `near`, and `near:HOST` for a host without a node, are replaced by the node
                 with the shortest round trip; every other choice is returned as it is.
         """
-        from sequencer._nearest_node import resolve_near
+        from sequencer._system._nearest_node import resolve_near
 
         return resolve_near(read_at, addresses)
 

@@ -61,7 +61,7 @@ MUTATIONS = {
         1,
         "fill_disk",
         (
-            f"{_SERVICE}._snapshot_writer:SnapshotWriter._finish_writing",
+            f"{_SERVICE}._saving._snapshot_writer:SnapshotWriter._finish_writing",
             "(StorageError, MemoryError)",
             "MemoryError",
         ),
@@ -81,7 +81,7 @@ MUTATIONS = {
         82,
         "attribute",
         (
-            f"{_SERVICE}._held_tables:HeldTables._load",
+            f"{_SERVICE}._switching._held_tables:HeldTables._load",
             "if is_head:",
             f"from {_MACHINE}._table_conversion import _migrated\n"
             "    for it in (one.table.reading for one in loaded.tables if not is_round):\n"

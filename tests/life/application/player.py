@@ -15,7 +15,7 @@ from life.application.site import Site, Unit
 from life.player import CONSENTS
 from life.story import Violation, require
 from sequencer import errors
-from sequencer._bodies import read_record
+from sequencer._records._bodies import read_record
 from sequencer.service._code_acceptance import PATIENCE_S
 from sequencer.types import FrameKind, service_id
 

@@ -15,7 +15,7 @@ from life.properties import Properties
 from life.releases import DEPOSIT, Release, Rules, next_release
 from life.story import require
 from sequencer import _native
-from sequencer._bodies import read_record
+from sequencer._records._bodies import read_record
 from sequencer.node.config import Founder, NodeConfig
 from sequencer.node.config_file import config_to_json
 from sequencer.node.status import decode_status

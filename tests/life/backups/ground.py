@@ -16,7 +16,7 @@ from life.backups import stamps
 from life.backups.system import System
 from life.stepped_ground import chaining_small_tables, ignoring_real_time, machines_of
 from life.story import Violation, require
-from sequencer import _stop_requests
+from sequencer._system import _stop_requests
 from sequencer.environment import SYSTEM, Response
 from sequencer.service import _identity
 from support.stepped.cluster import SMALL_LIMITS
@@ -57,7 +57,7 @@ class Ground:
                 is_set=lambda _: system.process.is_stopping,
             ),
             mock.patch("sequencer.hosting.garbage_collection.gc", nothing),
-            mock.patch("sequencer._probes.make_server", self._listen),
+            mock.patch("sequencer.hosting._probes.make_server", self._listen),
             mock.patch("sequencer.service.program.load_machines", self._load_machines),
             mock.patch("sequencer.replay._service_replay.load_machines", self._load_machines),
             mock.patch.multiple(

@@ -69,7 +69,9 @@ MUTATIONS = {
     ),
     # The archiver loses log, or stops.
     "stores-share-one-hold": _mutation(-4, (f"{_ARCHIVING}._mender:Mender.name", "", "return 's3://all'")),
-    "release-frees-nothing": _mutation(-17, ("sequencer._bodies:store_body", "", "record = 'store_added'")),
+    "release-frees-nothing": _mutation(
+        -17, ("sequencer._records._bodies:store_body", "", "record = 'store_added'")
+    ),
     "commit-stands-still-in-an-outage": _mutation(
         -5,
         (f"{_ARCHIVING}.monitoring:BackupMonitor.status", "0 if newest is None else newest.position", "0"),

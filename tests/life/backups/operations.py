@@ -10,7 +10,7 @@ from life.backups.player import DAY_S, MARGIN_S, GameOver
 from life.backups.restores import Restores
 from life.log_facts import NAME, SERVICE
 from life.story import require
-from sequencer._anchors import Anchor
+from sequencer._records._anchors import Anchor
 from sequencer.backup import SnapshotFacts, SnapshotStore
 from sequencer.errors import SequencerError
 from sequencer.object_store import ObjectStore, new_key

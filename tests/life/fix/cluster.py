@@ -9,8 +9,8 @@ from collections import deque
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from sequencer._bodies import encode_body
 from sequencer._native import CoreState
+from sequencer._records._bodies import encode_body
 from sequencer.errors import (
     LogFullError,
     NotActiveError,

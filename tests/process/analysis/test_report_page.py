@@ -5,7 +5,7 @@ The log has planned frames, with markup in each text that a client or a service 
 
 import msgspec
 from playwright.async_api import expect
-from sequencer._switch_records import Converted, SwitchKind, SwitchMethod, SwitchRecord, encode
+from sequencer._records._switch_records import Converted, SwitchKind, SwitchMethod, SwitchRecord, encode
 from sequencer.cli.app import run
 from sequencer.types import FrameKind, service_id
 from support.exchange.browser import chromium_running, shot

@@ -11,7 +11,7 @@ from pathlib import Path
 from uuid import uuid4
 
 import msgspec
-from sequencer._bodies import replaced_body
+from sequencer._records._bodies import replaced_body
 from sequencer.admin import Admin, Connection
 from sequencer.cli.exits import ExitCode
 from sequencer.client.blocking import Client

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from msgspec import defstruct
 from sequencer import _native
-from sequencer._reader_records import reader_group
+from sequencer._records._reader_records import reader_group
 from sequencer.catalogue.forms import describe
 from sequencer.catalogue.values import Entry, Part, Use, declaration_body, read_pages
 from sequencer.client import Client

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Iterator
 
 import pytest
-from sequencer._reader_records import READER_DATA_BYTES_MAX, reader_group
+from sequencer._records._reader_records import READER_DATA_BYTES_MAX, reader_group
 from sequencer.client import Client
 from sequencer.errors import NotActiveError, NotAuthorizedError, RefusedError, RejectedError
 from support.processes.dev_cluster import WAIT_S

@@ -2,7 +2,7 @@
 
 import json
 
-from sequencer._bodies import OwnerKind, schema_body
+from sequencer._records._bodies import OwnerKind, schema_body
 from sequencer.admin import Admin, Connection
 from sequencer.cli.exits import ExitCode
 from sequencer.client.blocking import Client

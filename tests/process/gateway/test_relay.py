@@ -17,7 +17,7 @@ from typing import Self
 
 import msgspec
 import pytest
-from sequencer._tls import Tls
+from sequencer._system._tls import Tls
 from sequencer.client import Client
 from sequencer.gateway import _relay_wire as wire
 from sequencer.gateway._role import read_announcement

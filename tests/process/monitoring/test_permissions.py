@@ -1,6 +1,6 @@
 """The monitor of `top` with a permission `read` that hides frames. Nodes, certificates and the monitor are real."""
 
-from sequencer._bodies import OwnerKind, schema_body
+from sequencer._records._bodies import OwnerKind, schema_body
 from sequencer.admin import Admin, Connection
 from sequencer.client.refusals import PartialLogError
 from sequencer.monitoring import Monitor

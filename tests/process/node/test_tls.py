@@ -14,7 +14,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from sequencer._tls import Tls
+from sequencer._system._tls import Tls
 from sequencer.admin import Admin, Connection
 from sequencer.admin.endpoint import AdminClient
 from sequencer.client import Client as AsyncClient

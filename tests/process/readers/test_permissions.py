@@ -4,7 +4,7 @@ import asyncio
 
 import msgspec
 import pytest
-from sequencer._bodies import OwnerKind, schema_body
+from sequencer._records._bodies import OwnerKind, schema_body
 from sequencer.admin import Admin, Connection
 from sequencer.errors import NotAuthorizedError
 from sequencer.reader import Reader, handles

@@ -1,7 +1,7 @@
 """Where a rebuild begins, with a reader in its host on a real node, and the real commands."""
 
 import pytest
-from sequencer._reader_records import OrderKind
+from sequencer._records._reader_records import OrderKind
 from sequencer.backup import LogArchive
 from sequencer.client import Client
 from sequencer.errors import SubscriptionEndedError

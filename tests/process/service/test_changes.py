@@ -9,7 +9,7 @@ import json
 from functools import partial
 
 import pytest
-from sequencer._bodies import STANDBYS_CHECKED, continue_body, promote_body, take_over_sequence
+from sequencer._records._bodies import STANDBYS_CHECKED, continue_body, promote_body, take_over_sequence
 from sequencer.admin import Admin, Connection
 from sequencer.cli.exits import ExitCode
 from sequencer.local import LocalCluster, LocalNode

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 from sequencer import _native
-from sequencer._bodies import divergence_body, progress_body, service_body
+from sequencer._records._bodies import divergence_body, progress_body, service_body
 from sequencer.types import FrameKind, Position
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import wait_for

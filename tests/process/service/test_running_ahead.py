@@ -5,7 +5,7 @@ Checked: the log has no output, digest or report of the lost state, no snapshot 
 
 import msgspec
 from sequencer import _native
-from sequencer._bodies import service_body
+from sequencer._records._bodies import service_body
 from sequencer.node.config import Timing
 from sequencer.types import FrameKind, service_id
 from support.machines.services import ASK, POISON

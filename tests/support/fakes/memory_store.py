@@ -4,7 +4,7 @@ import bisect
 from collections import Counter
 from datetime import UTC, datetime
 
-from sequencer._store_provider import PAGE_NAMES
+from sequencer._system._store_provider import PAGE_NAMES
 from sequencer.environment import Transport
 from sequencer.errors import NotAuthorizedError
 from sequencer.object_store import ObjectStore, StoredObject

@@ -4,7 +4,7 @@ import contextlib
 import io
 from typing import NamedTuple
 
-from sequencer._tls import own_directory
+from sequencer._system._tls import own_directory
 from sequencer.admin import Connection
 from sequencer.cli.app import run
 from sequencer.fix import FixAdmin, SessionStatus

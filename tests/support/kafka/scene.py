@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import msgspec
-from sequencer._bodies import OwnerKind, schema_body
+from sequencer._records._bodies import OwnerKind, schema_body
 from sequencer.backup import LogArchive
 from sequencer.client._facts import ReaderFacts
 from sequencer.local import ClusterSettings, Process, RunningCluster, run_cluster

@@ -5,8 +5,8 @@ from itertools import count
 
 import msgspec
 from sequencer import _native
-from sequencer._bodies import STANDBYS_CHECKED, promote_body, take_over_sequence, wanted_body
-from sequencer._switch_records import SwitchKind, SwitchMethod, SwitchRecord, encode, read_records
+from sequencer._records._bodies import STANDBYS_CHECKED, promote_body, take_over_sequence, wanted_body
+from sequencer._records._switch_records import SwitchKind, SwitchMethod, SwitchRecord, encode, read_records
 from sequencer.backup import LogArchive
 from sequencer.object_store import ObjectStore
 from sequencer.replay import RecordedLog

@@ -3,8 +3,8 @@
 from itertools import count
 from pathlib import Path
 
-from sequencer._bodies import service_body
 from sequencer._native import LogWriter, encode_body, encode_frame, encode_new_term, encode_record
+from sequencer._records._bodies import service_body
 from sequencer.types import FrameKind, service_id
 
 CLUSTER = "5b69402d-9d4e-44c9-ab83-0aa5b559c043"

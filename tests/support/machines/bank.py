@@ -7,7 +7,8 @@ from types import MappingProxyType
 from typing import Any
 
 import msgspec
-from sequencer._bodies import (
+from sequencer._native import encode_record
+from sequencer._records._bodies import (
     STANDBYS_CHECKED,
     OwnerKind,
     divergence_body,
@@ -18,13 +19,12 @@ from sequencer._bodies import (
     take_over_sequence,
     wanted_body,
 )
-from sequencer._native import encode_record
 from sequencer.canary import Expectation
 from sequencer.node.status import ConnectedReplica
 from sequencer.service import ServiceSettings, open_replica
-from sequencer.service._epoch_takeover import QUIET_S
 from sequencer.service._host import Host
 from sequencer.service._native_kernel import NativeMachine
+from sequencer.service._switching._epoch_takeover import QUIET_S
 from sequencer.service.machine_loader import Previous
 from sequencer.state_machine import Context, StateMachine, handles, message
 from sequencer.state_machine.notices import read_notice

@@ -6,7 +6,7 @@ import os
 from typing import Any
 
 import msgspec
-from sequencer._tls import Tls
+from sequencer._system._tls import Tls
 from sequencer.errors import NotActiveError, RejectedError, RetryableError
 from sequencer.gateway import DemoteReason, Gateway, LogMessage
 from support.machines.gateways import Word

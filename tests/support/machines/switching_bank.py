@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 import msgspec
-from sequencer._bodies import service_body
-from sequencer._switch_records import (
+from sequencer._records._bodies import service_body
+from sequencer._records._switch_records import (
     Converted,
     ExportPurpose,
     ExportWanted,

@@ -20,7 +20,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from sequencer._bodies import OwnerKind, schema_body
+from sequencer._records._bodies import OwnerKind, schema_body
 from sequencer.backup import BackupStores, LogArchive, LogPoint
 from sequencer.client import Client
 from sequencer.client._facts import ReaderFacts

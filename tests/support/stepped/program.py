@@ -8,7 +8,7 @@ from typing import Any, cast
 from urllib.parse import urlsplit
 
 from sequencer import _native
-from sequencer._log_piece import last_term, piece_at
+from sequencer._records._log_piece import last_term, piece_at
 from sequencer.environment import Clock, Environment, Response, Transport
 from sequencer.errors import UnavailableError
 from support.stepped.scheduler import FOREVER_S, Runner, Scheduler, SteppedExecutor

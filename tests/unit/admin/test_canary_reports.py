@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 import pytest
 import typer
-from sequencer.admin._canary_reports import Found, Reports, Unread
+from sequencer.admin._frame_switch._canary_reports import Found, Reports, Unread
 from sequencer.canary import CanaryReport, CanaryState, Gates
 from sequencer.cli.service.canary import CanaryOptions, GateOptions, app
 from sequencer.errors import FailedError, UnavailableError

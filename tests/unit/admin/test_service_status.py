@@ -2,10 +2,10 @@
 
 import msgspec
 import pytest
-from sequencer._bodies import promote_body, rollback_body
 from sequencer._native import encode_record
-from sequencer.admin._canary_reports import Found, Reports, Unread
-from sequencer.admin._rewind_check import find_promotion_harm, find_rewind_harm, read_history
+from sequencer._records._bodies import promote_body, rollback_body
+from sequencer.admin._frame_switch._canary_reports import Found, Reports, Unread
+from sequencer.admin._frame_switch._rewind_check import find_promotion_harm, find_rewind_harm, read_history
 from sequencer.admin._service_health import judge_service
 from sequencer.canary import CanaryReport, CanaryState
 from sequencer.errors import FailedError, SubscriptionEndedError

@@ -10,8 +10,8 @@ from dataclasses import replace
 
 import msgspec
 import pytest
-from sequencer._bodies import promote_body, rollback_body
 from sequencer._problems import Problem
+from sequencer._records._bodies import promote_body, rollback_body
 from sequencer.admin import Admin, SwitchVoidError
 from sequencer.admin._verdict_switch import _awaits_round
 from sequencer.canary import Expectation, Gates

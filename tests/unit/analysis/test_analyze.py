@@ -11,9 +11,9 @@ import re
 
 import msgspec
 import pytest
-from sequencer._bodies import promote_body, rollback_body
 from sequencer._native import LogWriter, encode_frame, encode_new_term, encode_record
-from sequencer._switch_records import (
+from sequencer._records._bodies import promote_body, rollback_body
+from sequencer._records._switch_records import (
     Converted,
     SwitchKind,
     SwitchMethod,

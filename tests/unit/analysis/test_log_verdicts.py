@@ -3,8 +3,8 @@
 import re
 
 import pytest
-from sequencer._bodies import progress_body, promote_body
-from sequencer._switch_records import Converted, SwitchKind, SwitchMethod, SwitchRecord, encode
+from sequencer._records._bodies import progress_body, promote_body
+from sequencer._records._switch_records import Converted, SwitchKind, SwitchMethod, SwitchRecord, encode
 from sequencer.analysis import analyze_log
 from sequencer.cli.app import run
 from sequencer.replay import RecordedLog

@@ -1,8 +1,8 @@
 """The end of a log in an analysis. Logs with planned times go in, through the native scan. No node runs."""
 
 import pytest
-from sequencer._bodies import progress_body
 from sequencer._native import encode_record
+from sequencer._records._bodies import progress_body
 from sequencer.analysis import analyze_log, render_report
 from sequencer.replay import RecordedLog
 from sequencer.types import FrameKind, service_id

@@ -6,7 +6,7 @@ from uuid import UUID
 
 import pytest
 from sequencer import _native
-from sequencer._bodies import reader_body, replaced_body, service_body
+from sequencer._records._bodies import reader_body, replaced_body, service_body
 from sequencer.admin import Admin
 from sequencer.backup import (
     CoreStates,

@@ -4,7 +4,7 @@ from uuid import uuid4
 
 import pytest
 from sequencer._native import CoreState, encode_new_term
-from sequencer._switch_records import Converted
+from sequencer._records._switch_records import Converted
 from sequencer.backup import BackupStores, CoreStates, LogArchive, LogPoint, StoredCluster, restore_cluster
 from sequencer.cli.app import run
 from sequencer.errors import FailedError, StorageError

@@ -14,7 +14,7 @@ import pytest
 from sequencer.canary import OutsideGate, ask_outside, read_outside_gate
 from sequencer.environment import Response, Transport
 from sequencer.errors import ConfigError
-from sequencer.service._outside_gates import OutsideGates
+from sequencer.service._trial._outside_gates import OutsideGates
 from support.environment import ManualClock, immediate
 
 CANARY = {"service": "accounts", "version": 2}

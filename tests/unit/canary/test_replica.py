@@ -9,7 +9,7 @@ import json
 
 import pytest
 from sequencer.canary import CanaryState, Gates, read_expectation, unmet
-from sequencer.service._canary_page import canary_page
+from sequencer.service._trial._canary_page import canary_page
 from sequencer.state_machine import Context, handles
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind
@@ -162,7 +162,7 @@ def test_after_two_promotions_of_one_version_the_target_is_the_version_before_bo
 
 
 def test_the_page_refuses_without_a_recent_report_or_trial(stage, monkeypatch):
-    monkeypatch.setattr("sequencer.service._canary_page._WAIT_S_MAX", 0)
+    monkeypatch.setattr("sequencer.service._trial._canary_page._WAIT_S_MAX", 0)
     stage.promote(2)
     stage.answer()
 

@@ -11,7 +11,7 @@ import shutil
 
 import msgspec
 import pytest
-from sequencer._switch_records import (
+from sequencer._records._switch_records import (
     Exported,
     ExportPurpose,
     ExportWanted,
@@ -24,8 +24,8 @@ from sequencer.canary import CanaryState, Gates, read_expectation, unmet
 from sequencer.canary._report import shortened, unequal_conversions
 from sequencer.canary.report_file import REPORT
 from sequencer.service import echo, native, open_replica
-from sequencer.service._canary_objections import UNACCEPTABLE
-from sequencer.service._canary_page import canary_page
+from sequencer.service._trial._canary_objections import UNACCEPTABLE
+from sequencer.service._trial._canary_page import canary_page
 from sequencer.state_machine import (
     Context,
     Moment,

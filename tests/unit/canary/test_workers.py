@@ -14,7 +14,7 @@ import pytest
 from sequencer.canary import Trial
 from sequencer.canary.differences import What
 from sequencer.service import open_replica
-from sequencer.service._canary_workers import WorkerProcesses
+from sequencer.service._trial._canary_workers import WorkerProcesses
 from sequencer.state_machine import Context, Kernel, handles, migrates
 from support.machines.bank import SERVICE, Bank, Deposit, Till
 

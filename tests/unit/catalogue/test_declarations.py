@@ -6,9 +6,9 @@ catalogue. The node, the hosts and `sequencer.admin` are real, on a stepped clus
 
 import msgspec
 import pytest
-from sequencer._bodies import read_record
 from sequencer._native import CoreState
-from sequencer._switch_records import Converted
+from sequencer._records._bodies import read_record
+from sequencer._records._switch_records import Converted
 from sequencer.admin import Admin
 from sequencer.catalogue.values import Use
 from sequencer.replay.catalogues import catalogue_in_stores

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from sequencer._native import encode_record, encode_version
-from sequencer._switch_records import ActiveImage, Withdrawal, encode
+from sequencer._records._switch_records import ActiveImage, Withdrawal, encode
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.types import FrameKind

@@ -5,7 +5,7 @@ import socket
 import threading
 
 import pytest
-from sequencer._tls import Tls
+from sequencer._system._tls import Tls
 from sequencer.environment import SYSTEM
 from sequencer.errors import CertificateRefusedError, UnavailableError
 from support.processes.secure_cluster import Certificates

@@ -1,7 +1,7 @@
 """Tests of paths give the same answers on each Python."""
 
 import pytest
-from sequencer._paths import exists, is_dir, is_file
+from sequencer._system._paths import exists, is_dir, is_file
 
 
 def test_what_is_there_and_what_is_not(tmp_path):

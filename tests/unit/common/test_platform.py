@@ -1,4 +1,4 @@
-"""`sequencer._platform` on this host, with Linux's shortcuts and the portable way. Processes and sockets are real."""
+"""`_platform` on this host, with Linux's shortcuts and the portable way. Processes and sockets are real."""
 
 import ast
 import fcntl
@@ -13,7 +13,7 @@ import time
 from pathlib import Path
 
 import pytest
-from sequencer import _platform
+from sequencer._system import _platform
 
 PACKAGE = Path(_platform.__file__).parent
 ORPHAN = """

@@ -3,7 +3,7 @@
 from xml.etree import ElementTree
 
 import pytest
-from sequencer._plots import Axis, Mark, Series, bars, picture, plot
+from sequencer._text._plots import Axis, Mark, Series, bars, picture, plot
 
 SVG = "{http://www.w3.org/2000/svg}"
 

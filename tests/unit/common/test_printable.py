@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from rich.text import Text
-from sequencer._printable import printable
+from sequencer._text._printable import printable
 from sequencer.cli.output import make_table, print_json, print_note, print_table, print_text
 from sequencer.node.logs import LineFormatter
 

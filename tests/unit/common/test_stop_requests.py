@@ -13,7 +13,7 @@ from support.processes.dev_cluster import WAIT_S
 
 BEGIN = """
 import asyncio, signal, sys
-from sequencer._stop_requests import Stopping, stop_requests
+from sequencer._system._stop_requests import Stopping, stop_requests
 signal.signal(signal.SIGHUP, getattr(signal, sys.argv[1]))
 """
 PLAIN = """
@@ -57,7 +57,7 @@ def test_a_hangup_is_a_request_to_stop_only_on_a_terminal(program, has_terminal,
 
 def test_a_signal_sets_the_event_while_the_main_thread_holds_its_lock():
     program = (
-        "import signal; from sequencer._stop_requests import stop_event\n"
+        "import signal; from sequencer._system._stop_requests import stop_event\n"
         "with stop_event() as event:\n"
         "    with event._cond: signal.raise_signal(signal.SIGTERM)\n"
         "    event.wait()"

@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 import pytest
 from sequencer._cluster_file import read_local_cluster
-from sequencer._text_files import EncodingError, decode_text, read_text_file
+from sequencer._text._text_files import EncodingError, decode_text, read_text_file
 from sequencer.admin.endpoint import read_token
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.errors import ConfigError, FailedError

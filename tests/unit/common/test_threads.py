@@ -60,7 +60,7 @@ def test_recurring_work_pauses_from_its_end_on_unless_it_is_woken():
 def test_a_command_ends_without_the_shutdown_of_the_interpreter_while_a_task_runs():
     program = """
 import atexit, threading
-from sequencer._stop_requests import end_process
+from sequencer._system._stop_requests import end_process
 from sequencer.environment import SYSTEM
 
 atexit.register(print, "shutdown")

@@ -12,7 +12,7 @@ from sequencer.gateway._evidence import (
     state_digest,
     state_digests,
 )
-from sequencer.gateway._versions import Finding, Versions
+from sequencer.gateway._versions import CodeFinding, Versions
 
 
 def digests(value):
@@ -112,7 +112,7 @@ def test_a_difference_stands_until_another_version_gets_the_role_without_a_compa
     versions = Versions()
     versions.on_heartbeat("a")
     for finding in [("b", "a", ""), ("c", "a", "at 8"), ("c", "b", ""), ("d", "unknown", "")]:
-        versions.on_finding(Finding(1, *finding))
+        versions.on_finding(CodeFinding(1, *finding))
     versions.on_heartbeat("b")
     assert versions == Versions("b", ["a", "b"], {"c": "at 8"})
     versions.on_heartbeat("c")
@@ -123,6 +123,6 @@ def test_many_versions_need_bounded_room_and_never_displace_the_holder():
     versions = Versions()
     versions.on_heartbeat("a")
     for number in range(200):
-        versions.on_finding(Finding(1, str(number), "a", "at 8" if number % 2 else ""))
+        versions.on_finding(CodeFinding(1, str(number), "a", "at 8" if number % 2 else ""))
     assert "a" in versions.equal and "198" in versions.equal and "199" in versions.differing
     assert len(versions.equal) + len(versions.differing) < 40

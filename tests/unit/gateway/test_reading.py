@@ -9,8 +9,8 @@ from unittest.mock import ANY
 
 import msgspec
 import pytest
-from sequencer._anchors import OTHER_HISTORY
-from sequencer._bodies import encode_body
+from sequencer._records._anchors import OTHER_HISTORY
+from sequencer._records._bodies import encode_body
 from sequencer.client import Batch
 from sequencer.client.continuity import ContinuousSubscription
 from sequencer.client.refusals import ConnectionErrors

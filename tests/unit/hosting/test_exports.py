@@ -3,7 +3,7 @@
 import threading
 
 import pytest
-from sequencer._switch_records import LOG_EXPORT_BYTES_MAX, Exported, ExportPart, ExportPlace
+from sequencer._records._switch_records import LOG_EXPORT_BYTES_MAX, Exported, ExportPart, ExportPlace
 from sequencer.backup import hash_of
 from sequencer.errors import ConfigError, CorruptionError, SequencerError, StorageError
 from sequencer.hosting.exports import SMALL_BYTES_MAX, ExportReader, ExportStores, place_for

@@ -7,14 +7,14 @@ import json
 import os
 from pathlib import Path
 
-from sequencer._bodies import progress_body
+from sequencer._records._bodies import progress_body
 from sequencer.backup import SnapshotFacts, SnapshotStore, StoredSnapshot
 from sequencer.hosting.downloads import Downloads
 from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.hosting.uploads import PATIENCE_S, RETRY_S_MAX, Uploads, uploads_page
 from sequencer.object_store import ObjectStore
-from sequencer.service._marker_schedule import MarkerSchedule
-from sequencer.service._marker_uploads import MarkerUploads
+from sequencer.service._saving._marker_schedule import MarkerSchedule
+from sequencer.service._saving._marker_uploads import MarkerUploads
 from sequencer.state_machine import Progress
 from sequencer.types import FrameKind, Position
 from support.environment import ManualClock, immediate, outage

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 from sequencer.backup import LogArchive, Retention, restore_cluster
 from sequencer.backup._verification import verify_log
-from sequencer.local._dev_snapshots import delete_stored_snapshots
+from sequencer.local._devloop._dev_snapshots import delete_stored_snapshots
 from sequencer.object_store import ObjectStore
 from sequencer.types import service_id
 from support.logs.aged import DAY_S, AgedArchive

@@ -8,9 +8,9 @@ import pytest
 import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from sequencer._yaml_text import yaml_text
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
+from sequencer.local._yaml_text import yaml_text
 from sequencer.service.machine_loader import default_name, load_machines
 from sequencer_operator.api.cluster import SequencerClusterSpec
 from sequencer_operator.api.service import StateMachineServiceSpec

@@ -10,14 +10,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from sequencer._project import SPEC_FIELDS, EdgeEntry, expand_variables, read_project, read_types
-from sequencer._toml_text import toml_text
 from sequencer.backup import SnapshotFacts, SnapshotStore
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import ConfigError, RejectedError
 from sequencer.gateway._settings import group_id
 from sequencer.hosting.imports import imported_sources, named_modules
-from sequencer.local._dev_edges import GatewaySupervisor
+from sequencer.local._devloop._dev_edges import GatewaySupervisor
+from sequencer.local._toml_text import toml_text
 from sequencer.node.reader_health import why_off
 from sequencer.node.status import Restore, Retention
 from sequencer.object_store import ObjectStore

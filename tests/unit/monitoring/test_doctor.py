@@ -8,7 +8,7 @@ from uuid import UUID
 
 import msgspec
 import pytest
-from sequencer._certificate_dates import Validity, read_validities
+from sequencer._system._certificate_dates import Validity, read_validities
 from sequencer.monitoring import Check, Verdict
 from sequencer.monitoring.doctor import judge
 from sequencer.monitoring.doctor._observations import AdminProbe, LogProbe, Observations, Problem, StoreProbe

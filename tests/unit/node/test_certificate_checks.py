@@ -16,12 +16,12 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from prometheus_client import CollectorRegistry
-from sequencer._probes import serve_probes
-from sequencer._tls import Tls
+from sequencer._system._tls import Tls
 from sequencer.admin.endpoint import AdminClient
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import ConfigError
+from sequencer.hosting._probes import serve_probes
 from sequencer.node.access import Access
 from sequencer.node.config_file import parse_config
 from sequencer.node.process import bind_admin, serve

@@ -1,8 +1,8 @@
 """Replays of logs in which the version of a service changes. Real replicas on a stepped cluster write the logs."""
 
 import pytest
-from sequencer._bodies import STANDBYS_CHECKED, rollback_body
-from sequencer._switch_records import SwitchMethod
+from sequencer._records._bodies import STANDBYS_CHECKED, rollback_body
+from sequencer._records._switch_records import SwitchMethod
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import ConfigError, FailedError, StorageError

@@ -5,7 +5,7 @@ the books, and that a start needs nothing older than the base. All parts are rea
 """
 
 import pytest
-from sequencer._switch_records import Converted, ExportWanted
+from sequencer._records._switch_records import Converted, ExportWanted
 from sequencer.backup import LogArchive, SnapshotStore
 from sequencer.hosting.snapshots import list_snapshots
 from sequencer.object_store import ObjectStore

@@ -5,7 +5,7 @@ Input: real replicas on a stepped cluster. Checked: who is compared, what the lo
 
 import pytest
 from sequencer import _native
-from sequencer._switch_records import Converted
+from sequencer._records._switch_records import Converted
 from sequencer.errors import RejectedError
 from sequencer.service import Mode
 from sequencer.service._check_extent import OUTPUTS_MIN

@@ -1,6 +1,6 @@
 """When an observer requests markers. Each one makes all replicas fork, so they must not pile up at a large state."""
 
-from sequencer.service._digest_check import DigestCheck
+from sequencer.service._trial._digest_check import DigestCheck
 
 
 def requests_until(end_s, *, marking_s):

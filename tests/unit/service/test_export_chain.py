@@ -1,8 +1,8 @@
 """When a chain of exports ends."""
 
 import pytest
-from sequencer._switch_records import Exported, ExportPlace
-from sequencer.service._export_chain import PERIOD_S, ExportChain
+from sequencer._records._switch_records import Exported, ExportPlace
+from sequencer.service._switching._export_chain import PERIOD_S, ExportChain
 
 
 def rehearse(chain, time_s):

@@ -7,7 +7,7 @@ Checked: who makes each such call, and what the directories contain afterwards.
 from pathlib import Path
 
 import pytest
-from sequencer._switch_records import Converted, Exported
+from sequencer._records._switch_records import Converted, Exported
 from sequencer.canary.report_file import STANDBY_REPORT, read_report
 from sequencer.environment import Environment
 from sequencer.service._file_chores import FileChores

@@ -5,7 +5,7 @@ Checked: the decision within the least timeout of a switch, where the state has 
 """
 
 import pytest
-from sequencer._switch_records import Converted, Exported, ExportPlace
+from sequencer._records._switch_records import Converted, Exported, ExportPlace
 from sequencer.service import Mode
 from support.fakes.memory_store import MemoryStore
 from support.machines.switching_bank import POISON, FreeTill, HaltingTill, SwitchingBank

@@ -22,7 +22,7 @@ from sequencer.service import echo, native
 from sequencer.service._divergence import DivergenceError
 from sequencer.service._host import Host
 from sequencer.service._mode import Mode
-from sequencer.service._snapshots import ReplicaSnapshots
+from sequencer.service._saving._snapshots import ReplicaSnapshots
 from sequencer.service.echo import ECHO_COUNT, ECHO_MESSAGE, EchoCount, EchoCounted
 from sequencer.service.metrics import ServiceCollector
 from sequencer.state_machine import BadInputPolicy

@@ -13,8 +13,8 @@ import pytest
 from sequencer.environment import Environment
 from sequencer.hosting.failed_saves import FailedSaves
 from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead, read_snapshot
-from sequencer.service._snapshot_writer import SnapshotWriter
-from sequencer.service._work_budget import WorkBudget
+from sequencer.service._saving._snapshot_writer import SnapshotWriter
+from sequencer.service._saving._work_budget import WorkBudget
 from sequencer.state_machine import Kernel, Table
 from support.machines.tables import books
 

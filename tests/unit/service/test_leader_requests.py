@@ -3,14 +3,14 @@
 from pathlib import Path
 
 import pytest
-from sequencer._bodies import OwnerKind, read_schema, schema_body, service_body
-from sequencer._switch_records import find_base_request
+from sequencer._records._bodies import OwnerKind, read_schema, schema_body, service_body
+from sequencer._records._switch_records import find_base_request
 from sequencer.backup import ArchivedLog
 from sequencer.errors import RejectedError
 from sequencer.service._divergence import NOWHERE
-from sequencer.service._history_request import HistoryRequest
-from sequencer.service._leader import LOST, Leader, Request
-from sequencer.service._leader_requests import LeaderRequests
+from sequencer.service._leader._history_request import HistoryRequest
+from sequencer.service._leader._leader import LOST, Leader, Request
+from sequencer.service._leader._leader_requests import LeaderRequests
 from sequencer.state_machine import Diverged, Divergence, Progress
 from sequencer.types import FrameKind, Position
 from support.machines.bank import SERVICE, Bank

@@ -2,9 +2,9 @@
 
 import struct
 
-from sequencer._bodies import wanted_body
 from sequencer._native import encode_frame
-from sequencer.service._markers import cut_frames
+from sequencer._records._bodies import wanted_body
+from sequencer.service._saving._markers import cut_frames
 from sequencer.types import FrameKind, Position, Term
 
 SERVICE = 9

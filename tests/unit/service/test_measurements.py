@@ -2,8 +2,8 @@
 
 import msgspec
 import pytest
-from sequencer._bodies import service_body
 from sequencer._native import encode_frame
+from sequencer._records._bodies import service_body
 from sequencer.service._divergence import halt_error, own_error
 from sequencer.service._processing_times import BUCKETS_S, SAMPLE_EVERY_S, Histogram, ProcessingTimes
 from sequencer.state_machine import Context, Diverged, Divergence, Kernel, StateMachine, handles, message

@@ -5,7 +5,7 @@ import socket
 import threading
 
 import pytest
-from sequencer._nearest_node import is_here, nearest, resolve_near, round_trip_s
+from sequencer._system._nearest_node import is_here, nearest, resolve_near, round_trip_s
 
 
 @pytest.mark.parametrize(

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 from prometheus_client import CollectorRegistry
-from sequencer._probes import ProbeAnswer, serve_probes
 from sequencer.errors import StartError
+from sequencer.hosting._probes import ProbeAnswer, serve_probes
 from sequencer.local.setup import free_ports
 from sequencer.service._readiness import Observation, Readiness, ReadyState
 from sequencer.state_machine import BadInputPolicy

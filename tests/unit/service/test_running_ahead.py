@@ -4,7 +4,7 @@ import contextlib
 
 import msgspec
 import pytest
-from sequencer._bodies import service_body
+from sequencer._records._bodies import service_body
 from sequencer.node.config import Timing
 from sequencer.service import native, open_replica
 from sequencer.service._mode import Mode

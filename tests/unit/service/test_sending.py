@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from sequencer._bodies import OwnerKind, schema_body, service_body
+from sequencer._records._bodies import OwnerKind, schema_body, service_body
 from sequencer.errors import RejectedError
 from sequencer.service._output_sender import RETRY_S_MAX, RETRY_S_MIN, OutputSender
 from sequencer.state_machine import Kernel

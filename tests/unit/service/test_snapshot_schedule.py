@@ -12,7 +12,7 @@ import msgspec
 import pytest
 from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.service import ServiceSettings
-from sequencer.service._snapshots import ReplicaSnapshots
+from sequencer.service._saving._snapshots import ReplicaSnapshots
 from sequencer.state_machine import Context, Input, Kernel, StateMachine, handles, message
 from sequencer.testing import MemoryLog
 from sequencer.types import Position

@@ -9,8 +9,8 @@ import shutil
 
 import msgspec
 import pytest
-from sequencer._bodies import read_record
-from sequencer._starts import ServiceStart
+from sequencer._records._bodies import read_record
+from sequencer._records._starts import ServiceStart
 from sequencer.admin import Admin
 from sequencer.backup import BackupStores, LogPoint, StoredCluster
 from sequencer.cli.status import headlines

@@ -15,7 +15,7 @@ import msgspec
 import pytest
 from sequencer import _native
 from sequencer._problems import ProblemError
-from sequencer._switch_records import Converted
+from sequencer._records._switch_records import Converted
 from sequencer.admin import Admin
 from sequencer.cli.trace import parse_within
 from sequencer.errors import RefusedError
@@ -23,7 +23,7 @@ from sequencer.monitoring import make_trace
 from sequencer.node.gateway_status import gateway_problems
 from sequencer.replay import ClusterLog
 from sequencer.service import Mode, echo, native
-from sequencer.service._snapshots import ReplicaSnapshots
+from sequencer.service._saving._snapshots import ReplicaSnapshots
 from sequencer.state_machine import Kernel, MisuseError, StateMachine, handles, message, on_timer
 from sequencer.state_machine._snapshot import pack, unpack
 from sequencer.state_machine.notices import Notice, TimerNotice, read_notice

@@ -5,8 +5,8 @@ real as in `test_switches`.
 """
 
 import pytest
-from sequencer._switch_records import Converted, Exported
-from sequencer.service import _pending_switch
+from sequencer._records._switch_records import Converted, Exported
+from sequencer.service._switching import _pending_switch
 from support.machines.switching_bank import FeeTill, FreeTill, SwitchingBank
 
 

@@ -7,8 +7,8 @@ kernels, files and stores are real; nothing forks.
 
 import msgspec
 import pytest
-from sequencer._bodies import OwnerKind, read_schema, schema_body
-from sequencer._switch_records import (
+from sequencer._records._bodies import OwnerKind, read_schema, schema_body
+from sequencer._records._switch_records import (
     Converted,
     Exported,
     ExportPart,

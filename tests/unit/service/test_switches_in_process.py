@@ -8,7 +8,7 @@ import json
 
 import msgspec
 import pytest
-from sequencer._switch_records import Converted, ExportPart, SwitchMethod, Void
+from sequencer._records._switch_records import Converted, ExportPart, SwitchMethod, Void
 from sequencer.node.service_view import decode_view, view_command
 from sequencer.service import Mode
 from sequencer.service._readiness import ReadyState

@@ -7,7 +7,7 @@ the snapshots in the store.
 import contextlib
 
 import pytest
-from sequencer._bodies import is_wanted, service_body, wanted_body
+from sequencer._records._bodies import is_wanted, service_body, wanted_body
 from sequencer.backup import SnapshotStore
 from sequencer.object_store import ObjectStore
 from sequencer.service import echo, native

@@ -3,8 +3,8 @@
 import random
 
 import pytest
-from sequencer._log_piece import LogPiece, piece_at
 from sequencer._native import encode_frame
+from sequencer._records._log_piece import LogPiece, piece_at
 from sequencer.client.refusals import ended_error
 from sequencer.service import _unread_parts
 from sequencer.service._unread_parts import UnreadParts

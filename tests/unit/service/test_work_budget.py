@@ -7,7 +7,7 @@ import random
 from itertools import combinations
 
 import pytest
-from sequencer.service._work_budget import WorkBudget
+from sequencer.service._saving._work_budget import WorkBudget
 from unit.state_machine.test_keeping import Log, make
 
 

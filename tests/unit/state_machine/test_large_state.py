@@ -12,7 +12,7 @@ from typing import NamedTuple
 import msgspec
 import pytest
 from sequencer.state_machine import Kernel, MisuseError, StateMachine
-from sequencer.state_machine._pieces import Array, Pieces, joined, map_of, pieces_of
+from sequencer.state_machine._codec._pieces import Array, Pieces, joined, map_of, pieces_of
 
 
 @pytest.mark.parametrize("size", [0, 15, 16, 255, 256, 65_535, 65_536])

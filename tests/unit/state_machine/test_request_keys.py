@@ -29,7 +29,7 @@ from sequencer.state_machine import (
     on_timer,
     validates,
 )
-from sequencer.state_machine._state import StateCodec
+from sequencer.state_machine._codec._state import StateCodec
 from sequencer.state_machine.exports import compare_way_back, read_export, short_hash
 from sequencer.testing import MemoryLog
 from sequencer.types import FrameKind

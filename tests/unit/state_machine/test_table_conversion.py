@@ -19,9 +19,9 @@ from sequencer.state_machine import (
     message,
     migrates,
 )
+from sequencer.state_machine._codec._outline import outline
+from sequencer.state_machine._codec._round_trip import shape_of
 from sequencer.state_machine._links import load_export
-from sequencer.state_machine._outline import outline
-from sequencer.state_machine._round_trip import shape_of
 from sequencer.state_machine._snapshot import has_tables
 from sequencer.state_machine._table_conversion import table_outline, twin_of
 from sequencer.state_machine._table_types import TableType

@@ -21,7 +21,7 @@ from life.application.oracle import AUDIT, SHOP
 from life.application.site import Site, module_of
 from life.application.steps import Setting, Step
 from sequencer._native import Rows
-from sequencer._switch_records import (
+from sequencer._records._switch_records import (
     BEFORE_SWITCH,
     Exported,
     ExportPart,
@@ -38,11 +38,11 @@ from sequencer.hosting import exports as hosted_exports
 from sequencer.hosting.exports import ExportReader, ExportStores
 from sequencer.node import admin_switch_routes
 from sequencer.object_store import ObjectStore
-from sequencer.service import _export_chain, _export_files, _exporter
-from sequencer.service._export_delivery import ExportDelivery
-from sequencer.service._exporter import Exporter
-from sequencer.service._held_tables import HeldTables
-from sequencer.service._table_upkeep import TableUpkeep
+from sequencer.service._switching import _export_chain, _export_files, _exporter
+from sequencer.service._switching._export_delivery import ExportDelivery
+from sequencer.service._switching._exporter import Exporter
+from sequencer.service._switching._held_tables import HeldTables
+from sequencer.service._switching._table_upkeep import TableUpkeep
 from sequencer.state_machine import Kernel, _migration_times, _table_conversion
 from sequencer.state_machine._links import ExportDraft
 from sequencer.state_machine.exports import parent_of, read_export
@@ -436,7 +436,7 @@ def test_standbys_ask_a_version_that_has_halted_for_no_more_links(monkeypatch):
 def test_a_stored_export_that_is_no_chain_makes_no_replica_wait_at_the_switch(monkeypatch):
     lacks_head, answers = Exporter.lacks_head, []
     monkeypatch.setattr("sequencer.hosting.exports.SMALL_BYTES_MAX", 0)
-    monkeypatch.setattr("sequencer.service._exporter.is_chained", lambda _: False)
+    monkeypatch.setattr("sequencer.service._switching._exporter.is_chained", lambda _: False)
     monkeypatch.setattr(Exporter, "lacks_head", lambda *given: answers.append(lacks_head(*given)))
 
     def story(scene):

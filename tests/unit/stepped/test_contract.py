@@ -15,7 +15,7 @@ from life.application.images import Image
 from life.application.oracle import ANSWER, AUDIT, PAID, READER, SHOP, WALLETS
 from life.application.site import Unit, connect, module_of
 from life.application.steps import Setting, Step, parse
-from sequencer._switch_records import Withdrawal
+from sequencer._records._switch_records import Withdrawal
 from sequencer.admin import Admin
 from sequencer.gateway import Gateway, GatewaySettings, GatewayState
 from sequencer.gateway._host import GatewayHost

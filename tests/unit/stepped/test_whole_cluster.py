@@ -18,7 +18,7 @@ from sequencer.backup import LogArchive
 from sequencer.environment import Response
 from sequencer.object_store import ObjectStore
 from sequencer.service import open_replica
-from sequencer.service._canary_page import canary_page
+from sequencer.service._trial._canary_page import canary_page
 from sequencer.types import FrameKind
 from support.machines.bank import SERVICE, Bank, Till
 from support.stepped.cluster import HOST, SteppedCluster

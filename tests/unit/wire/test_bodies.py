@@ -5,7 +5,8 @@ from pathlib import Path
 import msgspec
 import pytest
 from sequencer import FrameKind, Position, Term
-from sequencer._bodies import (
+from sequencer._native import Frame, decode_frames, encode_frame, encode_record, encode_version
+from sequencer._records._bodies import (
     OwnerKind,
     continues_state,
     divergence_body,
@@ -23,7 +24,6 @@ from sequencer._bodies import (
     service_body,
     wanted_body,
 )
-from sequencer._native import Frame, decode_frames, encode_frame, encode_record, encode_version
 from sequencer.errors import FailedError
 from sequencer.state_machine import Diverged
 

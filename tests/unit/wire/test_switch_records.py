@@ -10,8 +10,8 @@ from pathlib import Path
 import msgspec
 import pytest
 from sequencer import _native
-from sequencer._bodies import OwnerKind, read_record, schema_body, service_body
-from sequencer._switch_records import (
+from sequencer._records._bodies import OwnerKind, read_record, schema_body, service_body
+from sequencer._records._switch_records import (
     PART_BYTES_MAX,
     REPORT_BYTES_MAX,
     SWITCH_CLUSTER_VERSION,

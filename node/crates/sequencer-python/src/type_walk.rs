@@ -1,4 +1,4 @@
-//! `TypeWalk`: compares the classes in a state with a declared type. `sequencer.state_machine._round_trip` describes the check.
+//! `TypeWalk`: compares the classes in a state with a declared type. `sequencer.state_machine._codec._round_trip` describes the check.
 //!
 //! The walk borrows the objects in dicts, lists, tuples and structs. It changes none of their reference counts, so a copy of the process keeps sharing their
 //! pages with the replica.

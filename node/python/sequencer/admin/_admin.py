@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 from uuid import UUID, uuid4
 
 from sequencer import _native
-from sequencer._starts import announcements
+from sequencer._records._starts import announcements
 from sequencer.admin._cluster_status import ClusterStatus
 from sequencer.admin._connection import Connection
 from sequencer.admin._nodes import STATUS_TIMEOUT_S, Nodes

@@ -55,7 +55,7 @@ class BackupAdmin:
         Raises:
             ConfigError: That store has no hold of its own. Nothing was changed.
         """
-        from sequencer._bodies import archived_body, store_body
+        from sequencer._records._bodies import archived_body, store_body
         from sequencer.backup import store_name
 
         if store is None:
@@ -85,7 +85,7 @@ class BackupAdmin:
             ConfigError: A store is missing, or does not know the cluster; or the cluster is a drill, or shares its
                 positions with another one. Nothing was changed.
         """
-        from sequencer._bodies import activating_bodies
+        from sequencer._records._bodies import activating_bodies
         from sequencer.backup import StoredActivation, without_skipped
         from sequencer.object_store import ObjectStore
 

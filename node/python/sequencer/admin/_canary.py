@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from sequencer._switch_records import SwitchMethod
-from sequencer.admin._canary_pages import PageCanary
-from sequencer.admin._canary_reports import ReportReader
+from sequencer._records._switch_records import SwitchMethod
+from sequencer.admin._frame_switch._canary_pages import PageCanary
+from sequencer.admin._frame_switch._canary_reports import ReportReader
 from sequencer.admin._service_log import ServiceLog, check_numbers
 from sequencer.admin._service_routes import ServiceRoutes
 from sequencer.admin._switch import Switch, ignore

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Self
 from uuid import UUID
 
 from sequencer._cluster_file import default_stores, read_local_cluster
-from sequencer._text_files import read_small_file
+from sequencer._text._text_files import read_small_file
 from sequencer.admin._profiles import Profile, Profiles
 from sequencer.admin._selection import check_stores, check_variables, contradiction, select_cluster
 from sequencer.admin.endpoint import read_token

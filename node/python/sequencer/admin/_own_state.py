@@ -12,7 +12,7 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from sequencer._problems import Problem, Step
-from sequencer._switch_records import (
+from sequencer._records._switch_records import (
     Exported,
     ExportPart,
     ExportPlace,

@@ -14,9 +14,9 @@ from pathlib import Path
 
 import msgspec
 
-from sequencer import _paths
-from sequencer._platform import sync
-from sequencer._text_files import EncodingError, parse_toml, read_text_file
+from sequencer._system import _paths
+from sequencer._system._platform import sync
+from sequencer._text._text_files import EncodingError, parse_toml, read_text_file
 from sequencer.errors import ConfigError
 
 _NAME = re.compile("[A-Za-z0-9][A-Za-z0-9._-]{0,63}")

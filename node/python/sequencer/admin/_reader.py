@@ -8,7 +8,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from sequencer._reader_records import OrderKind
+from sequencer._records._reader_records import OrderKind
 from sequencer.admin._verdicts import reader_health
 from sequencer.admin._waiting import wait_for
 from sequencer.errors import FailedError, SubscriptionEndedError, UnavailableError

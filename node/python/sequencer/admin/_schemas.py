@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING, Any
 
 from sequencer import _native
-from sequencer._reader_records import reader_group
+from sequencer._records._reader_records import reader_group
 from sequencer.admin._log import WAIT_S, Appended
 from sequencer.catalogue.values import Catalogue, PartKind, read_pages
 from sequencer.errors import FailedError

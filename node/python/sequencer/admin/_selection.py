@@ -15,9 +15,9 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from sequencer import _paths, _tls
 from sequencer._cluster_file import CLUSTER_FILE, DEFAULT_DIRECTORY, read_local_cluster
-from sequencer._text_files import EncodingError, read_text_file
+from sequencer._system import _paths, _tls
+from sequencer._text._text_files import EncodingError, read_text_file
 from sequencer.admin._profiles import Profile, Profiles
 from sequencer.errors import ConfigError
 

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from sequencer._bodies import (
+from sequencer._problems import Problem, ProblemError
+from sequencer._records._bodies import (
     RECOMPUTED,
     STANDBYS_CHECKED,
     UNANSWERED,
@@ -17,15 +18,11 @@ from sequencer._bodies import (
     rollback_body,
     take_over_sequence,
 )
-from sequencer._problems import Problem, ProblemError
-from sequencer._switch_records import SwitchMethod
+from sequencer._records._switch_records import SwitchMethod
 from sequencer.admin._canary import FIRST_REPORT_S, Canary
-from sequencer.admin._canary_reports import Found, ReportReader, Reports
-from sequencer.admin._canary_switch import send_frame
-from sequencer.admin._log import Appended
-from sequencer.admin._own_state import OwnState
-from sequencer.admin._repeated_promotion import advice_for_repeated_promotion, check_repeated_promotion
-from sequencer.admin._rewind_check import (
+from sequencer.admin._frame_switch._canary_reports import Found, ReportReader, Reports
+from sequencer.admin._frame_switch._canary_switch import send_frame
+from sequencer.admin._frame_switch._rewind_check import (
     History,
     find_promotion_harm,
     find_promotion_obstacle,
@@ -33,6 +30,9 @@ from sequencer.admin._rewind_check import (
     find_rewind_obstacle,
     read_history,
 )
+from sequencer.admin._log import Appended
+from sequencer.admin._own_state import OwnState
+from sequencer.admin._repeated_promotion import advice_for_repeated_promotion, check_repeated_promotion
 from sequencer.admin._service_health import ServiceHealth, judge_service
 from sequencer.admin._service_log import ServiceLog, check_numbers
 from sequencer.admin._service_routes import ServiceRoutes

@@ -11,7 +11,7 @@ import msgspec
 
 from sequencer._native import decode_version, successor_number
 from sequencer._problems import Problem, Step
-from sequencer._switch_records import SWITCH_CLUSTER_VERSION, SwitchKind, SwitchMethod, VoidReason
+from sequencer._records._switch_records import SWITCH_CLUSTER_VERSION, SwitchKind, SwitchMethod, VoidReason
 from sequencer.admin._saves import find_save_problem
 from sequencer.catalogue.contract import CLIENTS
 from sequencer.node.service_view import ServiceView, SwitchEntry, SwitchOutcome

@@ -5,7 +5,7 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from sequencer._switch_records import SWITCH_CLUSTER_VERSION
+from sequencer._records._switch_records import SWITCH_CLUSTER_VERSION
 from sequencer.admin._admin import LEADER_WAIT_S
 from sequencer.admin._log import Appended
 from sequencer.admin._service_log import ServiceLog

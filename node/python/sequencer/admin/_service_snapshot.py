@@ -5,9 +5,9 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
 
-from sequencer._bodies import wanted_body
 from sequencer._native import decode_body
 from sequencer._problems import PassingProblemError, Problem, ProblemError, Step
+from sequencer._records._bodies import wanted_body
 from sequencer.admin._log import Appended
 from sequencer.admin._saves import REMOVE_CAUSE, Saves, describe_failures, read_saves
 from sequencer.admin._service_log import ServiceLog

@@ -5,7 +5,7 @@ Only a view shows that a connected replica hangs, so no command may call a servi
 
 import msgspec
 
-from sequencer._switch_records import SWITCH_CLUSTER_VERSION
+from sequencer._records._switch_records import SWITCH_CLUSTER_VERSION
 from sequencer.admin._admin import Admin
 from sequencer.admin._cluster_status import ClusterStatus
 from sequencer.admin._service_health import ServiceHealth, judge_service

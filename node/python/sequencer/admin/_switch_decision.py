@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
-from sequencer._switch_records import SwitchKind, VoidReason
+from sequencer._records._switch_records import SwitchKind, VoidReason
 from sequencer.admin._service_health import describe_void, judge_service
 from sequencer.admin._service_log import ServiceLog
 from sequencer.admin._service_routes import ServiceRoutes

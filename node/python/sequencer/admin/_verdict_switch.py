@@ -12,10 +12,10 @@ from typing import Any, Final
 
 import msgspec
 
-from sequencer._bodies import RECOMPUTED, UNANSWERED
-from sequencer._switch_records import SwitchKind, SwitchMethod
+from sequencer._records._bodies import RECOMPUTED, UNANSWERED
+from sequencer._records._switch_records import SwitchKind, SwitchMethod
 from sequencer._wordings import Wording
-from sequencer.admin._canary_switch import follow_frame, send_frame
+from sequencer.admin._frame_switch._canary_switch import follow_frame, send_frame
 from sequencer.admin._log import Appended
 from sequencer.admin._service_log import ServiceLog
 from sequencer.admin._service_routes import ServiceRoutes, as_fields

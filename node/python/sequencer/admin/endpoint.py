@@ -9,8 +9,8 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from sequencer._tls import MEMBERS, own_directory
-from sequencer._wrong_protocol import speaks_no_http, speaks_no_tls
+from sequencer._system._tls import MEMBERS, own_directory
+from sequencer._system._wrong_protocol import speaks_no_http, speaks_no_tls
 from sequencer.environment import SYSTEM, Response, Transport
 from sequencer.errors import FailedError, RefusedError, UnavailableError
 from sequencer.node.config_file import read_token_file

@@ -4,7 +4,7 @@ from itertools import pairwise
 from typing import Final
 
 from sequencer._native import Frame
-from sequencer._units import size_text
+from sequencer._text._units import size_text
 from sequencer.analysis._events import Events
 from sequencer.analysis._measured import ChainEnds
 from sequencer.analysis._values import Chain, ChainHop

@@ -4,9 +4,9 @@ from collections import Counter, OrderedDict, deque
 from collections.abc import Mapping
 from typing import Final
 
-from sequencer._bodies import read_promotion, read_record, read_session_name, registered_names
 from sequencer._native import Frame
-from sequencer._switch_records import Converted, SwitchKind, SwitchRecord, Void, read_frame
+from sequencer._records._bodies import read_promotion, read_record, read_session_name, registered_names
+from sequencer._records._switch_records import Converted, SwitchKind, SwitchRecord, Void, read_frame
 from sequencer.analysis._values import Event, EventKind
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind

@@ -16,8 +16,8 @@ from importlib.resources import files
 from pathlib import Path
 from typing import Final
 
-from sequencer import _paths
-from sequencer._plots import Panel, escape, inline
+from sequencer._system import _paths
+from sequencer._text._plots import Panel, escape, inline
 from sequencer.analysis._text import count_text, ns_text, period_text, time_text
 from sequencer.analysis._timelines import LETTERS, plot_service, plot_traffic
 from sequencer.analysis._values import Analysis, Chain, EventKind, ServiceAnalysis

@@ -2,7 +2,7 @@
 
 from datetime import UTC, datetime
 
-from sequencer._units import duration_text
+from sequencer._text._units import duration_text
 
 
 def time_text(time_ns: float, pattern: str = "%Y-%m-%d %H:%M:%S") -> str:

@@ -4,7 +4,7 @@ import math
 from collections.abc import Mapping
 from typing import Final
 
-from sequencer._plots import Axis, Mark, Panel, Series, plot
+from sequencer._text._plots import Axis, Mark, Panel, Series, plot
 from sequencer.analysis._text import ns_text, time_text
 from sequencer.analysis._values import Analysis, EventKind, ServiceAnalysis
 

@@ -4,7 +4,7 @@ It reads the log like any other client, and tells the cluster how much is stored
 stored, and under which names.
 """
 
-from sequencer._bodies import activating_bodies, archived_body
+from sequencer._records._bodies import activating_bodies, archived_body
 from sequencer.archiving._archiver import Archiver
 from sequencer.archiving._commit_watch import CommitWatch
 from sequencer.archiving._node_log import NodeLog

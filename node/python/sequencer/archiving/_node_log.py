@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from sequencer import _native
-from sequencer._anchors import OTHER_HISTORY
-from sequencer._log_piece import LogPiece
+from sequencer._records._anchors import OTHER_HISTORY
+from sequencer._records._log_piece import LogPiece
 from sequencer.client._blocking_feed import BlockingFeed
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import SubscriptionEndedError, UnavailableError

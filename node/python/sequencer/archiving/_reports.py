@@ -14,7 +14,7 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from sequencer import _native
-from sequencer._bodies import archived_body, replaced_body, store_body, stored_body
+from sequencer._records._bodies import archived_body, replaced_body, store_body, stored_body
 from sequencer.archiving._share import Share
 from sequencer.backup import Span
 from sequencer.types import FrameKind, Position

@@ -88,7 +88,7 @@ class Survey(NamedTuple):
     began_at: datetime
 
 
-class Verdict(NamedTuple):
+class CheckResult(NamedTuple):
     """What is known about a store at one moment.
 
     Invariant: if there is a survey, its window reaches the checked position exactly if there is no obstacle.
@@ -133,27 +133,27 @@ class RestoreCheck:
         self._checks = RecurringTask("check", self._check_and_choose_pause, environment)
 
     @property
-    def verdict(self) -> Verdict:
+    def verdict(self) -> CheckResult:
         """The results of the last check and the last survey. If either has found an obstacle, that counts.
 
         A result counts only for the state object that was checked. The archiver takes another one behind each gap.
         """
         now, surveyed, state = self._result, self._surveyed, self._state()
         if state is None or now.followed is not state:
-            return Verdict(_NO_STATE if state is None else _UNCHECKED, now.began_at)
+            return CheckResult(_NO_STATE if state is None else _UNCHECKED, now.began_at)
         if (hung_at_s := self._hung_at_s) is not None and self._clock.monotonic() >= hung_at_s:
-            return Verdict(_HUNG, now.began_at)
+            return CheckResult(_HUNG, now.began_at)
         if surveyed is None or not now.is_like(surveyed[0]):
-            return Verdict(now.obstacle, now.began_at, now.services)
+            return CheckResult(now.obstacle, now.began_at, now.services)
         then, found = surveyed
         if then.agrees_with(found.window):
             survey = self._continued(then, found, now)
-            return Verdict(
+            return CheckResult(
                 now.obstacle, now.began_at, now.services if survey is None else survey.window.services, survey
             )
         if now.obstacle:
-            return Verdict(now.obstacle, now.began_at, now.services)
-        return Verdict(found.window.obstacle or _UNREAD, found.began_at, found.window.services, found)
+            return CheckResult(now.obstacle, now.began_at, now.services)
+        return CheckResult(found.window.obstacle or _UNREAD, found.began_at, found.window.services, found)
 
     @property
     def obstacle(self) -> str:

@@ -4,7 +4,7 @@ import math
 from typing import Final
 
 from sequencer import _native
-from sequencer._bodies import read_record
+from sequencer._records._bodies import read_record
 from sequencer.backup import LogPiece
 from sequencer.types import FrameKind, Position, Term
 

@@ -20,13 +20,13 @@ from prometheus_client import CollectorRegistry, ProcessCollector
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from sequencer._probes import ProbeAnswer, serve_probes
 from sequencer.archiving._archiver import Archiver
 from sequencer.archiving._commit_watch import SILENT_S, Commit, CommitWatch
 from sequencer.archiving._upkeep import Task
 from sequencer.backup import RestorableRange, ServiceWindow, StoredSnapshot, replacement_of, snapshot_stores
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import SequencerError
+from sequencer.hosting._probes import ProbeAnswer, serve_probes
 from sequencer.hosting.recurring import RecurringTask
 from sequencer.object_store import ObjectStore
 

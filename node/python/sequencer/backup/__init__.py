@@ -4,7 +4,7 @@ Administrators use `BackupStores`. `sequencer.service` stores snapshots here and
 `sequencer.archiving` stores the log, and `sequencer.object_store` does the transfers.
 """
 
-from sequencer._log_piece import LogPiece
+from sequencer._records._log_piece import LogPiece
 from sequencer.backup._activation import StoredActivation
 from sequencer.backup._archived_log import ArchivedLog
 from sequencer.backup._branches import branch_off, newest_parts

@@ -3,8 +3,8 @@
 import logging
 from collections.abc import Callable, Iterator, Sequence
 
-from sequencer._anchors import OTHER_HISTORY, Anchor, anchor_at
-from sequencer._log_piece import LogPiece
+from sequencer._records._anchors import OTHER_HISTORY, Anchor, anchor_at
+from sequencer._records._log_piece import LogPiece
 from sequencer.backup._log_archive import LogArchive, NoFrameError
 from sequencer.backup._stored_anchors import contradicts
 from sequencer.errors import (

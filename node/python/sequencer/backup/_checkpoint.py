@@ -4,8 +4,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from sequencer._file_replacement import replace_file
 from sequencer._native import CoreState
+from sequencer._system._file_replacement import replace_file
 from sequencer.backup._manifests import short_hash
 from sequencer.environment import Clock
 from sequencer.errors import CorruptionError, UnsupportedError

@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from sequencer._switch_records import (
+from sequencer._records._switch_records import (
     Base,
     Converted,
     Exported,

@@ -10,7 +10,7 @@ from datetime import datetime
 from itertools import islice, takewhile
 from typing import Final, NamedTuple
 
-from sequencer._store_provider import PAGE_NAMES
+from sequencer._system._store_provider import PAGE_NAMES
 from sequencer.errors import ConfigError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position

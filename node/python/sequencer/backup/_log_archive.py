@@ -24,9 +24,9 @@ from datetime import datetime
 from itertools import islice
 from typing import Final
 
-from sequencer._log_piece import LogPiece
 from sequencer._native import decode_frames
-from sequencer._store_provider import PAGE_NAMES
+from sequencer._records._log_piece import LogPiece
+from sequencer._system._store_provider import PAGE_NAMES
 from sequencer.backup._core_states import CoreStates
 from sequencer.backup._listing import Listed, newest_first, oldest_first
 from sequencer.backup._log_parts import PART_BYTES_MAX, LogPart, chain_from

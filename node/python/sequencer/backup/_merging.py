@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator
 from datetime import datetime
 from typing import Final, NamedTuple
 
-from sequencer._store_provider import PAGE_NAMES
+from sequencer._system._store_provider import PAGE_NAMES
 from sequencer.backup._log_archive import LogArchive
 from sequencer.backup._log_parts import PART_BYTES_MAX, LogPart, chain_from
 from sequencer.backup._manifests import short_hash

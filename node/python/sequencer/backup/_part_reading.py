@@ -10,7 +10,7 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from sequencer._native import short_hashes
-from sequencer._store_provider import READS_AT_ONCE
+from sequencer._system._store_provider import READS_AT_ONCE
 from sequencer.backup._log_parts import PART_BYTES_MAX, LogPart
 from sequencer.errors import CorruptionError, SequencerError, StorageError
 from sequencer.object_store import ObjectStore

@@ -15,7 +15,7 @@ from itertools import islice, takewhile
 from typing import NamedTuple, TypeAlias
 
 from sequencer._native import CoreState, decode_version
-from sequencer._switch_records import Base
+from sequencer._records._switch_records import Base
 from sequencer.backup._exports import BaseExport, export_problem, find_base_export
 from sequencer.backup._log_archive import LogArchive
 from sequencer.backup._origin import line_of

@@ -10,8 +10,8 @@ from functools import partial
 from itertools import takewhile
 from typing import NamedTuple, TypeAlias
 
-from sequencer._log_piece import LogPiece
 from sequencer._native import decode_frames
+from sequencer._records._log_piece import LogPiece
 from sequencer.backup._archived_log import ArchivedLog
 from sequencer.backup._log_archive import LogArchive
 from sequencer.backup._log_parts import PART_BYTES_MAX, LogPart

@@ -18,7 +18,7 @@ from itertools import islice, takewhile
 from typing import Final, NamedTuple
 
 from sequencer._native import CoreState
-from sequencer._store_provider import PAGE_NAMES
+from sequencer._system._store_provider import PAGE_NAMES
 from sequencer.backup._core_log import core_state_at, newest_state
 from sequencer.backup._listing import oldest_first
 from sequencer.backup._log_archive import LogArchive

@@ -28,9 +28,9 @@ from typing import Annotated, Final, NamedTuple
 
 import msgspec
 
-from sequencer._anchors import Anchor
-from sequencer._background import in_slices
-from sequencer._platform import sync
+from sequencer._records._anchors import Anchor
+from sequencer._system._background import in_slices
+from sequencer._system._platform import sync
 from sequencer.backup._listing import Listed, newest_first, oldest_first
 from sequencer.backup._manifests import decode_manifest, encode_manifest
 from sequencer.backup._origin import line_of

@@ -3,7 +3,7 @@
 from typing import Final
 from weakref import WeakKeyDictionary
 
-from sequencer._anchors import Anchor, anchor_at
+from sequencer._records._anchors import Anchor, anchor_at
 from sequencer.backup._log_archive import LogArchive
 from sequencer.errors import ConfigError, CorruptionError, StorageError
 from sequencer.object_store import ObjectStore

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import msgspec
 
-from sequencer import _paths
+from sequencer._system import _paths
 from sequencer.backup._core_log import OnProgress, no_progress
 from sequencer.backup._encryption import Encrypted, encrypt_store
 from sequencer.backup._fetching import fetch_log, fetch_snapshots

@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from sequencer._file_replacement import replace_file
+from sequencer._system._file_replacement import replace_file
 from sequencer.canary._report import CanaryReport
 
 _LOG = logging.getLogger(__name__)

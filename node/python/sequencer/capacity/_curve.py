@@ -1,7 +1,7 @@
 """Draws the result of a sweep."""
 
-from sequencer._plots import Axis, Mark, Series, bars, picture, plot
-from sequencer._units import duration_text
+from sequencer._text._plots import Axis, Mark, Series, bars, picture, plot
+from sequencer._text._units import duration_text
 from sequencer.capacity._findings import foreign_load, number
 from sequencer.capacity._values import SweepResult
 

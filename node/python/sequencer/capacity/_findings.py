@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from statistics import geometric_mean, median, stdev
 from typing import Final
 
-from sequencer._units import duration_text
+from sequencer._text._units import duration_text
 from sequencer.capacity._law import ERROR_MAX, Estimate
 from sequencer.capacity._values import SweepFinding, SweepPoint, SweepResult
 

@@ -11,9 +11,9 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from sequencer import _native
-from sequencer._bodies import OwnerKind, schema_body
-from sequencer._http import TUNNEL_VARIABLE
-from sequencer._platform import host_cpu_s
+from sequencer._records._bodies import OwnerKind, schema_body
+from sequencer._system._http import TUNNEL_VARIABLE
+from sequencer._system._platform import host_cpu_s
 from sequencer.admin import wait_for
 from sequencer.capacity._figures import Measured
 from sequencer.capacity._generator import LoadGenerator

@@ -17,7 +17,7 @@ from typing import Final
 
 import msgspec
 
-from sequencer._platform import own_cores
+from sequencer._system._platform import own_cores
 from sequencer.capacity._figures import Measured, drift_of, points_of
 from sequencer.capacity._findings import find_all
 from sequencer.capacity._law import fit_scalability, require_scipy

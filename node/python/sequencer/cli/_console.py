@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from rich.console import Console, ConsoleOptions, RenderableType
 from rich.segment import Segment
 
-from sequencer._printable import printable
+from sequencer._text._printable import printable
 
 
 class TextConsole(Console):

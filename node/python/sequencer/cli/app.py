@@ -11,7 +11,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import NoReturn
 
-from sequencer._stop_requests import end_process
+from sequencer._system._stop_requests import end_process
 from sequencer.cli.exits import EPILOG, ExitCode, exit_code
 from sequencer.cli.option_groups import Commands, program_options
 from sequencer.cli.output import print_note

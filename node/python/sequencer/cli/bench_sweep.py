@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Annotated, Any
 import msgspec
 import typer
 
-from sequencer import _paths
 from sequencer._annotations import signature_of
-from sequencer._stop_requests import hangup_signals
-from sequencer._units import duration_text
+from sequencer._system import _paths
+from sequencer._system._stop_requests import hangup_signals
+from sequencer._text._units import duration_text
 from sequencer.admin import Profile
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.input_lines import join_objects, read_lines

@@ -13,7 +13,7 @@ import typer
 
 from sequencer._cluster_file import CLUSTER_FILE, DEFAULT_DIRECTORY, default_stores
 from sequencer._problems import Step, in_shell, problem_of, respell
-from sequencer._text_files import marked_encoding
+from sequencer._text._text_files import marked_encoding
 from sequencer.admin import Admin, Connection, Profile, Profiles
 from sequencer.admin._selection import (
     CONTRADICTION,

@@ -9,7 +9,7 @@ import typer
 
 from sequencer._cluster_file import DEFAULT_DIRECTORY
 from sequencer._project import read_project
-from sequencer._stop_requests import stop_event
+from sequencer._system._stop_requests import stop_event
 from sequencer.cli.dev_events import EventPrinter
 from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.output import Output, OutputOption, print_note

@@ -12,8 +12,8 @@ import sys
 import threading
 from pathlib import Path
 
-from sequencer._bodies import read_session_name
-from sequencer._printable import printable
+from sequencer._records._bodies import read_session_name
+from sequencer._text._printable import printable
 from sequencer.catalogue.decoding import CatalogueTypes
 from sequencer.cli.output import print_text
 from sequencer.cli.typed_messages import machine_types

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from sequencer._bodies import read_record
 from sequencer._native import Frame
-from sequencer._printable import printable
+from sequencer._records._bodies import read_record
+from sequencer._text._printable import printable
 from sequencer.cli.output import Output, print_note
 from sequencer.monitoring.frame_filter import FrameFilter
 from sequencer.monitoring.frames import (

@@ -5,7 +5,7 @@ import os
 import select
 from collections.abc import Iterable, Iterator
 
-from sequencer._text_files import marked_encoding
+from sequencer._text._text_files import marked_encoding
 from sequencer.cli.json_messages import depths
 from sequencer.errors import FailedError
 

@@ -13,7 +13,7 @@ from typing import Final, NoReturn
 import msgspec
 import typer
 
-from sequencer._text_files import EncodingError, decode_text
+from sequencer._text._text_files import EncodingError, decode_text
 from sequencer.errors import RejectedError
 
 DEPTH_MAX: Final = 100

@@ -16,7 +16,7 @@ from typing import Annotated, Any, Protocol, get_args, get_type_hints, runtime_c
 
 import typer
 
-from sequencer._printable import printable
+from sequencer._text._printable import printable
 from sequencer.cli.old_spellings import OldFlag, old_help, spelling
 from sequencer.errors import SequencerError
 

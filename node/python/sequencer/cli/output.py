@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Annotated, Protocol
 import msgspec
 import typer
 
-from sequencer._printable import printable, printable_lines
 from sequencer._problems import Spelling, Step, in_shell, problem_of
+from sequencer._text._printable import printable, printable_lines
 from sequencer.errors import RefusedError, SequencerError
 
 if TYPE_CHECKING:

@@ -5,7 +5,7 @@ from typing import Annotated
 import msgspec
 import typer
 
-from sequencer import _paths
+from sequencer._system import _paths
 from sequencer.admin import Profile, Profiles
 from sequencer.admin._selection import check_stores
 from sequencer.cli.connection import ConnectionOptions

@@ -7,7 +7,7 @@ from typing import Annotated
 import msgspec
 import typer
 
-from sequencer._text_files import read_text_file
+from sequencer._text._text_files import read_text_file
 from sequencer.catalogue.changes import field_text
 from sequencer.catalogue.check import Finding, without_accepted
 from sequencer.catalogue.check import check as check_parts

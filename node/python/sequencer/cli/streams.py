@@ -20,7 +20,7 @@ import traceback
 from pathlib import Path
 from typing import TYPE_CHECKING, TextIO
 
-from sequencer._printable import printable_lines
+from sequencer._text._printable import printable_lines
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import FailedError
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from rich.console import Group, RenderableType
 from rich.table import Table
 
-from sequencer._units import size_text
+from sequencer._text._units import size_text
 from sequencer.cli.output import make_line, make_table
 from sequencer.cli.reader.status import reader_table, unknown_reader_lines
 from sequencer.cli.verdict_text import gateway_lines, health_lines, unknown_lines, verdict_lines

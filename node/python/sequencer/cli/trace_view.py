@@ -5,7 +5,7 @@ from typing import assert_never
 from rich.text import Text
 from rich.tree import Tree
 
-from sequencer._printable import printable
+from sequencer._text._printable import printable
 from sequencer.cli.frames import time_text
 from sequencer.cli.output import make_line
 from sequencer.cli.top_view import duration

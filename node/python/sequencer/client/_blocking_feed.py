@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from sequencer import _native
-from sequencer._anchors import Anchor
-from sequencer._log_piece import LogPiece, piece_at
+from sequencer._records._anchors import Anchor
+from sequencer._records._log_piece import LogPiece, piece_at
 from sequencer.client.continuity import ContinuousSubscription
 from sequencer.client.refusals import ConnectionErrors
 from sequencer.types import Position

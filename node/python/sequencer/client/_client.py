@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Self, TypeVar
 
 import msgspec
 
-from sequencer._anchors import Anchor
 from sequencer._native import Client as NativeClient
 from sequencer._native import Frame
-from sequencer._tls import own_directory
+from sequencer._records._anchors import Anchor
+from sequencer._system._tls import own_directory
 from sequencer.client._batch import Batch
 from sequencer.client._class_check import ClassCheck
 from sequencer.client._cluster_file import read_cluster_file

@@ -10,8 +10,8 @@ from typing import Final
 import msgspec
 
 from sequencer._native import Client as NativeClient
-from sequencer._platform import MEMORY_DIRECTORY
-from sequencer._tls import FILES
+from sequencer._system._platform import MEMORY_DIRECTORY
+from sequencer._system._tls import FILES
 from sequencer.client._session import Session
 from sequencer.client.refusals import ConnectionErrors
 from sequencer.errors import FencedError, UnavailableError

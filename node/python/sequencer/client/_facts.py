@@ -12,8 +12,8 @@ import msgspec
 from msgspec import Struct
 
 from sequencer import _native
-from sequencer._reader_records import READERS_CLUSTER_VERSION, reader_group
-from sequencer._switch_records import fitting_text
+from sequencer._records._reader_records import READERS_CLUSTER_VERSION, reader_group
+from sequencer._records._switch_records import fitting_text
 from sequencer.client._driver import Driver
 from sequencer.client.refusals import ConnectionErrors, refusal_error
 from sequencer.errors import NotActiveError, RejectedError, SequencerError, SessionClosedError

@@ -18,8 +18,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
 from sequencer import _native
-from sequencer._anchors import OTHER_HISTORY, Anchor, anchor_at, anchor_before
-from sequencer._log_piece import LogPiece
+from sequencer._records._anchors import OTHER_HISTORY, Anchor, anchor_at, anchor_before
+from sequencer._records._log_piece import LogPiece
 from sequencer.client.refusals import (
     CLUSTER_GONE,
     ConnectionErrors,

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from sequencer._anchors import OTHER_HISTORY
 from sequencer._problems import Problem, Step
+from sequencer._records._anchors import OTHER_HISTORY
 from sequencer.errors import (
     BackpressureError,
     LogFullError,

@@ -12,7 +12,7 @@ from xml.etree import ElementTree
 import msgspec
 
 from sequencer._native import PAYLOAD_BYTES_MAX, FixDictionary
-from sequencer._text_files import marked_encoding, read_small_file
+from sequencer._text._text_files import marked_encoding, read_small_file
 from sequencer.fix._message import FixMessage
 
 _SESSION_FILE: Final = Path(__file__).with_name("session.xml")

@@ -9,8 +9,8 @@ from operator import attrgetter
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from sequencer._certificate_dates import read_validities
-from sequencer._text_files import EncodingError, read_small_file, read_text_file
+from sequencer._system._certificate_dates import read_validities
+from sequencer._text._text_files import EncodingError, read_small_file, read_text_file
 from sequencer.errors import ConfigError
 from sequencer.fix._config import CounterpartyConfig, FixConfig, TlsConfig
 from sequencer.fix._dictionary import Packed, pack, unpack

@@ -13,13 +13,13 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 from sequencer._native import decode_record
-from sequencer._starts import STRICT_CLUSTER_VERSION
+from sequencer._records._starts import STRICT_CLUSTER_VERSION
 from sequencer.catalogue.contract import unread_outputs
 from sequencer.catalogue.declaring import edge_part
 from sequencer.catalogue.values import READS, WRITES, read_declaration
 from sequencer.client import Client
 from sequencer.client.declaring import Candidate
-from sequencer.gateway._canary import Canary
+from sequencer.gateway._canary import GatewayCanary
 from sequencer.gateway._gateway import Gateway
 from sequencer.gateway._member import Member
 from sequencer.gateway._role import RoleView
@@ -47,7 +47,7 @@ class Admission:
         role: RoleView,
         member: Member,
         *,
-        canary: Canary,
+        canary: GatewayCanary,
         client: Client,
         spawn: Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"],
         step_back: Callable[[], None],

@@ -3,8 +3,8 @@
 1. A gateway whose version the log does not admit is a *canary*. It has no session in the group.
 2. The canary publishes a `Question`. Each gateway reads it at the same position, so all have read the same log there.
 3. The holder of the role publishes its `Evidence` for that position. The canary computes its own, and compares the two.
-4. After a difference, or after enough equal messages, the canary publishes a `Finding`. It acts on that finding when it
-   reads it in the log, as every later process of its version does.
+4. After a difference, or after enough equal messages, the canary publishes a `CodeFinding`. It acts on that finding
+   when it reads it in the log, as every later process of its version does.
 
 If no holder answers, a snapshot of the admitted code takes the place of its evidence; see _snapshots.py. Without
 `check_code`, only a difference stops a canary: it goes on after `_TRIAL_S` and its first comparison, or as soon as
@@ -21,7 +21,7 @@ from typing import Any, Final
 
 import msgspec
 
-from sequencer._starts import STRICT_CLUSTER_VERSION
+from sequencer._records._starts import STRICT_CLUSTER_VERSION
 from sequencer.errors import RetryableError, SequencerError, SessionClosedError
 from sequencer.gateway._evidence import (
     Evidence,
@@ -39,7 +39,7 @@ from sequencer.gateway._role import RoleView
 from sequencer.gateway._settings import GatewaySettings, group_id
 from sequencer.gateway._snapshots import Reference
 from sequencer.gateway._states import GatewayState
-from sequencer.gateway._versions import RELEASED, Finding
+from sequencer.gateway._versions import RELEASED, CodeFinding
 
 _LOG = logging.getLogger(__name__)
 _LOOK_S: Final = 0.02
@@ -58,7 +58,7 @@ class ChangedStateError(SequencerError):
     """A new version of a gateway computes other numbers, routes or state than the version before."""
 
 
-class Canary:
+class GatewayCanary:
     """Both sides of the comparison: each gateway answers as the holder of the role, and asks as a canary.
 
     Args:
@@ -101,8 +101,8 @@ class Canary:
         """Newest answer that was compared, and `messages` at its position."""
         self._covered = 0
         self._is_stateless = False
-        self._by_snapshot: Finding | None = None
-        self._failure: Finding | None = None
+        self._by_snapshot: CodeFinding | None = None
+        self._failure: CodeFinding | None = None
         self._ends_s = float("inf")
         self._holder_seen_s = float("-inf")
         """When a gateway was last active while this one still needed its first comparison."""
@@ -163,7 +163,7 @@ class Canary:
         message = read_check(payload)
         if message is None or message.group != self._group:
             return
-        if isinstance(message, Finding):
+        if isinstance(message, CodeFinding):
             self._role.versions.on_finding(message)
         elif isinstance(message, Question):
             self._on_question(position)
@@ -174,7 +174,7 @@ class Canary:
         """Compare the state with a snapshot of other code. The gateway must have read the log up to its position."""
         messages, own = self._messages(), await self._digests(self._gateway.snapshot() or b"")
         difference = state_difference(own, await self._digests(reference.state), reference.position)
-        finding = Finding(self._group, self._code, reference.code, difference)
+        finding = CodeFinding(self._group, self._code, reference.code, difference)
         if difference:
             self._failure = finding
         elif messages >= self._settings.check_messages and not reference.has_routes:
@@ -219,7 +219,7 @@ class Canary:
                     async with asyncio.timeout(self._settings.timeout_s):
                         await session.close()
 
-    def _next_message(self) -> Question | Finding | None:
+    def _next_message(self) -> Question | CodeFinding | None:
         """Compare the evidence that both sides have, and return what is to be published now."""
         for position in sorted(self._own.keys() & self._answers.keys()):
             self._compare(*self._own.pop(position), self._answers.pop(position))
@@ -230,7 +230,7 @@ class Canary:
             return self._failure
         last = self._last if self._last is not None and self._last[0].code in versions.equal else None
         if last is not None and self._covered >= self._settings.check_messages:
-            return Finding(self._group, self._code, last[0].code, "")
+            return CodeFinding(self._group, self._code, last[0].code, "")
         if self._role.grant is not None and versions.holder != RELEASED:
             has_rested = not self._is_busy and self._clock() >= self._rest_until_s
             has_news = last is None or self._messages() > last[1]
@@ -260,7 +260,7 @@ class Canary:
             if answer.routes is None:
                 self._covered = messages
         if difference and self._failure is None:
-            self._failure = Finding(self._group, self._code, answer.code, difference)
+            self._failure = CodeFinding(self._group, self._code, answer.code, difference)
 
     def _has_same_form(self, answer: Evidence) -> bool:
         return answer.state is not None and answer.state_version == self._gateway.state_version

@@ -8,8 +8,8 @@ from typing import Final
 import msgspec
 
 from sequencer import _native
-from sequencer._bodies import NO_SERVICE
 from sequencer._problems import ProblemError
+from sequencer._records._bodies import NO_SERVICE
 from sequencer.client import Batch
 from sequencer.client.messages import decode_message, encode_message
 from sequencer.errors import RejectedError

@@ -16,7 +16,7 @@ import msgspec
 
 from sequencer._native import msgpack_end
 from sequencer.client.messages import DECODING_ERRORS
-from sequencer.gateway._versions import Finding
+from sequencer.gateway._versions import CodeFinding
 
 MAGIC: Final = b"seqgwcn1"
 _ROUTES_MAX: Final = 1024
@@ -70,15 +70,15 @@ class Evidence(msgspec.Struct, frozen=True, array_like=True, tag="evidence"):
     routes: list[Route] | None
 
 
-_decode_message = msgspec.msgpack.Decoder(Question | Evidence | Finding).decode
+_decode_message = msgspec.msgpack.Decoder(Question | Evidence | CodeFinding).decode
 
 
-def encode_check(message: Question | Evidence | Finding) -> bytes:
+def encode_check(message: Question | Evidence | CodeFinding) -> bytes:
     """Encode a message of the check, which has no schema."""
     return MAGIC + msgspec.msgpack.encode(message)
 
 
-def read_check(payload: bytes) -> Question | Evidence | Finding | None:
+def read_check(payload: bytes) -> Question | Evidence | CodeFinding | None:
     """Decode a message without a schema. Return None if it is no message of the check."""
     try:
         return _decode_message(payload[len(MAGIC) :]) if payload.startswith(MAGIC) else None

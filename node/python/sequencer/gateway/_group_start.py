@@ -11,7 +11,7 @@ import contextlib
 from typing import NamedTuple
 
 from sequencer import _native
-from sequencer._bodies import NO_SERVICE, read_role_grant
+from sequencer._records._bodies import NO_SERVICE, read_role_grant
 from sequencer.client import Client
 from sequencer.gateway._settings import group_id
 from sequencer.state_machine.inputs import AT, EPOCH, KIND, PAYLOAD

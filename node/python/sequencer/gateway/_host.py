@@ -20,16 +20,16 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from sequencer._anchors import Anchor
 from sequencer._native import GatewayReader
 from sequencer._problems import Problem
-from sequencer._starts import STRICT_CLUSTER_VERSION
+from sequencer._records._anchors import Anchor
+from sequencer._records._starts import STRICT_CLUSTER_VERSION
 from sequencer.client import Batch, Client
 from sequencer.client._restores import restore_in
 from sequencer.client.continuity import ContinuousSubscription
 from sequencer.errors import StartError
 from sequencer.gateway._admission import Admission
-from sequencer.gateway._canary import Canary
+from sequencer.gateway._canary import GatewayCanary
 from sequencer.gateway._decoding import Decoder, HaltError
 from sequencer.gateway._gateway import Gateway, LogMessage
 from sequencer.gateway._group_start import find_group_start
@@ -117,7 +117,7 @@ class GatewayHost:
             settings, gateway, self._role, open_session=self._open_session, spawn=self.spawn, clock=now_s
         )
         self._leaving = Leaving(settings, self.member, self._ended, spawn=self.spawn, clock=now_s)
-        self._canary = Canary(
+        self._canary = GatewayCanary(
             settings,
             gateway,
             self._role,

@@ -10,8 +10,8 @@ from typing import Final
 
 import msgspec
 
-from sequencer._platform import short_path
-from sequencer._tls import FILES, own_directory
+from sequencer._system._platform import short_path
+from sequencer._system._tls import FILES, own_directory
 from sequencer.client._ended_session import EndedSession
 from sequencer.gateway._settings import GatewaySettings
 

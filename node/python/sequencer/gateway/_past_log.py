@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Callable
 
-from sequencer._anchors import OTHER_HISTORY, Anchor
+from sequencer._records._anchors import OTHER_HISTORY, Anchor
 from sequencer.client import Client
 from sequencer.errors import SubscriptionEndedError
 from sequencer.gateway._decoding import Decoder

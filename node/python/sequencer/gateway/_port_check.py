@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from sequencer._platform import proc_path
+from sequencer._system._platform import proc_path
 
 _TABLES: Final = [path for name in ("net/tcp", "net/tcp6") if (path := proc_path(name))]
 _LISTENS: Final = "0A"

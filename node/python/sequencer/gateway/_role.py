@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from sequencer._bodies import read_role_grant
+from sequencer._records._bodies import read_role_grant
 from sequencer.client.messages import DECODING_ERRORS
 from sequencer.gateway._versions import RELEASED, Versions
 from sequencer.types import FrameKind

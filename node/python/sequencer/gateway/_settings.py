@@ -5,7 +5,7 @@ from pathlib import Path
 
 import msgspec
 
-from sequencer._starts import STRICT_CLUSTER_VERSION
+from sequencer._records._starts import STRICT_CLUSTER_VERSION
 from sequencer.errors import ConfigError
 
 MIB = 1 << 20

@@ -21,7 +21,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
-from sequencer._anchors import Anchor
+from sequencer._records._anchors import Anchor
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import SequencerError, StorageError
 from sequencer.gateway._evidence import state_digest, state_digests

@@ -7,7 +7,7 @@ from typing import Final
 
 from sequencer import _native
 from sequencer._problems import Problem
-from sequencer._switch_records import fitting_text
+from sequencer._records._switch_records import fitting_text
 from sequencer.client import Client
 from sequencer.errors import SequencerError
 from sequencer.gateway._settings import GatewaySettings

@@ -12,9 +12,9 @@ import msgspec
 
 from sequencer._annotations import annotations_of
 from sequencer.state_machine import MisuseError, StateMachine
-from sequencer.state_machine._kept import Kept, join_attributes
-from sequencer.state_machine._outline import compare_versions, message_versions
-from sequencer.state_machine._state import StateCodec
+from sequencer.state_machine._codec._kept import Kept, join_attributes
+from sequencer.state_machine._codec._outline import compare_versions, message_versions
+from sequencer.state_machine._codec._state import StateCodec
 
 T = TypeVar("T")
 _MARK: Final = "state of a gateway"

@@ -1,7 +1,7 @@
 """Versions of a gateway, and which of them may get the role according to the log.
 
 A version is named by a digest of its code. The holder of the role names its version in each heartbeat, and a canary
-publishes a `Finding` when it has passed or failed. So these facts outlive every process and every disk of the group.
+publishes a `CodeFinding` when it has passed or failed. So these facts outlive every process and disk of the group.
 """
 
 import hashlib
@@ -52,7 +52,7 @@ def _code_of(gateway: type) -> str:
     return digest.hexdigest()
 
 
-class Finding(msgspec.Struct, frozen=True, array_like=True, tag="finding"):
+class CodeFinding(msgspec.Struct, frozen=True, array_like=True, tag="finding"):
     """Result of a canary, as a message without a schema in the log."""
 
     group: int
@@ -84,7 +84,7 @@ class Versions(msgspec.Struct):
         if code not in self.equal:
             self.equal, self.differing = [code], {}
 
-    def on_finding(self, finding: Finding) -> None:
+    def on_finding(self, finding: CodeFinding) -> None:
         """Process the result of a canary. A difference outweighs every later pass of the same code."""
         if (
             finding.reference not in self.equal

@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from sequencer._text_files import parse_toml, read_text_file
+from sequencer._text._text_files import parse_toml, read_text_file
 from sequencer.errors import ConfigError
 from sequencer.gateway._gateway import Gateway
 from sequencer.hosting.loading import load_class

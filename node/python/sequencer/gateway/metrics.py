@@ -24,10 +24,10 @@ from prometheus_client import CollectorRegistry, ProcessCollector
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from sequencer._probes import ProbeAnswer, serve_probes
 from sequencer.gateway._host import GatewayHost
 from sequencer.gateway._port_check import PortCheck
 from sequencer.gateway._states import DemoteReason, GatewayState
+from sequencer.hosting._probes import ProbeAnswer, serve_probes
 from sequencer.hosting.uploads import uploads_page
 
 STILL_S_MAX: Final = 10.0

@@ -3,8 +3,8 @@
 import asyncio
 import signal
 
-from sequencer._platform import raise_descriptor_limit
-from sequencer._stop_requests import stop_requests
+from sequencer._system._platform import raise_descriptor_limit
+from sequencer._system._stop_requests import stop_requests
 from sequencer.gateway._gateway import Gateway
 from sequencer.gateway._host import GatewayHost
 from sequencer.gateway._run import run_gateway

@@ -5,8 +5,8 @@ import logging
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from sequencer._anchors import Anchor
-from sequencer._stop_requests import interruptibly
+from sequencer._records._anchors import Anchor
+from sequencer._system._stop_requests import interruptibly
 from sequencer.backup import SnapshotStore, StoredSnapshot
 from sequencer.errors import CorruptionError, SequencerError, StorageError, UnsupportedError
 from sequencer.hosting.snapshots import SnapshotDirectory, change_cluster

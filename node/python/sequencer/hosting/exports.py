@@ -6,7 +6,7 @@ are any, and otherwise into the log, up to 64 MiB. In both cases, an `exported` 
 ```text
 clusters/CLUSTER/services/ID/exports/REQUEST-HASH.data       for a switch or a base; stays unless the switch is void
 clusters/CLUSTER/services/ID/rehearsals/REQUEST-HASH.data    for a rehearsal; the newest few stay
-clusters/CLUSTER/services/ID/links/EPOCH/REQUEST-HASH.data   for a rehearsal with tables; see `service._export_chain`
+clusters/CLUSTER/services/ID/links/EPOCH/REQUEST-HASH.data   for a rehearsal with tables; see `_export_chain`
 ```
 REQUEST is the position of the record that asked for the export, with 20 digits. HASH has 16 hexadecimal digits.
 
@@ -26,8 +26,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
-from sequencer._background import in_background, in_slices, is_in_background
-from sequencer._switch_records import (
+from sequencer._records._switch_records import (
     LOG_EXPORT_BYTES_MAX,
     Exported,
     ExportPart,
@@ -36,6 +35,7 @@ from sequencer._switch_records import (
     Record,
     SwitchRecord,
 )
+from sequencer._system._background import in_background, in_slices, is_in_background
 from sequencer.backup import export_name, hash_of, line_of
 from sequencer.backup._exports import links_of, parent_record
 from sequencer.environment import SYSTEM, Environment

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from sequencer._backoff import Backoff
-from sequencer._file_replacement import replace_file
+from sequencer._system._file_replacement import replace_file
 from sequencer.environment import Clock
 from sequencer.errors import SequencerError, StorageError
 

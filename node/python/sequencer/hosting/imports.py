@@ -13,7 +13,7 @@ from types import CodeType, ModuleType
 from typing import Final, NamedTuple
 
 import sequencer
-from sequencer import _paths
+from sequencer._system import _paths
 from sequencer.environment import SYSTEM
 from sequencer.state_machine._guard import is_watched
 

@@ -8,7 +8,7 @@ import traceback
 from pathlib import Path
 from types import ModuleType
 
-from sequencer import _paths
+from sequencer._system import _paths
 from sequencer.errors import ConfigError
 from sequencer.state_machine import MisuseError
 

@@ -32,7 +32,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from sequencer import _platform
+from sequencer._system import _platform
 from sequencer.errors import StorageError
 from sequencer.state_machine import MisuseError
 

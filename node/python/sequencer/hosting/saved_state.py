@@ -4,8 +4,8 @@ import logging
 from collections.abc import Callable, Collection, Iterator
 from typing import NamedTuple, Protocol, TypeVar
 
-from sequencer import _paths
-from sequencer._anchors import Anchor
+from sequencer._records._anchors import Anchor
+from sequencer._system import _paths
 from sequencer.backup import SnapshotStore, StoredSnapshot
 from sequencer.environment import SYSTEM, Environment
 from sequencer.hosting.code_check import CodeCheck

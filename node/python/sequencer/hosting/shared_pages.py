@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from sequencer._platform import read_proc
+from sequencer._system._platform import read_proc
 
 _MADV_POPULATE_WRITE: Final = 23
 _STEP_BYTES: Final = 4 << 20

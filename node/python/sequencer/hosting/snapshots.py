@@ -32,9 +32,9 @@ from typing import NamedTuple, Self
 
 import msgspec
 
-from sequencer import _paths
-from sequencer._anchors import Anchor
-from sequencer._platform import sync
+from sequencer._records._anchors import Anchor
+from sequencer._system import _paths
+from sequencer._system._platform import sync
 from sequencer.errors import ConfigError, CorruptionError, StorageError
 from sequencer.state_machine._snapshot import has_tables
 from sequencer.types import Position

@@ -20,9 +20,9 @@ from typing import Final
 
 import msgspec
 
-from sequencer import _paths
-from sequencer._background import in_background
 from sequencer._backoff import Backoff
+from sequencer._system import _paths
+from sequencer._system._background import in_background
 from sequencer.backup import SnapshotFacts, SnapshotStore, StoredSnapshot
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import RetryableError, SequencerError

@@ -8,13 +8,13 @@ from sequencer.kubernetes._calls import NO_REACTION, Kubectl
 from sequencer.kubernetes._freshness import read_operator_absence, why_old
 from sequencer.kubernetes._operations import newest
 from sequencer.kubernetes._resources import (
-    Canary,
+    CanarySpec,
     Cluster,
     Member,
     Operation,
-    Part,
     PastOperation,
     Pod,
+    ResourcePart,
     Service,
     Versions,
     read_all,
@@ -23,7 +23,7 @@ from sequencer.kubernetes._resources import (
 )
 
 
-class ServicePart(Part, frozen=True):
+class ServicePart(ResourcePart, frozen=True):
     """A service, or a gateway or reader with the pod of the active one."""
 
     name: str
@@ -32,7 +32,7 @@ class ServicePart(Part, frozen=True):
     ready: str
     version: int
     run_by: int | None = None
-    canary: Canary | None = None
+    canary: CanarySpec | None = None
     active_pod: str | None = None
     verdict: str = "unknown"
     """`ok`, `unknown`, or what is slow, as `kubectl get sms` shows it."""
@@ -40,14 +40,14 @@ class ServicePart(Part, frozen=True):
     """Whether a service drops no message without a notice; None if the operator does not say."""
 
 
-class BackupPart(Part, frozen=True):
+class BackupPart(ResourcePart, frozen=True):
     """Object stores, and the time of the newest snapshot in all of them."""
 
     stores: list[str]
     snapshot_at: str | None
 
 
-class Overview(Part, frozen=True):
+class Overview(ResourcePart, frozen=True):
     """A cluster with its services, gateways and backups. `kubectl sequencer status --output json` prints it."""
 
     namespace: str

@@ -18,11 +18,11 @@ SERVICES = "statemachineservices.sequencer.dev"
 _PODS = "app.kubernetes.io/managed-by=sequencer-operator"
 
 
-class Part(msgspec.Struct, frozen=True, rename="camel"):
+class ResourcePart(msgspec.Struct, frozen=True, rename="camel"):
     """Base class of the models: frozen, with camel-case names in JSON."""
 
 
-class Metadata(Part, frozen=True):
+class Metadata(ResourcePart, frozen=True):
     """Metadata of an object."""
 
     name: str
@@ -33,7 +33,7 @@ class Metadata(Part, frozen=True):
     annotations: dict[str, str] = {}
 
 
-class Condition(Part, frozen=True):
+class Condition(ResourcePart, frozen=True):
     """Condition of a resource."""
 
     type: str
@@ -43,7 +43,7 @@ class Condition(Part, frozen=True):
     last_transition_time: str = ""
 
 
-class Member(Part, frozen=True):
+class Member(ResourcePart, frozen=True):
     """Member of a cluster."""
 
     id: int
@@ -58,7 +58,7 @@ class Member(Part, frozen=True):
     """Code for `reason`, such as `NoPod`; empty with an operator up to release 0.3.0."""
 
 
-class Operation(Part, frozen=True):
+class Operation(ResourcePart, frozen=True):
     """Operation in progress."""
 
     type: str
@@ -72,7 +72,7 @@ class Operation(Part, frozen=True):
     began_at: str = ""
 
 
-class PastOperation(Part, frozen=True):
+class PastOperation(ResourcePart, frozen=True):
     """Finished operation."""
 
     type: str
@@ -85,14 +85,14 @@ class PastOperation(Part, frozen=True):
     longest_gap_ms: int | None = None
 
 
-class Rejected(Part, frozen=True):
+class Rejected(ResourcePart, frozen=True):
     """Record of an image that has failed on a member."""
 
     running: str
     """Image that the members run instead."""
 
 
-class Versions(Part, frozen=True):
+class Versions(ResourcePart, frozen=True):
     """Cluster versions: the finalized one, and the highest one that all members support."""
 
     finalized: int = 1
@@ -100,52 +100,52 @@ class Versions(Part, frozen=True):
     finalize_at: str | None = None
 
 
-class OrphanedService(Part, frozen=True):
+class OrphanedService(ResourcePart, frozen=True):
     """Service in the log that has neither a resource nor a replica."""
 
     name: str
     id: int
 
 
-class BackupState(Part, frozen=True):
+class BackupState(ResourcePart, frozen=True):
     """Status of the backup."""
 
     snapshot_at: str | None = None
 
 
-class BackupSpec(Part, frozen=True):
+class BackupSpec(ResourcePart, frozen=True):
     """Object stores of a cluster."""
 
     stores: list[str] = []
     credentials_secret: str | None = None
 
 
-class TlsStatus(Part, frozen=True):
+class TlsStatus(ResourcePart, frozen=True):
     """TLS status. The members use TLS in every state except `Plain`."""
 
     state: str = "Starting"
 
 
-class Ports(Part, frozen=True):
+class Ports(ResourcePart, frozen=True):
     """Ports of each member."""
 
     link: int = 20000
     admin: int = 20001
 
 
-class Network(Part, frozen=True):
+class Network(ResourcePart, frozen=True):
     """Network of the members."""
 
     ports: Ports = Ports()
 
 
-class Consensus(Part, frozen=True):
+class Consensus(ResourcePart, frozen=True):
     """Timeouts of the members."""
 
     election_timeout_ms: int = 1000
 
 
-class ClusterSpec(Part, frozen=True):
+class ClusterSpec(ResourcePart, frozen=True):
     """Desired state of a cluster."""
 
     image: str = ""
@@ -156,7 +156,7 @@ class ClusterSpec(Part, frozen=True):
     backup: BackupSpec | None = None
 
 
-class ClusterStatus(Part, frozen=True):
+class ClusterStatus(ResourcePart, frozen=True):
     """Observed state of a cluster."""
 
     observed_generation: int = 0
@@ -178,7 +178,7 @@ class ClusterStatus(Part, frozen=True):
     orphaned_services: list[OrphanedService] = []
 
 
-class Cluster(Part, frozen=True, tag_field="kind", tag="SequencerCluster"):
+class Cluster(ResourcePart, frozen=True, tag_field="kind", tag="SequencerCluster"):
     """A `SequencerCluster`."""
 
     metadata: Metadata
@@ -208,7 +208,7 @@ class Cluster(Part, frozen=True, tag_field="kind", tag="SequencerCluster"):
         raise FailedError(f"Cluster {self.name} has no member {number}. Its members: {known}.")
 
 
-class ActiveVersion(Part, frozen=True):
+class ActiveVersion(ResourcePart, frozen=True):
     """Active version of a service. An operator up to release 0.2.0 omits `image` and `entrypoints`."""
 
     version: int
@@ -227,7 +227,7 @@ class ActiveVersion(Part, frozen=True):
         return self.run_by or self.version
 
 
-class Canary(Part, frozen=True):
+class CanarySpec(ResourcePart, frozen=True):
     """New version of a service that runs beside the active one."""
 
     version: int
@@ -247,7 +247,7 @@ class Canary(Part, frozen=True):
     warning: str = ""
 
 
-class Rollback(Part, frozen=True):
+class Rollback(ResourcePart, frozen=True):
     """Result of the last request for a rollback."""
 
     phase: str
@@ -255,7 +255,7 @@ class Rollback(Part, frozen=True):
     message: str = ""
 
 
-class ServiceSpec(Part, frozen=True):
+class ServiceSpec(ResourcePart, frozen=True):
     """Desired state of a service."""
 
     cluster_ref: str = ""
@@ -268,13 +268,13 @@ class ServiceSpec(Part, frozen=True):
     entrypoints: list[str] = []
 
 
-class Performance(Part, frozen=True):
+class Performance(ResourcePart, frozen=True):
     """Summary of the performance verdicts on a service."""
 
     summary: str = "unknown"
 
 
-class ServiceStatus(Part, frozen=True):
+class ServiceStatus(ResourcePart, frozen=True):
     """Observed state of a service."""
 
     observed_generation: int = 0
@@ -283,13 +283,13 @@ class ServiceStatus(Part, frozen=True):
     active_gateway: str = ""
     active_reader: str | None = None
     active: ActiveVersion | None = None
-    canary: Canary | None = None
+    canary: CanarySpec | None = None
     rollback: Rollback | None = None
     performance: Performance = Performance()
     conditions: list[Condition] = []
 
 
-class Service(Part, frozen=True, tag_field="kind", tag="StateMachineService"):
+class Service(ResourcePart, frozen=True, tag_field="kind", tag="StateMachineService"):
     """A `StateMachineService`."""
 
     metadata: Metadata
@@ -310,13 +310,13 @@ class Service(Part, frozen=True, tag_field="kind", tag="StateMachineService"):
         return (self.metadata.namespace, self.spec.cluster_ref) == (cluster.metadata.namespace, cluster.name)
 
 
-class PodSpec(Part, frozen=True):
+class PodSpec(ResourcePart, frozen=True):
     """Desired state of a pod."""
 
     node_name: str = ""
 
 
-class ContainerStatus(Part, frozen=True):
+class ContainerStatus(ResourcePart, frozen=True):
     """State of a container; `state` has one key: waiting, running or terminated."""
 
     name: str
@@ -324,7 +324,7 @@ class ContainerStatus(Part, frozen=True):
     state: dict[str, object] = {}
 
 
-class PodStatus(Part, frozen=True):
+class PodStatus(ResourcePart, frozen=True):
     """Observed state of a pod."""
 
     pod_ip: str = msgspec.field(default="", name="podIP")
@@ -332,7 +332,7 @@ class PodStatus(Part, frozen=True):
     container_statuses: list[ContainerStatus] = []
 
 
-class Pod(Part, frozen=True):
+class Pod(ResourcePart, frozen=True):
     """A pod of a member, of a replica or of the backup."""
 
     metadata: Metadata
@@ -379,15 +379,15 @@ class Pod(Part, frozen=True):
         return (self.metadata.namespace, owner) == (cluster.metadata.namespace, cluster.name)
 
 
-class _Resources(Part, frozen=True):
+class _Resources(ResourcePart, frozen=True):
     items: list[Cluster | Service]
 
 
-class _Pods(Part, frozen=True):
+class _Pods(ResourcePart, frozen=True):
     items: list[Pod]
 
 
-class _Secret(Part, frozen=True):
+class _Secret(ResourcePart, frozen=True):
     data: dict[str, bytes] = {}
 
 

@@ -24,7 +24,7 @@ from pathlib import Path
 
 import msgspec
 
-from sequencer._platform import MEMORY_DIRECTORY
+from sequencer._system._platform import MEMORY_DIRECTORY
 from sequencer.errors import FailedError
 from sequencer.kubernetes import _relay
 from sequencer.kubernetes._calls import ForbiddenError, missing

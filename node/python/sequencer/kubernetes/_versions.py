@@ -14,7 +14,7 @@ import msgspec
 from sequencer._wordings import Wording
 from sequencer.errors import FailedError
 from sequencer.kubernetes._calls import NO_REACTION, Kubectl, watch_until
-from sequencer.kubernetes._resources import PREFIX, SERVICES, Canary, Rollback, Service, read_service
+from sequencer.kubernetes._resources import PREFIX, SERVICES, CanarySpec, Rollback, Service, read_service
 
 WAIT_S = 90.0
 """Covers the restart of the operator or of a replica."""
@@ -34,7 +34,7 @@ class CanaryDecision:
         service: The service afterwards.
     """
 
-    canary: Canary
+    canary: CanarySpec
     service: Service
 
     @property
@@ -200,7 +200,7 @@ def _runner(service: Service) -> int | None:
     return None if service.status.active is None else service.status.active.runner
 
 
-def _with_canary(kubectl: Kubectl, name: str, wait_s: float) -> tuple[Service, Canary]:
+def _with_canary(kubectl: Kubectl, name: str, wait_s: float) -> tuple[Service, CanarySpec]:
     """Read a service whose new version the operator can act on.
 
     Raises:
@@ -222,7 +222,7 @@ def _with_canary(kubectl: Kubectl, name: str, wait_s: float) -> tuple[Service, C
     return found, found.status.canary
 
 
-def _started(kubectl: Kubectl, service: Service, trial: Canary, wait_s: float) -> Canary:
+def _started(kubectl: Kubectl, service: Service, trial: CanarySpec, wait_s: float) -> CanarySpec:
     """Return the new version once its identity contains the digest of its image.
 
     Raises:

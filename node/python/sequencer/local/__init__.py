@@ -6,8 +6,8 @@ prints. See docs/guides/local-clusters.md.
 
 from sequencer._cluster_file import LocalCluster, LocalNode
 from sequencer.local._benchmark import BenchmarkResult, Load, benchmark_cluster, benchmark_new_cluster
-from sequencer.local._dev import run_dev
-from sequencer.local._dev_settings import DevGateway, DevProject, DevService
+from sequencer.local._devloop._dev import run_dev
+from sequencer.local._devloop._dev_settings import DevGateway, DevProject, DevService
 from sequencer.local._new_project import write_project
 from sequencer.local._restore import RestoredCluster, restore_local_cluster
 from sequencer.local._running import RunningCluster, run_cluster

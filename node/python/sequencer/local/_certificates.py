@@ -6,7 +6,7 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from sequencer._tls import MEMBERS
+from sequencer._system._tls import MEMBERS
 from sequencer.errors import FailedError
 
 _NEW = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 2"

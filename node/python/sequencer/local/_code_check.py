@@ -14,7 +14,7 @@ from pathlib import Path
 
 import msgspec
 
-from sequencer._printable import printable
+from sequencer._text._printable import printable
 from sequencer.canary.decoding import Decoding
 from sequencer.canary.differences import Answer
 from sequencer.catalogue.decoding import CatalogueTypes

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from sequencer._text_files import read_text_file
+from sequencer._text._text_files import read_text_file
 from sequencer.fix import FixConfig
 
 MOUNT_PATH: Final = "/etc/gateway"

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from sequencer._project import field_advice
-from sequencer._yaml_text import Commented
 from sequencer.errors import ConfigError
 from sequencer.local._cel import holds
+from sequencer.local._yaml_text import Commented
 
 _TYPES: Final[Mapping[str | None, tuple[tuple[type, ...], str]]] = {
     "object": ((dict,), "a table"),

@@ -10,9 +10,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from sequencer import _tls
 from sequencer._cluster_file import LocalCluster
 from sequencer._native import CLUSTER_VERSION
+from sequencer._system import _tls
 from sequencer.admin import Admin, Connection, wait_for
 from sequencer.admin._readiness import nodes_behind
 from sequencer.environment import SYSTEM

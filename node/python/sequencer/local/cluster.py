@@ -12,9 +12,9 @@ from pathlib import Path
 
 import msgspec
 
-from sequencer import _paths
 from sequencer._cluster_file import CLUSTER_FILE, LocalCluster
-from sequencer._file_replacement import replace_file
+from sequencer._system import _paths
+from sequencer._system._file_replacement import replace_file
 
 
 def has_cluster(directory: Path) -> bool:

@@ -18,7 +18,7 @@ from sequencer.errors import ConfigError, FailedError, SequencerError
 from sequencer.local.manifests import load_list
 from sequencer.service.machine_loader import Machines, load_machines, python_machines
 from sequencer.state_machine import BadInputPolicy, Kernel
-from sequencer.state_machine._outline import describe
+from sequencer.state_machine._codec._outline import describe
 
 if TYPE_CHECKING:
     from sequencer.replay import ServiceReplay

@@ -97,7 +97,7 @@ def start_echo(
 
 
 def _register(cluster: RunningCluster, names: Sequence[str]) -> None:
-    from sequencer._bodies import OwnerKind, schema_body, service_body
+    from sequencer._records._bodies import OwnerKind, schema_body, service_body
     from sequencer.service.echo import ECHO_ANSWER, ECHO_MESSAGE, SECOND_ANSWER, THIRD_ANSWER
 
     log = cluster.admin.log

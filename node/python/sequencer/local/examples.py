@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Final, NoReturn
 
 import sequencer
-from sequencer import _paths
 from sequencer._project import PROJECT_FILE
+from sequencer._system import _paths
 from sequencer.errors import FailedError
 from sequencer.local._new_project import LEDGER, copy_project, write_project
 

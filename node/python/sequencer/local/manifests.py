@@ -28,9 +28,7 @@ from sequencer._project import (
     gateway_in_services,
     require_project,
 )
-from sequencer._text_files import read_text_file
-from sequencer._toml_text import toml_text
-from sequencer._yaml_text import Commented, yaml_text
+from sequencer._text._text_files import read_text_file
 from sequencer.connectors.kafka import KafkaSource
 from sequencer.connectors.sql import Projection
 from sequencer.errors import ConfigError
@@ -41,6 +39,8 @@ from sequencer.hosting.loading import load_object
 from sequencer.local._client_schemas import SchemaChoice, SchemaUse, choose_client_schemas
 from sequencer.local._fix_files import CONFIG_KEY, MOUNT_PATH, fix_files
 from sequencer.local._resource_check import check_resource
+from sequencer.local._toml_text import toml_text
+from sequencer.local._yaml_text import Commented, yaml_text
 from sequencer.local.project import emitters, project_files
 from sequencer.reader import Reader
 from sequencer.reader.config import make_reader

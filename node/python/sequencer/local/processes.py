@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import IO, Final
 
-from sequencer import _paths
-from sequencer._platform import anonymous_bytes, process_cpu_s
+from sequencer._system import _paths
+from sequencer._system._platform import anonymous_bytes, process_cpu_s
 from sequencer.errors import FailedError
 
 STOP_WAIT_S: Final = 30.0

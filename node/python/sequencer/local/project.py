@@ -11,7 +11,7 @@ from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
-from sequencer import _paths
+from sequencer._system import _paths
 from sequencer.hosting.imports import is_own
 
 _ENTRIES_MAX = 20_000

@@ -13,8 +13,8 @@ from uuid import UUID, uuid4
 
 import msgspec
 
-from sequencer import _paths
 from sequencer._cluster_file import CLUSTER_FILE, LocalCluster, LocalNode, read_local_cluster
+from sequencer._system import _paths
 from sequencer.errors import ConfigError, FailedError, StorageError
 from sequencer.local.cluster import config_path, data_path, has_cluster, log_path, write_cluster
 from sequencer.node.config import (

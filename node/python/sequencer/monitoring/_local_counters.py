@@ -4,8 +4,8 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from sequencer import _paths
 from sequencer._cluster_file import CLUSTER_FILE
+from sequencer._system import _paths
 from sequencer.counters import COUNTERS_FILE, Counters, read_counters
 from sequencer.errors import FailedError
 

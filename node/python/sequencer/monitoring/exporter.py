@@ -11,7 +11,7 @@ from prometheus_client import CollectorRegistry
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from sequencer._probes import serve_probes
+from sequencer.hosting._probes import serve_probes
 from sequencer.monitoring.report import Report, ServicePart
 
 _PREFIX = "sequencer_log_"

@@ -4,9 +4,9 @@ from collections.abc import Collection, Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
-from sequencer._bodies import read_record
 from sequencer._native import Frame
-from sequencer._switch_records import RECORD_NAMES
+from sequencer._records._bodies import read_record
+from sequencer._records._switch_records import RECORD_NAMES
 from sequencer.errors import ConfigError
 from sequencer.monitoring.frames import KINDS, WITH_MESSAGES, heartbeat_text, is_from_service, kind_name
 from sequencer.types import FrameKind, parse_service

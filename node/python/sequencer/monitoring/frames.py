@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from sequencer._bodies import read_query, read_record, registered_names
 from sequencer._native import SERVICE_KINDS, Frame
+from sequencer._records._bodies import read_query, read_record, registered_names
 from sequencer.types import FrameKind
 
 if TYPE_CHECKING:

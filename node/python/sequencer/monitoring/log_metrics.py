@@ -16,8 +16,8 @@ from typing import Final
 
 import msgspec
 
-from sequencer._bodies import NO_SERVICE
 from sequencer._native import decode_inputs
+from sequencer._records._bodies import NO_SERVICE
 from sequencer.monitoring.frame_times import FRAMES_MAX, FrameTimes
 from sequencer.monitoring.service_metrics import ServiceFigures, ServiceLook
 from sequencer.types import FrameKind

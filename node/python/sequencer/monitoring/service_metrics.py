@@ -4,8 +4,8 @@ from collections import deque
 
 import msgspec
 
-from sequencer._bodies import is_take_over
 from sequencer._native import decode_body, decode_version
+from sequencer._records._bodies import is_take_over
 from sequencer.monitoring.durations import Percentiles, SlidingDurations
 from sequencer.monitoring.frame_times import FrameTimes
 from sequencer.types import FrameKind

@@ -5,8 +5,8 @@ from itertools import chain
 from types import MappingProxyType
 from typing import Protocol
 
-from sequencer._bodies import registered_names
 from sequencer._native import Frame
+from sequencer._records._bodies import registered_names
 from sequencer.errors import FailedError
 from sequencer.monitoring.tree import Ended, Hop, Trace, Tracer, cause_of, to_hop
 from sequencer.state_machine.message_types import MessageTypes

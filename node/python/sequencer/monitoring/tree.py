@@ -11,8 +11,8 @@ from typing import Any
 
 import msgspec
 
-from sequencer._bodies import read_record
 from sequencer._native import Frame
+from sequencer._records._bodies import read_record
 from sequencer.monitoring.frames import heartbeat_text, is_from_service, kind_name, message_of, notice_of
 from sequencer.state_machine.json_values import json_fields
 from sequencer.state_machine.message_types import MessageTypes

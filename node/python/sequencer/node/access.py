@@ -9,9 +9,9 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec import Meta, Struct
 
-from sequencer._certificate_dates import read_validities
-from sequencer._text_files import EncodingError, parse_toml, read_text_file
-from sequencer._tls import FILES, MEMBERS, Tls
+from sequencer._system._certificate_dates import read_validities
+from sequencer._system._tls import FILES, MEMBERS, Tls
+from sequencer._text._text_files import EncodingError, parse_toml, read_text_file
 from sequencer.errors import ConfigError
 from sequencer.node.config import NodeNumber
 from sequencer.types import service_id

@@ -5,8 +5,8 @@ from uuid import UUID
 
 from msgspec import Meta, Struct
 
-from sequencer._reader_records import OrderKind
-from sequencer._switch_records import TEXT_BYTES_MAX
+from sequencer._records._reader_records import OrderKind
+from sequencer._records._switch_records import TEXT_BYTES_MAX
 from sequencer.canary._report import Gates
 from sequencer.node.config import NODE_ID_MAX
 from sequencer.node.logs import LogLevel

@@ -10,7 +10,7 @@ import socket
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from sequencer._tls import HANDSHAKE
+from sequencer._system._tls import HANDSHAKE
 from sequencer.node.access import Access
 
 STRANGERS_MAX = 64

@@ -11,8 +11,8 @@ from typing import Annotated, Final
 import msgspec
 from msgspec import Meta
 
-from sequencer._reader_records import READER_NAME_BYTES_MAX, encode_order, reader_group
-from sequencer._starts import announcements
+from sequencer._records._reader_records import READER_NAME_BYTES_MAX, encode_order, reader_group
+from sequencer._records._starts import announcements
 from sequencer.errors import ConfigError, UnavailableError
 from sequencer.node import logs, metrics
 from sequencer.node.admin_bodies import (

@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from sequencer._switch_records import (
+from sequencer._records._switch_records import (
     BEFORE_SWITCH,
     PREPARATION_S_MAX,
     ActiveImage,

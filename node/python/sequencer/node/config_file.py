@@ -9,7 +9,7 @@ from typing import Any, get_args, get_type_hints
 
 import msgspec
 
-from sequencer._text_files import EncodingError, parse_toml, read_text_file
+from sequencer._text._text_files import EncodingError, parse_toml, read_text_file
 from sequencer.errors import ConfigError
 from sequencer.node.config import NodeConfig
 from sequencer.node.config_check import check_config

@@ -17,7 +17,7 @@ from typing import Final
 
 import msgspec
 
-from sequencer._platform import short_path
+from sequencer._system._platform import short_path
 from sequencer.errors import SequencerError
 
 logger = logging.getLogger(__name__)

@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import TextIO
 
-from sequencer._printable import printable, printable_lines
+from sequencer._text._printable import printable, printable_lines
 
 
 class LogLevel(StrEnum):

@@ -5,7 +5,8 @@ from typing import Any, Protocol
 
 import msgspec
 
-from sequencer import _native, _paths
+from sequencer import _native
+from sequencer._system import _paths
 from sequencer.node.config import NodeConfig
 from sequencer.node.config_file import config_to_json
 from sequencer.node.status import NodeStatus, decode_status

@@ -25,7 +25,7 @@ import uvicorn
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from sequencer import _native
-from sequencer._stop_requests import hangup_signals, stop_requests
+from sequencer._system._stop_requests import hangup_signals, stop_requests
 from sequencer.counters import CountersError, read_counters
 from sequencer.errors import NotFormattedError, StartError, UnavailableError
 from sequencer.node.access import Access

@@ -12,7 +12,7 @@ from typing import Final
 from msgspec import Struct
 
 from sequencer._problems import Problem, Step, steps_of
-from sequencer._units import size_text, span_text
+from sequencer._text._units import size_text, span_text
 from sequencer._wordings import Wording
 from sequencer.node.reader_status import ReaderStatus
 from sequencer.node.status import NodeStatus, Retention

@@ -4,7 +4,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from sequencer._switch_records import SwitchKind, SwitchMethod
+from sequencer._records._switch_records import SwitchKind, SwitchMethod
 from sequencer._wordings import Wording
 
 

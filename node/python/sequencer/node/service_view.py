@@ -6,7 +6,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta, Struct
 
-from sequencer._switch_records import Record, SwitchKind, SwitchMethod, VoidReason, encode
+from sequencer._records._switch_records import Record, SwitchKind, SwitchMethod, VoidReason, encode
 from sequencer.node.status import ServiceStatus
 
 

@@ -10,7 +10,7 @@ from uuid import UUID
 import msgspec
 from msgspec import Meta, Struct
 
-from sequencer._certificate_dates import Validity
+from sequencer._system._certificate_dates import Validity
 from sequencer.node.config import Durability, Idle
 from sequencer.node.gateway_status import GatewayTrouble
 from sequencer.node.reader_status import ReaderStatus

@@ -4,7 +4,7 @@
 what is stored, and under which names.
 """
 
-from sequencer._store_provider import Provider, StoredObject
+from sequencer._system._store_provider import Provider, StoredObject
 from sequencer.object_store._key_notes import LEASE_S, KeyState
 from sequencer.object_store._location import Location
 from sequencer.object_store._sealing import PLAIN, Sealing, new_key

@@ -13,7 +13,7 @@ import obstore
 from obstore import store as providers
 from obstore.exceptions import AlreadyExistsError, BaseError
 
-from sequencer._store_provider import PAGE_NAMES, PARTS_AT_ONCE, READS_AT_ONCE, Content, StoredObject
+from sequencer._system._store_provider import PAGE_NAMES, PARTS_AT_ONCE, READS_AT_ONCE, Content, StoredObject
 from sequencer.errors import ConfigError, SequencerError
 from sequencer.object_store._bucket_errors import Answer, explain, reason_of
 from sequencer.object_store._location import Location

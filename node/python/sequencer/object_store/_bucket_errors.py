@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, Self
 
 from obstore.exceptions import BaseError, NotSupportedError, PermissionDeniedError, UnauthenticatedError
 
-from sequencer._store_provider import RETRY_AFTER_S
+from sequencer._system._store_provider import RETRY_AFTER_S
 from sequencer.errors import ConfigError, NotAuthorizedError, SequencerError, UnavailableError
 from sequencer.object_store._location import Location
 

@@ -15,9 +15,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
-from sequencer import _paths
-from sequencer._platform import sync
-from sequencer._store_provider import RETRY_AFTER_S, Content, StoredObject
+from sequencer._system import _paths
+from sequencer._system._platform import sync
+from sequencer._system._store_provider import RETRY_AFTER_S, Content, StoredObject
 from sequencer.errors import ConfigError, NotAuthorizedError, SequencerError, StorageError, UnavailableError
 
 _UNFINISHED: Final = re.compile(r"#\d+$")

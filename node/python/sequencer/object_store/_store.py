@@ -14,8 +14,8 @@ from functools import cache, cached_property, partial
 from pathlib import Path
 from typing import IO, Final, Self, TypeVar
 
-from sequencer import _paths
-from sequencer._store_provider import (
+from sequencer._system import _paths
+from sequencer._system._store_provider import (
     PAGE_NAMES,
     PARTS_AT_ONCE,
     READS_AT_ONCE,

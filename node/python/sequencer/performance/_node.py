@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from sequencer._problems import Step
-from sequencer._units import size_text, span_text
+from sequencer._text._units import size_text, span_text
 from sequencer.performance._growth import find_growth
 from sequencer.performance._verdicts import make_verdict
 from sequencer.performance._words import growth_text

@@ -6,7 +6,7 @@ from itertools import pairwise
 from typing import Final
 
 from sequencer._problems import Step
-from sequencer._units import duration_text, span_text
+from sequencer._text._units import duration_text, span_text
 from sequencer.performance._handlers import (
     PERIODS,
     Slowdown,

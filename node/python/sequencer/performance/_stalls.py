@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from sequencer._problems import Step
-from sequencer._units import duration_text
+from sequencer._text._units import duration_text
 from sequencer.performance._window import FRESH_S, Window
 
 

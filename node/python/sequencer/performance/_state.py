@@ -4,7 +4,7 @@ import math
 from typing import Final
 
 from sequencer._problems import Step
-from sequencer._units import size_text, span_text
+from sequencer._text._units import size_text, span_text
 from sequencer.performance._growth import Growth, find_growth
 from sequencer.performance._handlers import same_run
 from sequencer.performance._verdicts import make_verdict

@@ -1,6 +1,6 @@
 """Formats the figures in verdicts."""
 
-from sequencer._units import size_text
+from sequencer._text._units import size_text
 
 
 def share_text(share: float) -> str:

@@ -10,8 +10,8 @@ from functools import partial
 from queue import SimpleQueue
 from typing import Any, Final, TypeAlias
 
-from sequencer._interruptions import is_interruption
-from sequencer._stop_requests import EXECUTOR_THREAD
+from sequencer._system._interruptions import is_interruption
+from sequencer._system._stop_requests import EXECUTOR_THREAD
 
 _NAME: Final = "handlers"
 _Calls: TypeAlias = SimpleQueue[tuple[Future[Any], Callable[[], object]] | None]

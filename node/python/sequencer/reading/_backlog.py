@@ -5,7 +5,7 @@ import contextlib
 from collections.abc import AsyncGenerator
 from typing import Final
 
-from sequencer._anchors import Anchor, anchor_before
+from sequencer._records._anchors import Anchor, anchor_before
 from sequencer.client import Batch
 from sequencer.state_machine import Input
 from sequencer.state_machine.decoders import Decoders

@@ -8,7 +8,7 @@ Invariant: changed code does not take the role in front of an output whose earli
 import asyncio
 import contextlib
 
-from sequencer._reader_records import reader_group
+from sequencer._records._reader_records import reader_group
 from sequencer.catalogue.contract import deployed_as, is_unchanged, unread_outputs
 from sequencer.catalogue.declaring import edge_part
 from sequencer.client import Client

@@ -15,7 +15,7 @@ import logging
 from collections.abc import AsyncGenerator, Sequence
 from typing import Final
 
-from sequencer._anchors import Anchor
+from sequencer._records._anchors import Anchor
 from sequencer.client import Batch
 from sequencer.client.refusals import NotStoredError
 from sequencer.errors import SubscriptionEndedError, UndecodableError

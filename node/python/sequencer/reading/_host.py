@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
-from sequencer._reader_records import READERS_CLUSTER_VERSION, reader_group
+from sequencer._records._reader_records import READERS_CLUSTER_VERSION, reader_group
 from sequencer.client import Client, Session
 from sequencer.client._facts import ReaderFacts
 from sequencer.client.refusals import timeout_bounds_s

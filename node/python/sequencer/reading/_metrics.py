@@ -17,7 +17,7 @@ from prometheus_client import CollectorRegistry, ProcessCollector
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from sequencer._probes import ProbeAnswer, serve_probes
+from sequencer.hosting._probes import ProbeAnswer, serve_probes
 from sequencer.reading._host import ReaderHost
 
 _STILL_S_MAX: Final = 30.0

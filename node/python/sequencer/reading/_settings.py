@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from sequencer._reader_records import READER_NAME_BYTES_MAX
+from sequencer._records._reader_records import READER_NAME_BYTES_MAX
 from sequencer.errors import ConfigError
 
 _SESSION_BYTES_MAX: Final = 64

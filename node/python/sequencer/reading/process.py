@@ -6,8 +6,8 @@ from typing import Any
 
 import msgspec
 
-from sequencer._stop_requests import stop_requests
-from sequencer._text_files import parse_toml, read_text_file
+from sequencer._system._stop_requests import stop_requests
+from sequencer._text._text_files import parse_toml, read_text_file
 from sequencer.errors import ConfigError
 from sequencer.hosting.loading import load_class
 from sequencer.reader import Reader

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from sequencer._switch_records import ExportPlace, read_records
+from sequencer._records._switch_records import ExportPlace, read_records
 from sequencer.canary.differences import Difference, What
 from sequencer.errors import FailedError
 from sequencer.replay._chains import Chain, plan_chains

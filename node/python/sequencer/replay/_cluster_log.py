@@ -10,9 +10,9 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from itertools import chain
 
-from sequencer._anchors import Anchor
-from sequencer._log_piece import LogPiece
 from sequencer._native import Frame
+from sequencer._records._anchors import Anchor
+from sequencer._records._log_piece import LogPiece
 from sequencer.admin import Admin, Connection
 from sequencer.client._blocking_feed import BlockingFeed
 from sequencer.client.continuity import stored_log
@@ -24,7 +24,7 @@ from sequencer.errors import (
     SubscriptionEndedError,
     UnavailableError,
 )
-from sequencer.replay._earlier_log import EarlierLog, Part, split_part
+from sequencer.replay._earlier_log import EarlierLog, EarlierPart, split_part
 from sequencer.replay._log_history import LogHistory, Scanned, Survey
 from sequencer.types import Position
 
@@ -105,20 +105,20 @@ class ClusterLog(LogHistory):
     def _scan_recent(self, begin: Position, until: Position | None) -> Iterator[Scanned]:
         return map(Scanned.of, self._read(begin, until))
 
-    def _recent_parts(self, survey: Survey) -> Iterator[Part]:
+    def _recent_parts(self, survey: Survey) -> Iterator[EarlierPart]:
         return self._committed_parts(max(survey.begin, self.start), survey.end)
 
-    def _committed_parts(self, begin: Position, until: Position) -> Iterator[Part]:
+    def _committed_parts(self, begin: Position, until: Position) -> Iterator[EarlierPart]:
         # A part without frames would mark a restore.
         return (part for part in self._read(begin, until) if part.frames) if begin <= until else iter(())
 
-    def _stream_recent(self, begin: Position, until: Position | None) -> Iterator[Part]:
+    def _stream_recent(self, begin: Position, until: Position | None) -> Iterator[EarlierPart]:
         return (part for part in self._read(begin, until) if part.frames)
 
-    def _recent_part(self, position: Position) -> Part | None:
+    def _recent_part(self, position: Position) -> EarlierPart | None:
         return next(self._read(position, None))
 
-    def _read(self, begin: Position, until: Position | None) -> Iterator[Part]:
+    def _read(self, begin: Position, until: Position | None) -> Iterator[EarlierPart]:
         """Return the log between two positions from the leader, in at least one part, which may be empty."""
         end = self.committed if until is None else until
         for option, position in (("from", begin), ("to", end)):
@@ -129,7 +129,7 @@ class ClusterLog(LogHistory):
                 )
         try:
             for piece, _ in self._subscribe(begin, stores=self.earlier.stores):
-                part = Part.of(piece)
+                part = EarlierPart.of(piece)
                 yield part if part.end <= end else split_part(part, max(begin, end), "to")[0]
                 if part.end >= end:
                     return

@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
-from sequencer._starts import ServiceStart
+from sequencer._records._starts import ServiceStart
 from sequencer.errors import ConfigError
 from sequencer.replay._chains import Chain
 from sequencer.replay._epochs import Epoch

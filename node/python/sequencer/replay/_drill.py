@@ -7,7 +7,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from sequencer import _paths
+from sequencer._system import _paths
 from sequencer.errors import ConfigError, FailedError
 from sequencer.replay._service_replay import ServiceReplay, replay_service
 from sequencer.replay._stored_log import StoredLog

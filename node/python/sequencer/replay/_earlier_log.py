@@ -8,9 +8,9 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from sequencer import _paths
-from sequencer._log_piece import LogPiece
 from sequencer._native import Frame, decode_frames
+from sequencer._records._log_piece import LogPiece
+from sequencer._system import _paths
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import ConfigError, SequencerError, StorageError
 from sequencer.types import Position, Term
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from sequencer.backup import LogArchive
 
 
-class Part(NamedTuple):
+class EarlierPart(NamedTuple):
     """Complete, consecutive frames of the log.
 
     A part without frames marks a restore: the log continues at its position, and has no frames in between.
@@ -31,7 +31,7 @@ class Part(NamedTuple):
     frames: bytes
 
     @classmethod
-    def of(cls, piece: LogPiece) -> "Part":
+    def of(cls, piece: LogPiece) -> "EarlierPart":
         """Return the part with the frames of a piece. Programs unpack a part into its three fields."""
         return cls(piece.at if piece.frames else piece.end, piece.term_before, piece.frames)
 
@@ -144,7 +144,7 @@ class EarlierLog:
             path="from",
         )
 
-    def parts(self, begin: Position, until: Position | None = None) -> Iterator[Part]:
+    def parts(self, begin: Position, until: Position | None = None) -> Iterator[EarlierPart]:
         """Return the log from one position to another, and at most to `end`.
 
         Raises:
@@ -162,7 +162,7 @@ class EarlierLog:
             for part in self._read(one.archive, max(begin, one.first), min(until, one.end))
         )
 
-    def _read(self, archive: "LogArchive", begin: Position, until: Position) -> Iterator[Part]:
+    def _read(self, archive: "LogArchive", begin: Position, until: Position) -> Iterator[EarlierPart]:
         from sequencer.backup import ArchivedLog
 
         # `begin` may lie inside of a frame, so the read starts with its object.
@@ -172,7 +172,7 @@ class EarlierLog:
         while at < until:
             if (piece := log.read()) is None:
                 raise StorageError(f"The stores no longer return the log at {at}. Try again.")
-            part = Part.of(piece)
+            part = EarlierPart.of(piece)
             if at < begin < piece.end:
                 part = split_part(part, begin, "from")[1]
             if until < piece.end:
@@ -209,7 +209,7 @@ class EarlierLog:
         return found
 
 
-def split_part(part: Part, position: Position, option: str) -> tuple[Part, Part]:
+def split_part(part: EarlierPart, position: Position, option: str) -> tuple[EarlierPart, EarlierPart]:
     """Return the frames of a part before a position, and those from it on."""
     if position == part.at:
         return part._replace(frames=b""), part
@@ -220,7 +220,7 @@ def split_part(part: Part, position: Position, option: str) -> tuple[Part, Part]
             path=option,
         )
     size = position - part.at
-    return part._replace(frames=part.frames[:size]), Part(position, before.term, part.frames[size:])
+    return part._replace(frames=part.frames[:size]), EarlierPart(position, before.term, part.frames[size:])
 
 
 def _dev_stores(directory: Path) -> Sequence[str]:

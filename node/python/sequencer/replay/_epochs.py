@@ -5,16 +5,16 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple
 
-from sequencer._bodies import (
+from sequencer._native import Frame, decode_body
+from sequencer._records._bodies import (
     continues_state,
     is_take_over,
     read_epoch_start,
     read_promotion,
     recomputes_state,
 )
-from sequencer._native import Frame, decode_body
-from sequencer._starts import ServiceStart
-from sequencer._switch_records import (
+from sequencer._records._starts import ServiceStart
+from sequencer._records._switch_records import (
     Converted,
     Exported,
     ExportPurpose,

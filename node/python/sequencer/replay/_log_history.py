@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
-from sequencer._bodies import registered_names
 from sequencer._native import Frame
-from sequencer._switch_records import ExportPart, read_frame
+from sequencer._records._bodies import registered_names
+from sequencer._records._switch_records import ExportPart, read_frame
 from sequencer.errors import ConfigError
-from sequencer.replay._earlier_log import EarlierLog, Part
+from sequencer.replay._earlier_log import EarlierLog, EarlierPart
 from sequencer.types import FrameKind, Position, Term
 
 if TYPE_CHECKING:
@@ -52,7 +52,7 @@ class Scanned(NamedTuple):
     end: Position
 
     @classmethod
-    def of(cls, part: Part) -> "Scanned":
+    def of(cls, part: EarlierPart) -> "Scanned":
         """Verify and scan frames that are in memory."""
         frames = part.decode()
         found = [frame for frame in frames if SURVEYED_KINDS >> frame.kind & 1]
@@ -153,7 +153,7 @@ class LogHistory(ABC):
             on_progress(end)
         return Survey(begin, end, count, terms, frames, names, part_ends)
 
-    def parts(self, survey: Survey) -> Iterator[Part]:
+    def parts(self, survey: Survey) -> Iterator[EarlierPart]:
         """Read the surveyed part of the log again.
 
         Raises:
@@ -162,7 +162,7 @@ class LogHistory(ABC):
         yield from self.earlier.parts(survey.begin, survey.end)
         yield from self._recent_parts(survey)
 
-    def between(self, survey: Survey, begin: Position, end: Position) -> Iterator[Part]:
+    def between(self, survey: Survey, begin: Position, end: Position) -> Iterator[EarlierPart]:
         """Read a range of the surveyed log again. Both positions are boundaries of frames.
 
         Raises:
@@ -172,7 +172,7 @@ class LogHistory(ABC):
             return self.parts(survey)
         return self.parts(self.survey(0, begin=begin, until=end)) if begin < end else iter(())
 
-    def stream(self, begin: Position, until: Position | None = None) -> Iterator[Part]:
+    def stream(self, begin: Position, until: Position | None = None) -> Iterator[EarlierPart]:
         """Read a range of the log once, without a survey, and with bounded memory.
 
         Raises:
@@ -237,7 +237,7 @@ class LogHistory(ABC):
         """
         return self.part_at(position).first_frame()
 
-    def part_at(self, position: Position) -> Part:
+    def part_at(self, position: Position) -> EarlierPart:
         """Return the frame at a position, and perhaps some behind it.
 
         Raises:
@@ -253,14 +253,14 @@ class LogHistory(ABC):
         """Scan the log from a position at or after `start`, in at least one step."""
 
     @abstractmethod
-    def _recent_parts(self, survey: Survey) -> Iterator[Part]:
+    def _recent_parts(self, survey: Survey) -> Iterator[EarlierPart]:
         """Read the surveyed log from `start` on."""
 
     @abstractmethod
-    def _recent_part(self, position: Position) -> Part | None:
+    def _recent_part(self, position: Position) -> EarlierPart | None:
         """Return a part from a position at or after `start` on; None or no frames at the end of the log."""
 
-    def _stream_recent(self, begin: Position, until: Position | None) -> Iterator[Part]:
+    def _stream_recent(self, begin: Position, until: Position | None) -> Iterator[EarlierPart]:
         """Read the log from a position at or after `start`, each step directly after its scan."""
         for step in self._scan_recent(begin, until):
             terms = [(one.at, one.term) for one in step.frames if one.kind == FrameKind.NEW_TERM]
@@ -275,7 +275,7 @@ class LogHistory(ABC):
         if until is None or until >= self.start:
             yield from self._scan_recent(max(begin, self.start), until)
 
-    def _committed_parts(self, begin: Position, until: Position) -> Iterator[Part]:
+    def _committed_parts(self, begin: Position, until: Position) -> Iterator[EarlierPart]:
         """Check the range, and return the log between two committed positions at or after `start`."""
         return self.parts(self.survey(0, begin=begin, until=until))
 

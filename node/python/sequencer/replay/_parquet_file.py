@@ -10,8 +10,8 @@ from pathlib import Path
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from sequencer import _paths
-from sequencer._platform import sync
+from sequencer._system import _paths
+from sequencer._system._platform import sync
 from sequencer.errors import StorageError
 from sequencer.replay._tables import HEAD
 

@@ -8,10 +8,10 @@ from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from sequencer import _paths
 from sequencer._native import read_log, scan_log
+from sequencer._system import _paths
 from sequencer.errors import ConfigError, CorruptionError, StorageError
-from sequencer.replay._earlier_log import EarlierLog, Part
+from sequencer.replay._earlier_log import EarlierLog, EarlierPart
 from sequencer.replay._log_history import SURVEYED_KINDS, LogHistory, Scanned, Survey
 from sequencer.replay._segment_files import SegmentFiles
 from sequencer.replay.log_records import cluster_of, read_segments, read_start, read_watermark
@@ -106,7 +106,7 @@ class RecordedLog(LogHistory):
             )
         yield Scanned(term, [], 0, [], position)
 
-    def _recent_parts(self, survey: Survey) -> Iterator[Part]:
+    def _recent_parts(self, survey: Survey) -> Iterator[EarlierPart]:
         position = max(survey.begin, self.start)
         starts = [at for at, _ in survey.terms]
         with SegmentFiles(self.path, [segment.base for segment in self._segments]) as files:
@@ -123,13 +123,13 @@ class RecordedLog(LogHistory):
                     raise self._changed(position) from error
                 if frames is None or position + len(frames) != end:
                     raise self._changed(position)
-                yield Part(position, term, frames)
+                yield EarlierPart(position, term, frames)
                 position = end
 
-    def _recent_part(self, position: Position) -> Part | None:
+    def _recent_part(self, position: Position) -> EarlierPart | None:
         term = self.survey(0, begin=position, until=position).terms[-1][1]
         try:
-            return Part(position, term, read_log(self.path, position, term, 1))
+            return EarlierPart(position, term, read_log(self.path, position, term, 1))
         except CorruptionError:
             return None
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 from types import MappingProxyType
 
 from sequencer._native import Frame
-from sequencer._starts import ServiceStart
+from sequencer._records._starts import ServiceStart
 from sequencer.errors import ConfigError
 from sequencer.replay._audit import Audit
 from sequencer.replay._chains import Chain

@@ -15,8 +15,8 @@ from bisect import insort
 from collections import Counter
 from typing import Final
 
-from sequencer._bodies import read_digest
 from sequencer._native import Frame
+from sequencer._records._bodies import read_digest
 from sequencer.canary.decoding import Decoding
 from sequencer.canary.differences import Answer, Difference, What
 from sequencer.hosting.service_frames import frames_of_service

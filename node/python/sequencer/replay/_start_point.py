@@ -5,7 +5,7 @@ import tempfile
 from contextlib import suppress
 from pathlib import Path
 
-from sequencer._anchors import anchor_at
+from sequencer._records._anchors import anchor_at
 from sequencer.errors import ConfigError, CorruptionError
 from sequencer.hosting.snapshots import (
     Snapshot,

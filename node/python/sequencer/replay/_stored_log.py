@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import ConfigError
-from sequencer.replay._earlier_log import EarlierLog, Part
+from sequencer.replay._earlier_log import EarlierLog, EarlierPart
 from sequencer.replay._log_history import LogHistory, Scanned, Survey
 from sequencer.types import Position, Term
 
@@ -59,8 +59,8 @@ class StoredLog(LogHistory):
         # No frame follows, so the term does not matter.
         yield Scanned(Term(0), [], 0, [], begin)
 
-    def _recent_parts(self, survey: Survey) -> Iterator[Part]:
+    def _recent_parts(self, survey: Survey) -> Iterator[EarlierPart]:
         return iter(())
 
-    def _recent_part(self, position: Position) -> Part | None:
+    def _recent_part(self, position: Position) -> EarlierPart | None:
         return None

@@ -10,8 +10,8 @@ import msgspec
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from sequencer._bodies import NO_SERVICE
 from sequencer._native import decode_inputs
+from sequencer._records._bodies import NO_SERVICE
 from sequencer.replay._columns import Columns
 from sequencer.state_machine import Input, schema_of
 from sequencer.state_machine.inputs import (

@@ -13,8 +13,8 @@ from enum import StrEnum
 from itertools import chain
 from pathlib import Path
 
-from sequencer import _paths
 from sequencer._native import Frame, decode_frames, read_log, scan_log
+from sequencer._system import _paths
 from sequencer.errors import ConfigError, CorruptionError, FailedError, SequencerError
 from sequencer.replay._earlier_log import EarlierLog
 from sequencer.replay.log_records import (

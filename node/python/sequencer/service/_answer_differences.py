@@ -13,7 +13,7 @@ import msgspec
 
 from sequencer.errors import StorageError
 from sequencer.hosting.failed_saves import FailedSaves
-from sequencer.service._epoch_remainder import EpochRemainder
+from sequencer.service._switching._epoch_remainder import EpochRemainder
 from sequencer.state_machine import Record
 
 

@@ -11,7 +11,7 @@ from typing import Final
 from sequencer.catalogue.values import Part, build_body, is_outdated_check
 from sequencer.service._check_extent import CheckExtent
 from sequencer.service._declaration import Declaration
-from sequencer.service._leader import Leader, Reply, Request
+from sequencer.service._leader._leader import Leader, Reply, Request
 from sequencer.service._settings import ServiceSettings
 
 _LOG = logging.getLogger(__name__)

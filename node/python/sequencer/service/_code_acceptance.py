@@ -20,19 +20,19 @@ import logging
 import math
 from typing import Final
 
-from sequencer._bodies import NO_SERVICE
 from sequencer._native import decode_body, decode_inputs
+from sequencer._records._bodies import NO_SERVICE
 from sequencer.errors import FailedError
 from sequencer.hosting.service_frames import frames_of_service
 from sequencer.service._build_record import BuildRecord
 from sequencer.service._declaration import Declaration
 from sequencer.service._divergence import changed_code_error
-from sequencer.service._epoch_takeover import Restart
 from sequencer.service._follower import Follower
-from sequencer.service._leader_requests import LeaderRequests
+from sequencer.service._leader._leader_requests import LeaderRequests
 from sequencer.service._mode import Mode, Stage
+from sequencer.service._saving._snapshots import ReplicaSnapshots
 from sequencer.service._settings import ServiceSettings
-from sequencer.service._snapshots import ReplicaSnapshots
+from sequencer.service._switching._epoch_takeover import Restart
 from sequencer.state_machine import Diverged, Divergence, Kernel, Progress
 from sequencer.state_machine.inputs import (
     AT,

@@ -13,7 +13,7 @@ from typing import Any, Final
 from sequencer.catalogue.contract import conflicts, is_unchanged, lost_handlers, unread_outputs
 from sequencer.catalogue.values import CATALOGUE_CLUSTER_VERSION, Catalogue, Part, read_pages
 from sequencer.client._facts import lookup_request
-from sequencer.service._leader import Leader, Reply, Request
+from sequencer.service._leader._leader import Leader, Reply, Request
 from sequencer.verdict._values import ContractCheck
 
 _LOG = logging.getLogger(__name__)

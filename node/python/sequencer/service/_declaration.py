@@ -11,12 +11,12 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from sequencer import _native
-from sequencer._switch_records import Whereabouts
+from sequencer._records._switch_records import Whereabouts
 from sequencer.catalogue.declaring import entries_of, service_part
 from sequencer.catalogue.values import Use, declaration_body, declaration_digest, read_declaration
 from sequencer.service._contract_checks import ContractChecks, ask_catalogue
 from sequencer.service._handler_check import HandlerCheck
-from sequencer.service._leader import Leader, Reply, Request, busy_backoff
+from sequencer.service._leader._leader import Leader, Reply, Request, busy_backoff
 from sequencer.service._other_build import OtherBuild
 from sequencer.service._settings import ServiceSettings
 from sequencer.service.machine_loader import Machines, Previous, python_machines

@@ -12,7 +12,7 @@ import msgspec
 from sequencer import _native
 from sequencer.catalogue.classes import build_class
 from sequencer.catalogue.values import WRITES, Part, read_declaration, read_pages
-from sequencer.service._leader_requests import LeaderRequests
+from sequencer.service._leader._leader_requests import LeaderRequests
 from sequencer.service._settings import ServiceSettings
 from sequencer.types import Position
 

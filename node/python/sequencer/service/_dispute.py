@@ -18,8 +18,8 @@ from typing import Final, Literal
 
 import msgspec
 
-from sequencer._anchors import anchor_at
-from sequencer._bodies import read_promotion
+from sequencer._records._anchors import anchor_at
+from sequencer._records._bodies import read_promotion
 from sequencer.hosting.service_frames import frames_of_service
 from sequencer.service._divergence import DivergenceError
 from sequencer.service._mode import Mode

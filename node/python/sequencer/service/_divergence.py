@@ -14,8 +14,8 @@
 from collections.abc import Mapping
 from typing import Final
 
-from sequencer._bodies import read_divergence
-from sequencer._switch_records import Converted
+from sequencer._records._bodies import read_divergence
+from sequencer._records._switch_records import Converted
 from sequencer.errors import SequencerError
 from sequencer.state_machine import Diverged, Divergence, Input
 from sequencer.state_machine.inputs import CAUSE, EPOCH, PAYLOAD, SEQUENCE

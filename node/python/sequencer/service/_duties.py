@@ -10,7 +10,6 @@ from sequencer import _native
 from sequencer.service._build_record import BuildRecord
 from sequencer.service._code_acceptance import CodeAcceptance
 from sequencer.service._declaration import Declaration
-from sequencer.service._epoch_takeover import Restart
 from sequencer.service._follower import Follower
 from sequencer.service._mode import DIFFERING, Mode
 from sequencer.service._outflow import Outflow
@@ -18,6 +17,7 @@ from sequencer.service._readiness import LAG_BYTES_MAX, Observation, Readiness
 from sequencer.service._recovery import Recovery
 from sequencer.service._replica_reports import ReplicaReports
 from sequencer.service._status_reports import StatusReports
+from sequencer.service._switching._epoch_takeover import Restart
 from sequencer.service._unreadable_past import UnreadablePast
 from sequencer.state_machine import Kernel
 

@@ -12,24 +12,24 @@ from collections.abc import Callable, Set
 from typing import Final, NamedTuple, TypeAlias
 
 from sequencer import _native
-from sequencer._anchors import frame_size
-from sequencer._bodies import NO_SERVICE
-from sequencer._switch_records import Base
+from sequencer._records._anchors import frame_size
+from sequencer._records._bodies import NO_SERVICE
+from sequencer._records._switch_records import Base
 from sequencer.service._check_extent import CheckExtent
 from sequencer.service._dispute import Dispute
-from sequencer.service._epoch_takeover import EpochTakeover, Restart
-from sequencer.service._leader_requests import LeaderRequests
+from sequencer.service._leader._leader_requests import LeaderRequests
 from sequencer.service._log_reader import LogReader
-from sequencer.service._markers import cut_frames
 from sequencer.service._mode import Mode, Stage, mode_of
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._output_limits import OutputLimits
 from sequencer.service._processing_times import ProcessingTimes
 from sequencer.service._read_ahead import ReadAhead
+from sequencer.service._saving._markers import cut_frames
+from sequencer.service._saving._snapshots import ReplicaSnapshots
 from sequencer.service._settings import ServiceSettings
-from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.service._starting_point import StartingPoint
 from sequencer.service._stops import StopResolver
+from sequencer.service._switching._epoch_takeover import EpochTakeover, Restart
 from sequencer.service._wayfinder import Wayfinder
 from sequencer.state_machine import HandoverError, Kernel, MisuseError, StoppedError
 from sequencer.state_machine.inputs import AT, KIND, PAYLOAD, SOURCE_ID

@@ -11,9 +11,9 @@ from collections.abc import Mapping
 from typing import Any
 
 from sequencer import _native
-from sequencer._bodies import NO_SERVICE
 from sequencer._problems import Problem, ProblemError, Step
-from sequencer._switch_records import Whereabouts
+from sequencer._records._bodies import NO_SERVICE
+from sequencer._records._switch_records import Whereabouts
 from sequencer.catalogue.values import Entry, Part, Use, read_declaration
 from sequencer.service._settings import ServiceSettings
 from sequencer.state_machine.inputs import SCHEMA_ID

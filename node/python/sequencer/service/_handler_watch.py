@@ -26,7 +26,7 @@ from pathlib import Path
 from types import FrameType
 from typing import Any, Final
 
-from sequencer._anchors import anchor_at
+from sequencer._records._anchors import anchor_at
 from sequencer.environment import Clock, Environment
 from sequencer.hosting.process_copies import CopyOutcome, ProcessCopies
 from sequencer.service._follower import Follower

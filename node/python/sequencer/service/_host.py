@@ -19,10 +19,10 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from sequencer import _native
-from sequencer._anchors import OTHER_HISTORY
-from sequencer._log_piece import LogPiece
-from sequencer._starts import STRICT_CLUSTER_VERSION
-from sequencer._switch_records import read_records
+from sequencer._records._anchors import OTHER_HISTORY
+from sequencer._records._log_piece import LogPiece
+from sequencer._records._starts import STRICT_CLUSTER_VERSION
+from sequencer._records._switch_records import read_records
 from sequencer.backup import ArchivedLog, LogArchive
 from sequencer.canary import Expectation, OutsideGate
 from sequencer.environment import SYSTEM, Environment
@@ -32,18 +32,16 @@ from sequencer.hosting.store_race import silent_last
 from sequencer.hosting.uploads import Uploads
 from sequencer.service._bad_input_log import BadInputLog
 from sequencer.service._build_record import BuildRecord
-from sequencer.service._canary import Canary
 from sequencer.service._code_acceptance import CodeAcceptance
 from sequencer.service._declaration import Declaration
 from sequencer.service._duties import Duties
-from sequencer.service._exporter import Exporter
 from sequencer.service._follower import Follower, Listener
 from sequencer.service._handler_watch import HandlerWatch
-from sequencer.service._held_tables import HeldTables
-from sequencer.service._history_request import HistoryRequest
 from sequencer.service._identity import Identity
-from sequencer.service._leader import Leader
-from sequencer.service._leader_requests import LeaderRequests
+from sequencer.service._leader._history_request import HistoryRequest
+from sequencer.service._leader._leader import Leader
+from sequencer.service._leader._leader_requests import LeaderRequests
+from sequencer.service._leader._record_sender import RecordSender
 from sequencer.service._log_reader import LogReader
 from sequencer.service._missing_log import ended_error
 from sequencer.service._mode import Mode, Stage
@@ -51,13 +49,15 @@ from sequencer.service._outflow import Outflow
 from sequencer.service._output_sender import OutputSender
 from sequencer.service._processing_times import ProcessingTimes
 from sequencer.service._queries import QueryQueue
-from sequencer.service._record_sender import RecordSender
 from sequencer.service._replica_view import ReplicaView
+from sequencer.service._saving._snapshots import ReplicaSnapshots
 from sequencer.service._settings import ServiceSettings, connect_replica
-from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.service._starting_point import StartingPoint
 from sequencer.service._steady_runs import SteadyRuns
-from sequencer.service._switches import Switches
+from sequencer.service._switching._exporter import Exporter
+from sequencer.service._switching._held_tables import HeldTables
+from sequencer.service._switching._switches import Switches
+from sequencer.service._trial._canary import ReplicaCanary
 from sequencer.service._unreadable_past import UnreadablePast
 from sequencer.service.machine_loader import Machines, handled_schemas, python_machines
 from sequencer.types import Position, Term
@@ -222,7 +222,7 @@ class Host(ReplicaView):
         self._duties_due_s = -math.inf
         self._canary_reads_always = recomputes or bool(keeper.previous)
         self._new_canary = partial(
-            Canary,
+            ReplicaCanary,
             self,
             machines,
             keeper.previous,
@@ -231,7 +231,9 @@ class Host(ReplicaView):
             recomputes=recomputes,
             standby=standby,
         )
-        self.canary: Canary | None = self._new_canary() if standby or self._canary_reads_always else None
+        self.canary: ReplicaCanary | None = (
+            self._new_canary() if standby or self._canary_reads_always else None
+        )
 
     def run(self, is_stopping: Callable[[], bool]) -> None:
         """Run until asked to stop, and then take a snapshot.

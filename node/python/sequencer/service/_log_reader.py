@@ -7,12 +7,12 @@ Invariant: the replica gets every frame from the registration on, once and in or
 """
 
 from sequencer import _native
-from sequencer._anchors import Anchor
+from sequencer._records._anchors import Anchor
 from sequencer.backup import ArchivedLog
 from sequencer.client.continuity import ContinuousSubscription
 from sequencer.client.refusals import ConnectionErrors
 from sequencer.errors import SubscriptionEndedError
-from sequencer.service._leader_requests import LeaderRequests
+from sequencer.service._leader._leader_requests import LeaderRequests
 from sequencer.service._missing_log import lost_beginning_error
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._unread_parts import UnreadParts

@@ -1,6 +1,6 @@
 """Errors of a replica that needs a part of the log that the nodes do not have."""
 
-from sequencer._anchors import OTHER_HISTORY
+from sequencer._records._anchors import OTHER_HISTORY
 from sequencer.errors import SubscriptionEndedError
 from sequencer.service._settings import ServiceSettings
 from sequencer.types import Position

@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any, Final, NamedTuple, Protocol, TypeGuard, TypeVar
 
 from sequencer.errors import ConfigError, RejectedError
-from sequencer.service._native_snapshot import check_reproduced
+from sequencer.service._saving._native_snapshot import check_reproduced
 from sequencer.state_machine import BadInputPolicy, HandoverError, PoisonError, Progress, Record, StoppedError
 from sequencer.state_machine.engine_view import EngineView
 from sequencer.state_machine.exports import (

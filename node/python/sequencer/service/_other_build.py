@@ -12,8 +12,8 @@ from typing import NamedTuple
 import msgspec
 
 from sequencer import _native
-from sequencer._bodies import read_query
 from sequencer._problems import Problem, ProblemError, Step
+from sequencer._records._bodies import read_query
 from sequencer.catalogue.classes import build_class
 from sequencer.catalogue.compatibility import differences
 from sequencer.catalogue.forms import Form

@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING
 
 from sequencer import _native
 from sequencer.service._follower import Follower
-from sequencer.service._leader_requests import LeaderRequests
+from sequencer.service._leader._leader_requests import LeaderRequests
 from sequencer.service._log_reader import LogReader
 from sequencer.service._mode import Mode
 from sequencer.service._output_sender import OutputSender, facts_of
-from sequencer.service._snapshots import ReplicaSnapshots
-from sequencer.service._switches import Switches
+from sequencer.service._saving._snapshots import ReplicaSnapshots
+from sequencer.service._switching._switches import Switches
 
 if TYPE_CHECKING:
     from sequencer._native import _Why as Why

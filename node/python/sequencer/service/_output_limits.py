@@ -7,11 +7,11 @@ other code can take it back. Only the present owner of a schema counts, and old 
 from typing import Final
 
 from sequencer import _native
-from sequencer._bodies import OwnerKind, SchemaOwner, read_schema
-from sequencer._switch_records import Whereabouts
-from sequencer.service._leader import Leader
+from sequencer._records._bodies import OwnerKind, SchemaOwner, read_schema
+from sequencer._records._switch_records import Whereabouts
+from sequencer.service._leader._leader import Leader
+from sequencer.service._leader._whereabouts import WhereaboutsQuestion
 from sequencer.service._native_kernel import NativeKernel
-from sequencer.service._whereabouts import WhereaboutsQuestion
 from sequencer.state_machine import Kernel, StoppedError
 from sequencer.state_machine._errors import OutputRefused
 from sequencer.types import Position

@@ -15,8 +15,8 @@ from sequencer._backoff import Backoff
 from sequencer._native import Client as NativeClient
 from sequencer.client.refusals import refusal_error
 from sequencer.errors import RejectedError, RetryableError, SequencerError
-from sequencer.service._epoch_remainder import EpochRemainder
 from sequencer.service._native_kernel import NativeKernel
+from sequencer.service._switching._epoch_remainder import EpochRemainder
 from sequencer.state_machine import Kernel
 
 if TYPE_CHECKING:

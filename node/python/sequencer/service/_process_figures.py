@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from sequencer._platform import read_proc, resident_bytes
+from sequencer._system._platform import read_proc, resident_bytes
 
 _PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 _GROUPS: Final = Path("/sys/fs/cgroup")

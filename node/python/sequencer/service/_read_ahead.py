@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from sequencer import _native
-from sequencer._bodies import is_take_over
+from sequencer._records._bodies import is_take_over
 from sequencer.service._divergence import halt_error, read_report
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings

@@ -9,16 +9,16 @@ from collections.abc import Mapping
 from functools import partial
 
 from sequencer import _native
-from sequencer._switch_records import SWITCH_CLUSTER_VERSION
+from sequencer._records._switch_records import SWITCH_CLUSTER_VERSION
 from sequencer._wordings import DISPUTED
 from sequencer.service._dispute import Dispute
 from sequencer.service._divergence import DivergenceError, halt_error
 from sequencer.service._follower import Follower
-from sequencer.service._leader_requests import LeaderRequests
+from sequencer.service._leader._leader_requests import LeaderRequests
 from sequencer.service._log_reader import LogReader
 from sequencer.service._mode import Mode, Stage
+from sequencer.service._saving._snapshots import ReplicaSnapshots
 from sequencer.service._settings import ServiceSettings
-from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.service.diverged_state import save_diverged_state
 from sequencer.state_machine import Divergence, Kernel
 from sequencer.types import Position

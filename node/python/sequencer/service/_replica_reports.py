@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from sequencer import _native
-from sequencer._switch_records import REPORT_BYTES_MAX, SwitchMethod
+from sequencer._records._switch_records import REPORT_BYTES_MAX, SwitchMethod
 from sequencer.canary import CanaryReport
 from sequencer.canary._report import shortened
 from sequencer.service._mode import DIFFERING, Mode

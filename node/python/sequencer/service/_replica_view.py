@@ -13,7 +13,7 @@ from sequencer.service._mode import Mode, Stage
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._outflow import Outflow
 from sequencer.service._readiness import ReadyState
-from sequencer.service._snapshots import ReplicaSnapshots
+from sequencer.service._saving._snapshots import ReplicaSnapshots
 from sequencer.service._unreadable_past import UnreadablePast
 from sequencer.service.machine_loader import Machines
 from sequencer.state_machine import Kernel, StoppedError

@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import Callable, Iterator, Sequence
 from types import MappingProxyType
 
-from sequencer._anchors import OTHER_HISTORY
+from sequencer._records._anchors import OTHER_HISTORY
 from sequencer.canary import Expectation, OutsideGate
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import ConfigError, SequencerError, StorageError, SubscriptionEndedError
@@ -13,8 +13,8 @@ from sequencer.service._divergence import DivergenceError
 from sequencer.service._host import Host
 from sequencer.service._identity import pin_late_imports
 from sequencer.service._sampler import sending_samples
+from sequencer.service._saving._snapshots import ReplicaSnapshots
 from sequencer.service._settings import ServiceSettings
-from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.service.diverged_state import save_diverged_state
 from sequencer.service.machine_loader import Machines, Previous, handled_schemas, python_machines
 from sequencer.state_machine import Kernel

@@ -15,7 +15,7 @@ each. The choice decides only the cost, and which old log and old code are neede
 
 from collections.abc import Collection, Sequence
 
-from sequencer._switch_records import (
+from sequencer._records._switch_records import (
     SWITCH_CLUSTER_VERSION,
     Base,
     Converted,

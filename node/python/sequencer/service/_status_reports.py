@@ -9,7 +9,7 @@ from typing import Final
 
 from sequencer import _native
 from sequencer.service._divergence import changed_code_error, halt_error, own_error
-from sequencer.service._leader_requests import LeaderRequests
+from sequencer.service._leader._leader_requests import LeaderRequests
 from sequencer.service._mode import DIFFERING, Mode, Stage
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings

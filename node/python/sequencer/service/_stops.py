@@ -16,7 +16,7 @@ different states. So the kernel never learns of a skip before all earlier frames
 import logging
 
 from sequencer import _native
-from sequencer._bodies import is_take_over, read_promotion
+from sequencer._records._bodies import is_take_over, read_promotion
 from sequencer._wordings import NO_SKIP, STILL_RUN, Wording
 from sequencer.hosting.service_frames import frames_of_service
 from sequencer.service._native_kernel import NativeKernel

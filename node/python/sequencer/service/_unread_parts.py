@@ -11,8 +11,8 @@ import math
 from collections import deque
 from typing import Final
 
-from sequencer._anchors import frame_size
-from sequencer._log_piece import LogPiece, last_term, piece_at
+from sequencer._records._anchors import frame_size
+from sequencer._records._log_piece import LogPiece, last_term, piece_at
 from sequencer.errors import SequencerError
 from sequencer.types import Position, Term
 

@@ -15,13 +15,13 @@ import math
 from typing import Final
 
 from sequencer._backoff import Backoff
-from sequencer._switch_records import ExportPurpose, ExportWanted
+from sequencer._records._switch_records import ExportPurpose, ExportWanted
 from sequencer.service._contract_checks import ContractChecks
-from sequencer.service._epoch_takeover import Restart
 from sequencer.service._follower import Follower
+from sequencer.service._leader._record_sender import RecordSender
 from sequencer.service._mode import Mode
-from sequencer.service._record_sender import RecordSender
-from sequencer.service._snapshots import ReplicaSnapshots
+from sequencer.service._saving._snapshots import ReplicaSnapshots
+from sequencer.service._switching._epoch_takeover import Restart
 from sequencer.state_machine import BadInputReason, Kernel, PoisonError
 
 _LOG = logging.getLogger(__name__)

@@ -6,22 +6,22 @@ It asks the leader where the service stands, lets `_starting_point` choose, and 
 import logging
 from typing import TYPE_CHECKING, Final
 
-from sequencer._anchors import OTHER_HISTORY
-from sequencer._bodies import OwnerKind, SchemaOwner
-from sequencer._starts import ServiceStart
-from sequencer._switch_records import Whereabouts
+from sequencer._records._anchors import OTHER_HISTORY
+from sequencer._records._bodies import OwnerKind, SchemaOwner
+from sequencer._records._starts import ServiceStart
+from sequencer._records._switch_records import Whereabouts
 from sequencer.errors import SubscriptionEndedError
 from sequencer.hosting.service_frames import frames_of_service
 from sequencer.service._divergence import taken_over_error
-from sequencer.service._epoch_takeover import Restart
-from sequencer.service._leader_requests import LeaderRequests
+from sequencer.service._leader._leader_requests import LeaderRequests
+from sequencer.service._leader._whereabouts import Located, WhereaboutsQuestion
 from sequencer.service._log_reader import LogReader
 from sequencer.service._missing_log import ended_error, lost_base_error
 from sequencer.service._mode import Stage
+from sequencer.service._saving._snapshots import ReplicaSnapshots
 from sequencer.service._settings import ServiceSettings
-from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.service._starting_point import StartingPoint
-from sequencer.service._whereabouts import Located, WhereaboutsQuestion
+from sequencer.service._switching._epoch_takeover import Restart
 from sequencer.state_machine import HandoverError, Kernel
 from sequencer.state_machine.inputs import CAUSE, PAYLOAD, SCHEMA_VERSION, SEQUENCE
 from sequencer.state_machine.skips import skip_key, skipped_position

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import msgspec
 
-from sequencer import _paths
+from sequencer._system import _paths
 from sequencer.errors import StorageError
 from sequencer.state_machine import Kernel, MisuseError
 

@@ -21,12 +21,12 @@ from prometheus_client import CollectorRegistry, ProcessCollector
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from sequencer._probes import ProbeAnswer, serve_probes
+from sequencer.hosting._probes import ProbeAnswer, serve_probes
 from sequencer.hosting.uploads import uploads_page
-from sequencer.service._canary_page import canary_page
 from sequencer.service._host import Host
 from sequencer.service._processing_times import BUCKETS_S
 from sequencer.service._readiness import ReadyState
+from sequencer.service._trial._canary_page import canary_page
 from sequencer.state_machine.onlooker import failed_messages
 
 _LABELS = ["service", "version", "replica"]

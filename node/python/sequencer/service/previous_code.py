@@ -17,7 +17,7 @@ from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from pathlib import Path
 from types import CodeType, ModuleType
 
-from sequencer import _paths
+from sequencer._system import _paths
 from sequencer.errors import ConfigError
 from sequencer.service._unchanged_classes import unchanged_classes
 from sequencer.service.machine_loader import Previous, load_python_machines

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Self
 
-from sequencer._stop_requests import Stopping
+from sequencer._system._stop_requests import Stopping
 from sequencer.canary import Expectation, OutsideGate
 from sequencer.errors import ConfigError
 from sequencer.hosting.garbage_collection import collect_rarely

@@ -14,7 +14,7 @@ from typing import Any, NoReturn, TypeVar
 import msgspec
 
 from sequencer import _native
-from sequencer._interruptions import is_interruption
+from sequencer._system._interruptions import is_interruption
 from sequencer.state_machine import _guard
 from sequencer.state_machine._collector import collector_paused
 from sequencer.state_machine._context import Reject

@@ -7,11 +7,11 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final
 
-from sequencer.state_machine._declared_state import slots_of
+from sequencer.state_machine._codec._declared_state import slots_of
+from sequencer.state_machine._codec._state import StateCodec
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._row_codec import is_frozen, mutable_part
-from sequencer.state_machine._state import StateCodec
 from sequencer.state_machine.instances import field_names
 
 HALTING: Final = (MemoryError, RecursionError, OSError, SystemError, ImportError)

@@ -10,13 +10,10 @@ from typing import Any, NamedTuple, TypeAlias, cast
 
 import msgspec
 
-from sequencer.state_machine._containers import restored
-from sequencer.state_machine._errors import MisuseError
-from sequencer.state_machine._exact_form import ExactForm
-from sequencer.state_machine._instance_check import misfit
-from sequencer.state_machine._kept import Kept, is_empty
-from sequencer.state_machine._machine import StateMachine
-from sequencer.state_machine._outline import (
+from sequencer.state_machine._codec._containers import restored
+from sequencer.state_machine._codec._exact_form import ExactForm
+from sequencer.state_machine._codec._kept import Kept, is_empty
+from sequencer.state_machine._codec._outline import (
     UNDECLARED,
     Place,
     compare_outlines,
@@ -25,10 +22,14 @@ from sequencer.state_machine._outline import (
     outline,
     versions_of,
 )
-from sequencer.state_machine._plain_form import UNSAVABLE, UNWRITABLE, encode_plain
+from sequencer.state_machine._codec._plain_form import UNSAVABLE, UNWRITABLE, encode_plain
+from sequencer.state_machine._codec._round_trip import ATOMS, UNKNOWN, shapes_in
+from sequencer.state_machine._codec._state import StateCodec
+from sequencer.state_machine._codec._unions import is_blank
+from sequencer.state_machine._errors import MisuseError
+from sequencer.state_machine._instance_check import misfit
+from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._post_init import WatchingForm, has_post_init, rewritten
-from sequencer.state_machine._round_trip import ATOMS, UNKNOWN, shapes_in
-from sequencer.state_machine._state import StateCodec
 from sequencer.state_machine._table_conversion import (
     read_plainly,
     read_table,
@@ -36,7 +37,6 @@ from sequencer.state_machine._table_conversion import (
     table_outline,
     twin_of,
 )
-from sequencer.state_machine._unions import is_blank
 from sequencer.state_machine.expiring import ExpiringMap
 from sequencer.state_machine.exports import AttributeFacts, ExportedAttribute, short_hash
 from sequencer.state_machine.instances import NoFormError, instances_in

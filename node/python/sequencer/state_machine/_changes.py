@@ -11,8 +11,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from sequencer.state_machine._exact_form import ExactForm, Node
-from sequencer.state_machine._round_trip import Shape
+from sequencer.state_machine._codec._exact_form import ExactForm, Node
+from sequencer.state_machine._codec._round_trip import Shape
 from sequencer.state_machine.instances import field_names
 
 

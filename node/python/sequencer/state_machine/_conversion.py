@@ -25,19 +25,24 @@ from sequencer.state_machine._attributes import (
     decode_attribute,
     untyped_attribute,
 )
-from sequencer.state_machine._declared_state import declared_types, holder
+from sequencer.state_machine._codec._declared_state import declared_types, holder
+from sequencer.state_machine._codec._kept import is_empty
+from sequencer.state_machine._codec._outline import (
+    built_in_type,
+    compare_versions,
+    describe,
+    message_versions,
+)
+from sequencer.state_machine._codec._round_trip import ATOMS
+from sequencer.state_machine._codec._state import StateCodec
 from sequencer.state_machine._draft import Draft
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._guard import LeakError
 from sequencer.state_machine._instance_check import misfit
-from sequencer.state_machine._kept import is_empty
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._migration_times import timing_migration
-from sequencer.state_machine._outline import built_in_type, compare_versions, describe, message_versions
 from sequencer.state_machine._post_init import REWRITTEN
-from sequencer.state_machine._round_trip import ATOMS
 from sequencer.state_machine._row_migrations import RowMigration
-from sequencer.state_machine._state import StateCodec
 from sequencer.state_machine._table_types import is_table
 
 

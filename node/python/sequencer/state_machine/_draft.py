@@ -17,12 +17,12 @@ from sequencer.state_machine._attributes import (
     decode_attribute,
     is_unfilled,
 )
-from sequencer.state_machine._declared_state import SAVED
-from sequencer.state_machine._kept import is_empty
+from sequencer.state_machine._codec._declared_state import SAVED
+from sequencer.state_machine._codec._kept import is_empty
+from sequencer.state_machine._codec._outline import compare_versions, message_versions
+from sequencer.state_machine._codec._round_trip import shapes_in
+from sequencer.state_machine._codec._state import StateCodec
 from sequencer.state_machine._machine import StateMachine
-from sequencer.state_machine._outline import compare_versions, message_versions
-from sequencer.state_machine._round_trip import shapes_in
-from sequencer.state_machine._state import StateCodec
 from sequencer.state_machine._table_types import KeptTable
 from sequencer.state_machine.instances import instances_in
 from sequencer.state_machine.messages import is_message, schema_of

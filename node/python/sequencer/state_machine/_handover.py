@@ -14,10 +14,10 @@ snapshot and replicas that ran through the promotion are the same.
 """
 
 from sequencer.state_machine._attributes import LiveAttribute, decode_attribute, live_attributes
+from sequencer.state_machine._codec._state import StateCodec
 from sequencer.state_machine._machine import START, StateMachine
 from sequencer.state_machine._row_migrations import row_migrations
 from sequencer.state_machine._running_machines import RunningMachines
-from sequencer.state_machine._state import StateCodec
 from sequencer.state_machine.versions import SEPARATE
 
 

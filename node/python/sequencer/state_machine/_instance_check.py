@@ -9,7 +9,7 @@ from itertools import chain
 from operator import attrgetter, itemgetter
 from typing import Any
 
-from sequencer.state_machine._round_trip import (
+from sequencer.state_machine._codec._round_trip import (
     UNKNOWN,
     Choice,
     Dict,

@@ -11,12 +11,12 @@ from typing import Self, TypeVar
 import msgspec
 
 from sequencer.errors import RejectedError
+from sequencer.state_machine._codec._pieces import Piece, joined, map_of
 from sequencer.state_machine._collector import collector_paused
 from sequencer.state_machine._errors import HandoverError
 from sequencer.state_machine._invariants import find_violations
 from sequencer.state_machine._loading import check_loadable, load_state
 from sequencer.state_machine._machine import StateMachine
-from sequencer.state_machine._pieces import Piece, joined, map_of
 from sequencer.state_machine._snapshot import ExactBody, pack, table_entries, unpack
 from sequencer.state_machine._switching import Switching
 from sequencer.state_machine._table_conversion import encoded_rows

@@ -17,10 +17,10 @@ from msgspec.structs import asdict, replace
 
 from sequencer._native import Rows
 from sequencer.state_machine import _guard
+from sequencer.state_machine._codec._outline import Place
+from sequencer.state_machine._codec._pieces import Piece
 from sequencer.state_machine._errors import DamagedSnapshotError
 from sequencer.state_machine._machine import StateMachine
-from sequencer.state_machine._outline import Place
-from sequencer.state_machine._pieces import Piece
 from sequencer.state_machine._row_migrations import row_migrations
 from sequencer.state_machine._saved_tables import TableEntry
 from sequencer.state_machine._snapshot import ExactBody, has_tables, load_tables, pack, unpack

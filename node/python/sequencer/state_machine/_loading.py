@@ -15,14 +15,14 @@ import msgspec
 from sequencer._problems import Problem, Step
 from sequencer.state_machine._attribute_names import is_own_attribute
 from sequencer.state_machine._changes import Change, CheckingForm, Kind, find_changes
+from sequencer.state_machine._codec._kept import Kept, KeptAttributes, is_same, split_attributes
+from sequencer.state_machine._codec._plain_form import encode_plain
+from sequencer.state_machine._codec._round_trip import Fields, Items, shapes_in
+from sequencer.state_machine._codec._state import StateCodec
 from sequencer.state_machine._errors import MisuseError, UnfitSnapshotError, UnkeptStateError
-from sequencer.state_machine._kept import Kept, KeptAttributes, is_same, split_attributes
 from sequencer.state_machine._machine import StateMachine
-from sequencer.state_machine._plain_form import encode_plain
-from sequencer.state_machine._round_trip import Fields, Items, shapes_in
 from sequencer.state_machine._running_machines import RunningMachines, timers_name
 from sequencer.state_machine._snapshot import ExactBody, kept_machines, load_tables
-from sequencer.state_machine._state import StateCodec
 from sequencer.state_machine._table_conversion import table_changes
 from sequencer.state_machine.versions import LogVersion
 

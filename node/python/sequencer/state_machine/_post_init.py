@@ -11,9 +11,9 @@ from typing import Any, Final
 
 import msgspec
 
-from sequencer.state_machine._exact_form import ExactForm, Node
-from sequencer.state_machine._plain_form import UNSAVABLE, UNWRITABLE, encode_plain
-from sequencer.state_machine._round_trip import Shape, shapes_in
+from sequencer.state_machine._codec._exact_form import ExactForm, Node
+from sequencer.state_machine._codec._plain_form import UNSAVABLE, UNWRITABLE, encode_plain
+from sequencer.state_machine._codec._round_trip import Shape, shapes_in
 from sequencer.state_machine.instances import field_defaults, field_names
 
 REWRITTEN: Final = " (changed by __post_init__)"

@@ -13,8 +13,8 @@ from typing import Protocol, TypeVar
 
 import msgspec
 
-from sequencer._interruptions import is_interruption
 from sequencer._native import forbid_writes
+from sequencer._system._interruptions import is_interruption
 from sequencer.errors import RejectedError
 from sequencer.state_machine import _guard
 from sequencer.state_machine._context import Reject, Source

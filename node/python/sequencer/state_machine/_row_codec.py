@@ -13,8 +13,8 @@ import msgspec
 from msgspec import inspect
 from msgspec.msgpack import Decoder, Encoder
 
-from sequencer.state_machine._plain_form import decoder_of
-from sequencer.state_machine._round_trip import (
+from sequencer.state_machine._codec._plain_form import decoder_of
+from sequencer.state_machine._codec._round_trip import (
     UNKNOWN,
     Choice,
     Clock,

@@ -24,11 +24,11 @@ from sequencer.state_machine._attributes import (
     decode_attribute,
 )
 from sequencer.state_machine._class_checks import hints_of
-from sequencer.state_machine._declared_state import holder
+from sequencer.state_machine._codec._declared_state import holder
+from sequencer.state_machine._codec._outline import compare_versions, message_versions
+from sequencer.state_machine._codec._state import StateCodec
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._machine import StateMachine
-from sequencer.state_machine._outline import compare_versions, message_versions
-from sequencer.state_machine._state import StateCodec
 from sequencer.state_machine._table_conversion import read_ahead
 from sequencer.state_machine._table_types import KeptTable, RowFunction, tables_of
 from sequencer.state_machine.instances import NoFormError

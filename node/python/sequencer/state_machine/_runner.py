@@ -12,12 +12,12 @@ from typing import TypeAlias
 
 import msgspec
 
-from sequencer._interruptions import is_interruption
+from sequencer._system._interruptions import is_interruption
 from sequencer.state_machine import _guard
 from sequencer.state_machine._atomic import HALTING
+from sequencer.state_machine._codec._pieces import Array, pieces_of
 from sequencer.state_machine._context import Reject
 from sequencer.state_machine._errors import HandlerTimeout, OutputRefused
-from sequencer.state_machine._pieces import Array, pieces_of
 from sequencer.state_machine._query_rollback import Undoing
 from sequencer.state_machine._random import Random
 from sequencer.state_machine._routes import Call, Decode, Method, Route

@@ -12,17 +12,17 @@ import msgspec
 from sequencer._native import ServiceClock
 from sequencer.state_machine._atomic import check_atomic, check_values
 from sequencer.state_machine._attributes import is_unfilled
+from sequencer.state_machine._codec._field_types import find_in_type
+from sequencer.state_machine._codec._outline import compare_versions, message_versions
+from sequencer.state_machine._codec._round_trip import Shape, shape_of
+from sequencer.state_machine._codec._state import StateCodec
 from sequencer.state_machine._errors import MisuseError, UnkeptStateError
-from sequencer.state_machine._field_types import find_in_type
 from sequencer.state_machine._machine import START, StateMachine
-from sequencer.state_machine._outline import compare_versions, message_versions
 from sequencer.state_machine._random import Random
-from sequencer.state_machine._round_trip import Shape, shape_of
 from sequencer.state_machine._routes import check_machines, make_routes
 from sequencer.state_machine._row_migrations import all_row_migrations
 from sequencer.state_machine._running_context import RunningContext, Shared
 from sequencer.state_machine._snapshot import KeptMachine, SavedMachine, SavedTimer
-from sequencer.state_machine._state import StateCodec
 from sequencer.state_machine._table_types import KeptTable
 from sequencer.state_machine.instances import is_smaller
 

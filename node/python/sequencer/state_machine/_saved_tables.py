@@ -9,10 +9,10 @@ from typing import NamedTuple
 
 import msgspec
 
-from sequencer._background import SLICE_BYTES, give_way
 from sequencer._native import Rows
+from sequencer._system._background import SLICE_BYTES, give_way
 from sequencer.errors import StorageError
-from sequencer.state_machine._outline import Place
+from sequencer.state_machine._codec._outline import Place
 from sequencer.state_machine._table_types import KeptTable
 
 

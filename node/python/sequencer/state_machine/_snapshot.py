@@ -27,9 +27,9 @@ import msgspec
 from msgspec.msgpack import Decoder
 
 from sequencer.errors import UnsupportedError
+from sequencer.state_machine._codec._kept import KeptAttributes
+from sequencer.state_machine._codec._pieces import Array, Encoded, Piece, Pieces, pieces_of
 from sequencer.state_machine._errors import DamagedSnapshotError
-from sequencer.state_machine._kept import KeptAttributes
-from sequencer.state_machine._pieces import Array, Encoded, Piece, Pieces, pieces_of
 from sequencer.state_machine._saved_tables import SavedTable, TableEntry, pieces_of_rows
 from sequencer.state_machine.inputs import Divergence, Record
 from sequencer.types import Position

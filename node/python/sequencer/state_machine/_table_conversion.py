@@ -16,10 +16,10 @@ from msgspec.msgpack import encode
 
 from sequencer._native import Rows
 from sequencer.state_machine._changes import Change, Kind, find_changes
+from sequencer.state_machine._codec._outline import Place, outline
+from sequencer.state_machine._codec._round_trip import Dict, Fields, Shape, shape_of
 from sequencer.state_machine._errors import MisuseError
-from sequencer.state_machine._outline import Place, outline
 from sequencer.state_machine._post_init import has_post_init, rewritten
-from sequencer.state_machine._round_trip import Dict, Fields, Shape, shape_of
 from sequencer.state_machine._row_codec import RowCodec
 from sequencer.state_machine._table_types import KeptTable, Reading, RowFunction, TableType
 from sequencer.state_machine.expiring import ExpiringMap

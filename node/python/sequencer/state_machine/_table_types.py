@@ -16,12 +16,21 @@ from weakref import WeakKeyDictionary
 
 from msgspec.msgpack import encode
 
-from sequencer._background import give_way
 from sequencer._native import Rows
+from sequencer._system._background import give_way
+from sequencer.state_machine._codec._outline import Place, describe
+from sequencer.state_machine._codec._round_trip import (
+    Either,
+    Items,
+    Leaf,
+    Shape,
+    Stored,
+    Tuple,
+    shape_of,
+    shapes_in,
+)
 from sequencer.state_machine._errors import MisuseError
-from sequencer.state_machine._outline import Place, describe
 from sequencer.state_machine._post_init import has_post_init
-from sequencer.state_machine._round_trip import Either, Items, Leaf, Shape, Stored, Tuple, shape_of, shapes_in
 from sequencer.state_machine._row_codec import RowCodec, mutable_part
 from sequencer.state_machine.expiring import ExpiringMap
 from sequencer.state_machine.tables import BaseTable, ExpiringTable, Table

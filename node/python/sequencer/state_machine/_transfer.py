@@ -24,17 +24,17 @@ from sequencer.state_machine._attributes import (
     live_attributes,
     summarize,
 )
+from sequencer.state_machine._codec._kept import join_attributes, split_attributes
+from sequencer.state_machine._codec._outline import compare_versions, describe, message_versions
+from sequencer.state_machine._codec._round_trip import shape_of
+from sequencer.state_machine._codec._state import StateCodec
 from sequencer.state_machine._conversion import Converted, MachineState, Migration, convert, lower
 from sequencer.state_machine._errors import HandoverError, MisuseError
-from sequencer.state_machine._kept import join_attributes, split_attributes
 from sequencer.state_machine._links import LoadedExport
 from sequencer.state_machine._machine import START, StateMachine
-from sequencer.state_machine._outline import compare_versions, describe, message_versions
-from sequencer.state_machine._round_trip import shape_of
 from sequencer.state_machine._row_migrations import Lowered, RowMigration, row_migrations
 from sequencer.state_machine._running_machines import RunningMachines, timers_name
 from sequencer.state_machine._snapshot import KeptMachine, SavedTimer, kept_machines
-from sequencer.state_machine._state import StateCodec
 from sequencer.state_machine.exports import (
     AttributeFacts,
     ExportedAttribute,

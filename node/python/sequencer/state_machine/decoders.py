@@ -4,8 +4,8 @@ from collections.abc import Iterable
 
 import msgspec
 
-from sequencer._bodies import NO_SERVICE
 from sequencer._native import decode_inputs
+from sequencer._records._bodies import NO_SERVICE
 from sequencer.errors import UndecodableError
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._routes import Decode, decoders_of

@@ -23,7 +23,7 @@ from sequencer.types import Position
 
 if TYPE_CHECKING:
     from sequencer._native import _Gauge
-    from sequencer._starts import ServiceStart
+    from sequencer._records._starts import ServiceStart
 
 OUTPUT_OVERHEAD_BYTES: Final = 48
 """Overhead of an output beside its payload, in the size limits of batches."""

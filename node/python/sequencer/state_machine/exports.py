@@ -20,8 +20,8 @@ from typing import Final, Generic, Literal, NamedTuple, TypeAlias, TypeVar
 import msgspec
 
 from sequencer.errors import RejectedError, UnsupportedError
+from sequencer.state_machine._codec._outline import Place, compare_outlines, compare_versions
 from sequencer.state_machine._errors import DamagedSnapshotError, HandoverError
-from sequencer.state_machine._outline import Place, compare_outlines, compare_versions
 from sequencer.state_machine.inputs import Record
 from sequencer.types import Position
 

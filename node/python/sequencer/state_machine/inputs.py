@@ -7,8 +7,8 @@ fields. Inputs are plain tuples to keep them cheap, because every message become
 from enum import IntEnum, StrEnum
 from typing import Final, NamedTuple, TypeAlias
 
-from sequencer._bodies import divergence_body, is_take_over
 from sequencer._native import SERVICE_KINDS
+from sequencer._records._bodies import divergence_body, is_take_over
 from sequencer.types import FrameKind, Position
 
 Input: TypeAlias = tuple[int, int, int, int, int, int, int, int, int, int, bytes]

@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, Union, get_args, get
 import msgspec
 
 from sequencer._annotations import signature_of
+from sequencer.state_machine._codec._field_types import find_in_type
 from sequencer.state_machine._errors import MisuseError
-from sequencer.state_machine._field_types import find_in_type
 
 if TYPE_CHECKING:
     from typing_extensions import TypeForm

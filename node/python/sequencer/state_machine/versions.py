@@ -8,11 +8,11 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from sequencer._native import decode_version, encode_version
+from sequencer.state_machine._codec._round_trip import shapes_in
+from sequencer.state_machine._codec._state import StateCodec
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._machine import StateMachine
-from sequencer.state_machine._round_trip import shapes_in
 from sequencer.state_machine._running_machines import RunningMachines
-from sequencer.state_machine._state import StateCodec
 
 VERSION_MAX: Final = 2**31 - 1
 """Largest version that can continue the state of another one."""

@@ -4,9 +4,9 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
-from sequencer._bodies import promote_body
 from sequencer._native import encode_body, encode_record
-from sequencer._starts import STRICT_EPOCH
+from sequencer._records._bodies import promote_body
+from sequencer._records._starts import STRICT_EPOCH
 from sequencer.errors import RejectedError
 from sequencer.state_machine import (
     Input,

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Literal, Self, TypeVar
 
 import msgspec
 
-from sequencer._bodies import service_body
 from sequencer._native import encode_body
-from sequencer._starts import STRICT_EPOCH, ServiceStart, expectation_body
+from sequencer._records._bodies import service_body
+from sequencer._records._starts import STRICT_EPOCH, ServiceStart, expectation_body
 from sequencer.errors import NoAnswerError, RejectedError
 from sequencer.reader import Reader
 from sequencer.state_machine import (

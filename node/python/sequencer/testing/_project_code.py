@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TypeVar
 
-from sequencer import _paths
 from sequencer._project import PROJECT_FILE, Entry, ServiceEntry, named, require_project
+from sequencer._system import _paths
 from sequencer.errors import ConfigError
 from sequencer.reader import Reader
 from sequencer.reader.config import make_reader

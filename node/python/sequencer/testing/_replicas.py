@@ -6,7 +6,7 @@ The first output enters the log, and all other replicas must compute the same.
 from collections.abc import Mapping, Sequence
 from typing import TypedDict
 
-from sequencer._starts import ServiceStart
+from sequencer._records._starts import ServiceStart
 from sequencer.errors import SequencerError
 from sequencer.state_machine import (
     BadInputPolicy,

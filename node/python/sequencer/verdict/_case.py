@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from sequencer._switch_records import SWITCH_CLUSTER_VERSION, SwitchMethod
+from sequencer._records._switch_records import SWITCH_CLUSTER_VERSION, SwitchMethod
 from sequencer.node.service_view import ServiceView, SwitchOutcome
 from sequencer.verdict._values import Obstacle, ReplicaReport, Terms
 from sequencer.verdict.service_facts import (

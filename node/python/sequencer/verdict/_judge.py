@@ -11,7 +11,7 @@
 Invariant: a check that could not run has failed. No report, a stale one or a missing replica never gives `is_ready`.
 """
 
-from sequencer._switch_records import SwitchKind, SwitchMethod
+from sequencer._records._switch_records import SwitchKind, SwitchMethod
 from sequencer.canary._report import Gates
 from sequencer.node.service_view import ServiceView
 from sequencer.verdict._case import Case, judge_log, read_case

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Final
 
-from sequencer._switch_records import SwitchMethod, VoidReason
+from sequencer._records._switch_records import SwitchMethod, VoidReason
 from sequencer.verdict._case import Case
 from sequencer.verdict._values import Obstacle, Terms
 from sequencer.verdict.service_facts import (

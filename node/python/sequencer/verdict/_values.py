@@ -8,7 +8,7 @@ from typing import Annotated, Final, NamedTuple
 import msgspec
 from msgspec import Meta
 
-from sequencer._switch_records import SwitchKind, SwitchMethod
+from sequencer._records._switch_records import SwitchKind, SwitchMethod
 from sequencer.canary._report import CanaryReport
 from sequencer.catalogue.contract import Conflict
 

@@ -8,7 +8,7 @@ import msgspec
 
 from sequencer._native import decode_version
 from sequencer._problems import Step, step_of
-from sequencer._switch_records import SwitchMethod
+from sequencer._records._switch_records import SwitchMethod
 from sequencer.node.service_view import OfferReport, ServiceView, SwitchEntry, SwitchOutcome
 from sequencer.node.status import ConnectedReplica, ServiceStatus
 from sequencer.types import service_id

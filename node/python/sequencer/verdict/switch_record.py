@@ -3,7 +3,7 @@
 from typing import Final
 
 from sequencer._native import encode_version
-from sequencer._switch_records import SwitchKind, SwitchRecord
+from sequencer._records._switch_records import SwitchKind, SwitchRecord
 from sequencer.verdict._values import Terms, Verdict
 
 _TIMEOUT_S_MIN: Final = 10.0

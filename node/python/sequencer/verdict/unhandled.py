@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Iterable
 
 from sequencer._problems import Problem, Step
-from sequencer._starts import STRICT_CLUSTER_VERSION
+from sequencer._records._starts import STRICT_CLUSTER_VERSION
 from sequencer._wordings import Wording
 from sequencer.node.service_view import ServiceView
 from sequencer.node.status import ServiceStatus

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from sequencer._stop_requests import Stopping
+from sequencer._system._stop_requests import Stopping
 from sequencer.cli.backup.restore_options import SkipStoreOption
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.log_level import LogLevelOption

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import msgspec
 import typer
 
-from sequencer._units import size_text
+from sequencer._text._units import size_text
 from sequencer.cli.backup.stores import directory_cluster, open_stores, stored_cluster
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text

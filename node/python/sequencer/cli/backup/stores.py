@@ -9,8 +9,8 @@ from uuid import UUID
 
 import typer
 
-from sequencer import _paths
 from sequencer._cluster_file import CLUSTER_FILE, read_local_cluster
+from sequencer._system import _paths
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.old_spellings import old_option
 from sequencer.cli.output import print_note, print_text

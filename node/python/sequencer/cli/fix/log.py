@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
-from sequencer._printable import printable
+from sequencer._text._printable import printable
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.fix.options import GroupOptions, NameArgument
 from sequencer.cli.output import Output, OutputOption, print_json, print_note, printing_refusal

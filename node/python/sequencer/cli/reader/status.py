@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from sequencer._units import size_text, span_text
+from sequencer._text._units import size_text, span_text
 from sequencer.admin import ReaderHealth
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text

@@ -8,7 +8,7 @@ import contextlib
 from typing import NamedTuple
 
 from sequencer._native import decode_record
-from sequencer._reader_records import OrderKind, reader_group
+from sequencer._records._reader_records import OrderKind, reader_group
 from sequencer.connectors.kafka._marks import Fold, Offsets, Summary, TopicOffsets
 from sequencer.errors import SubscriptionEndedError
 from sequencer.reader import StopReading

@@ -14,7 +14,7 @@ from types import NoneType
 from typing import Any, Final, TypeVar
 from uuid import UUID
 
-from sequencer import _paths
+from sequencer._system import _paths
 from sequencer.connectors.sql._database import BOOKKEEPING
 from sequencer.connectors.sql._sqlite_check import inexact_word
 from sequencer.connectors.sql._sqlite_decimals import add_decimals, to_text

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from datetime import timedelta
 
-from sequencer._certificate_dates import Validity
-from sequencer._units import span_text
+from sequencer._system._certificate_dates import Validity
+from sequencer._text._units import span_text
 from sequencer.monitoring.doctor._findings import Finding, Verdict, listed, nodes_text
 from sequencer.monitoring.doctor._observations import Observations, Problem
 

@@ -8,7 +8,7 @@ The node with the middle offset is the reference, so that one wrong clock gives 
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from sequencer._units import span_text
+from sequencer._text._units import span_text
 from sequencer.monitoring.doctor._findings import Finding, Verdict, nodes_text
 from sequencer.monitoring.doctor._observations import NO_LEADER_STATUS, Observations
 from sequencer.performance.values import VerdictKind

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from sequencer._problems import Step
-from sequencer._units import size_text
+from sequencer._text._units import size_text
 from sequencer.monitoring.doctor._certificates import certificate_failures
 from sequencer.monitoring.doctor._findings import Finding, Verdict, advised, listed, nodes_text
 from sequencer.monitoring.doctor._observations import AdminProbe, Observations, PortProbe, Problem

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from sequencer._problems import Step
-from sequencer._units import size_text, span_text
+from sequencer._text._units import size_text, span_text
 from sequencer.admin._verdicts import node_verdicts
 from sequencer.monitoring.doctor._findings import Finding, Verdict, advised, nodes_text
 from sequencer.monitoring.doctor._observations import Observations

@@ -6,7 +6,7 @@ from enum import Enum, auto
 
 from msgspec import Struct
 
-from sequencer._certificate_dates import Validity
+from sequencer._system._certificate_dates import Validity
 from sequencer.admin import ClusterStatus, NodeReport
 from sequencer.monitoring.doctor._findings import Finding, Verdict, nodes_text
 from sequencer.node.service_view import ServiceView

@@ -20,9 +20,9 @@ from typing import Generic, TypeVar
 import msgspec
 
 from sequencer import _native
-from sequencer._certificate_dates import read_validities
+from sequencer._system._certificate_dates import read_validities
+from sequencer._system._wrong_protocol import speaks_no_http, speaks_no_tls
 from sequencer._wordings import Wording
-from sequencer._wrong_protocol import speaks_no_http, speaks_no_tls
 from sequencer.admin import Admin, Connection
 from sequencer.admin._nodes import OtherClusterError, UnidentifiedNodeError
 from sequencer.admin._service_views import read_view, services_with_views

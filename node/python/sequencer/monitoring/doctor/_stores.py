@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from sequencer._problems import Step
-from sequencer._units import size_text, span_text
+from sequencer._text._units import size_text, span_text
 from sequencer.monitoring.doctor._bases import judge_bases
 from sequencer.monitoring.doctor._findings import Finding, Verdict, advised, listed
 from sequencer.monitoring.doctor._observations import NO_LEADER_STATUS, NO_STATUS, Observations, StoreProbe

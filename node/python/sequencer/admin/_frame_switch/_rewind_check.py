@@ -1,0 +1,311 @@
+"""Decides whether a return to the replicas of a lower version would rewrite the state of a service.
+
+A rewind, and a forced promotion of a lower version, return to the state that these replicas have computed. That is the
+intent if both versions compute their own state from the log. But once a version that continues the state of the
+previous one has run, it holds the only state that agrees with the outputs in the log.
+
+The log says whether a version continues the state, unless it was promoted unseen. Then only its replicas know. The
+leader remembers the switches that have converted the state, also after the log was trimmed.
+"""
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from itertools import pairwise
+
+from sequencer._problems import Problem, Step
+from sequencer._records._bodies import continues_state, is_take_over, read_promotion
+from sequencer._records._switch_records import Converted, SwitchKind, SwitchMethod, read_records
+from sequencer.admin._frame_switch._canary_reports import Reports
+from sequencer.admin._own_state import OwnState
+from sequencer.errors import SubscriptionEndedError
+from sequencer.hosting.service_frames import frames_of_service
+from sequencer.node.service_view import ServiceView, SwitchEntry, SwitchOutcome
+from sequencer.state_machine import Input
+from sequencer.state_machine.inputs import AT, EPOCH, KIND, PAYLOAD, SEQUENCE
+from sequencer.state_machine.versions import LogVersion
+from sequencer.types import FrameKind, Position
+from sequencer.verdict.service_facts import (
+    RECORD_METHODS,
+    begun_switches,
+    command,
+    continued_version,
+    read_replicas,
+    runner_before,
+    runner_of,
+    start_words,
+    step,
+)
+
+_SWITCHES = (FrameKind.PROMOTE, FrameKind.ROLLBACK, FrameKind.CANCEL, FrameKind.DIVERGENCE_REPORT)
+
+
+@dataclass
+class _Epoch:
+    """One epoch. Number and version are 0 where the frames that were read do not name them."""
+
+    number: int = 0
+    version: LogVersion = LogVersion.of(0)  # noqa: RUF009  # immutable
+    is_continued: bool = False
+    has_run: bool = False
+    """Whether the log contains an output or progress of the epoch."""
+    is_taken_over: bool = False
+    is_rewind: bool = False
+
+
+@dataclass(frozen=True)
+class History:
+    """The epochs of a service, as far as the log shows them.
+
+    Attributes:
+        epochs: The epochs that were not cancelled, oldest first.
+        is_trimmed: Whether the log begins behind the registration of the service.
+        read_reports: Asks the replicas; called only if the log leaves the answer open.
+    """
+
+    name: str
+    epochs: list[_Epoch]
+    is_trimmed: bool
+    read_reports: Callable[[], Reports]
+
+
+def read_history(
+    read_log: Callable[[int], Iterable[tuple[Position, bytes]]],
+    *,
+    name: str,
+    service: int,
+    registered_at: int,
+    read_reports: Callable[[], Reports],
+) -> History:
+    """Read the epochs of a service from the log.
+
+    Args:
+        read_log: Returns the parts of the log from a position to its end, each with its position.
+    """
+    try:
+        epochs, is_trimmed = _read_epochs(read_log(registered_at), service), False
+    except SubscriptionEndedError as error:
+        if error.reason != "trimmed":
+            raise
+        epochs, is_trimmed = _read_epochs(read_log(error.position), service), True
+    return History(name, epochs, is_trimmed, read_reports)
+
+
+def find_rewind_harm(history: History) -> str | None:
+    """Return why a rewind is refused, and what to do instead; None if it is harmless."""
+    if len(history.epochs) == 1 and history.is_trimmed:
+        return (
+            "The log was trimmed, and does not show whether the active version continues the state of the previous "
+            f"one. If it does, use `sequencer service canary rollback {history.name}`."
+        )
+    if len(history.epochs) == 1:
+        return None
+    before, newest = history.epochs[-2:]
+    code, runner = newest.version
+    if code != runner and newest.version != before.version:
+        return (
+            f"The service has already rolled back to version {code}. A rewind would bring back the withdrawn version "
+            f"{runner}. If you want that, run `sequencer service force-promote {history.name} --version {runner}`."
+        )
+    if runner == before.version.runner:
+        # The same replicas continue, with their state.
+        return None
+    if before.is_continued and runner < before.version.runner:
+        return (
+            f"The service was already rewound from {before.version}, whose replicas have no state behind that. "
+            "Promote a new version instead."
+        )
+    if newest.is_rewind:
+        return (
+            "The service was rewound already, and another rewind would undo that. If you want the other version back, "
+            "name it with `sequencer service force-promote`."
+        )
+    return _find_loss(history, before, newest)
+
+
+def find_promotion_harm(history: History, runner: int) -> str | None:
+    """Return why the replicas of version `runner` must not be promoted; None if there is no reason.
+
+    They have no part in the state of the epochs that higher versions have run since their last one.
+    """
+    for before, epoch in reversed(list(pairwise(history.epochs))):
+        if epoch.version.runner <= runner:
+            break
+        if (loss := _find_loss(history, before, epoch)) is not None:
+            return loss
+    return None
+
+
+def find_rewind_obstacle(view: ServiceView, own: OwnState, *, discard_state: bool) -> Problem | str | None:
+    """Return why the history, or a lack of log, rules out a rewind, and what to do instead; None if nothing does."""
+    if view.switch is not None:
+        # The checks below would be of another epoch than the one that the rewind ends.
+        return (
+            f"A switch to version {view.switch.version} is pending. Wait for its end, or cancel it with "
+            f"{command(view, 'cancel NAME')}."
+        )
+    if view.until is not None and not discard_state:
+        # A take-over would give this epoch to replicas that stop at the rewind, so that nobody could end it.
+        return (
+            f"Version {view.version} has not ended its epoch for the switch at position {view.until} yet. Wait for "
+            f"that, or cancel a switch that is still ahead with {command(view, 'cancel NAME')}. If that version does "
+            f"not run, {command(view, 'status NAME')} names the next step."
+        )
+    begun = begun_switches(view)
+    if begun and begun[-1].version == begun[-1].continues and begun[-1].outcome is SwitchOutcome.CONVERTED:
+        text = f"The previous epoch belongs to version {view.version} too."
+        if not (before := continued_version(view)):
+            return f"{text} Name another version with `sequencer service force-promote`."
+        words = f"force-promote NAME --version {before}{' --discard-state' if discard_state else ''}"
+        return f"{text} Return to version {before}, and to its own state, with {command(view, words)}."
+    if begun and begun[-1].kind is SwitchKind.REWIND:
+        # Without this, a repeated command would bring back the version that the first one has left.
+        left = begun[-1].continues
+        again = command(
+            view, f"force-promote NAME --version {left}{' --discard-state' if discard_state else ''}"
+        )
+        return f"It was rewound to version {begun[-1].version} already. If you want version {left} back, run {again}."
+    if begun and begun[-1].method is SwitchMethod.FRAME_CONTINUED and view.k == 0 and not discard_state:
+        able = [one for one in view.connected or () if one.is_active and not one.needs_other_code]
+        if able and begun[-1].version > begun[-1].continues:
+            return (
+                f"Version {view.version} continues the state of the previous version, and replica {able[0].replica} "
+                "may answer with it at any moment. Return to older code, and keep the state, with "
+                f"{command(view, 'canary rollback NAME')}, or stop the replicas of version {view.version} first."
+            )
+    if not begun:
+        return None
+    last, runner = begun[-1], runner_before(begun)
+    is_running = any(one.version == runner for one in read_replicas(view))
+    rollback = step(view, "To return to older code, and keep the present state", "canary rollback NAME")
+    if not _has_converted(last):
+        # A base of the active version releases the log from which the previous one would compute its state.
+        if view.base is None or view.base.epoch != last.epoch or (discard_state and is_running):
+            return None
+        regardless = Step(f"--discard-state rewinds regardless, while a replica of version {runner} runs.")
+        return own.find_lack(runner, rollback, regardless, is_new=True)
+    if not discard_state and last.kind is SwitchKind.ROLLBACK:
+        again = command(view, f"force-promote NAME --version {last.continues}")
+        way = f" Bring that version back, and keep the state, with {again}." if last.run_by is None else ""
+        return (
+            f"It was rolled back from version {last.continues}, whose own state lacks the changes since then.{way} "
+            "You can also deploy corrected code as a higher version. --discard-state rewinds regardless."
+        )
+    if not discard_state:
+        return (
+            f"Version {last.version} continues the state of version {last.continues}, whose own state lacks the "
+            "changes since then. Return to older code, and keep the state, with "
+            f"{command(view, 'canary rollback NAME')}. --discard-state rewinds regardless."
+        )
+    if last.kind is SwitchKind.ROLLBACK:
+        rollback = Step("Deploy corrected code as a higher version instead.")
+    if (lack := own.find_lack(runner, rollback)) is not None:
+        return lack
+    if is_running:
+        return None
+    start = command(view, start_words(view, runner))
+    return f"No replica of version {runner} runs, so nothing would answer. Start one first: {start}."
+
+
+def find_promotion_obstacle(view: ServiceView, runner: int) -> str | None:
+    """Return why no frame may promote the replicas of a version, given their state; None if one may."""
+    if runner > runner_of(view) and (why := _why_without_state(view, runner)):
+        return f"None of its replicas has a state to answer with: {why}."
+    conversions = [one for one in view.history if _has_converted(one)]
+    if runner == runner_of(view) or not conversions:
+        return None
+    if runner < runner_of(view) and any((one.run_by or one.version) > runner for one in conversions):
+        rollback = command(view, f"canary rollback NAME --to-version {runner}")
+        return (
+            "A higher version continues the state, and the replicas of this one lack the changes since then. Return to "
+            f"its code, and keep the state, with {rollback}."
+        )
+    if not any(one.version == runner for one in read_replicas(view)):
+        start = command(view, start_words(view, runner))
+        return f"None of its replicas runs, so nothing would answer. Start one first: {start}."
+    return None
+
+
+def _why_without_state(view: ServiceView, runner: int) -> str:
+    """Return what stops the connected replicas of a version, if it stops all of them, and no frame helps."""
+    replicas = [one for one in view.connected or () if LogVersion.read(one.version or 0).runner == runner]
+    if not replicas or not all(one.needs_other_code for one in replicas):
+        return ""
+    return f"replica {replicas[0].replica} reports: {replicas[0].reason.rstrip('.')}"
+
+
+def _has_converted(entry: SwitchEntry) -> bool:
+    return entry.method in RECORD_METHODS and entry.outcome is SwitchOutcome.CONVERTED
+
+
+def _find_loss(history: History, before: _Epoch, newest: _Epoch) -> str | None:
+    """Return why a return to the previous epoch would lose state; None if its replicas still have the right state."""
+    # A take-over puts outputs of the newest version into the epoch before.
+    if not (newest.has_run or before.is_taken_over):
+        return None
+    runner = newest.version.runner
+    who = f"Version {runner}" if runner else "The active version"
+    reports = Reports(history.name, []) if newest.is_continued else history.read_reports()
+    if newest.is_continued or any(
+        one.report.epoch == newest.number and one.report.continues for one in reports.found
+    ):
+        return (
+            f"{who} continues the state of the previous version, whose own replicas lack the changes since "
+            f"then. Return to the previous code, and keep the state, with `sequencer service canary rollback "
+            f"{history.name}`, or promote a corrected version."
+        )
+    if before.is_taken_over:
+        return (
+            f"{who} has taken over from the previous version, whose own state may contradict the outputs "
+            "since then. Promote a corrected version instead."
+        )
+    errors = reports.errors(runner or None) + [
+        f"The address of replica {number} is unknown: restart it with --metrics, or name all with --replica-address."
+        for number in reports.unasked(runner)
+    ]
+    if errors:
+        return f"{who} may continue the state of the previous version, and its replicas cannot be asked. {errors[0]}"
+    return None
+
+
+def _read_epochs(parts: Iterable[tuple[Position, bytes]], service: int) -> list[_Epoch]:
+    """Return the epochs that were not cancelled; the first one began before these parts of the log."""
+    epochs = [_Epoch()]
+    for at, frames in parts:
+        records = read_records(frames, at, service=service)
+        conversions = {int(start): one for start, _, one in records if isinstance(one, Converted)}
+        # Decoding all outputs would be slow, and the first one of an epoch is enough.
+        if not conversions and (epochs[-1].has_run or len(epochs) == 1):
+            kinds = (frames_of_service(frames, at, service=service, kind=kind) for kind in _SWITCHES)
+            if not any(kinds):
+                continue
+        items: dict[int, Input | Converted] = {
+            one[AT]: one for one in frames_of_service(frames, at, service=service)
+        }
+        for _, one in sorted((items | conversions).items()):
+            if isinstance(one, Converted):
+                epochs.append(
+                    _Epoch(one.epoch, LogVersion.read(one.version), is_continued=True, has_run=True)
+                )
+            else:
+                _note(epochs, one)
+    return epochs
+
+
+def _note(epochs: list[_Epoch], item: Input) -> None:
+    kind, number = item[KIND], item[EPOCH]
+    if kind == FrameKind.PROMOTE:
+        version = LogVersion.read(read_promotion(item[PAYLOAD]))
+        epochs.append(
+            _Epoch(number, version, is_continued=continues_state(item[PAYLOAD], sequence=item[SEQUENCE]))
+        )
+    elif kind == FrameKind.ROLLBACK:
+        version = epochs[-2].version if len(epochs) > 1 else LogVersion.of(0)
+        epochs.append(_Epoch(number, version, is_rewind=True))
+    elif kind == FrameKind.CANCEL:
+        epochs[1:] = [one for one in epochs[1:] if one.number != number]
+    elif kind in (FrameKind.OUTPUT, FrameKind.PROGRESS, FrameKind.DIVERGENCE_REPORT):
+        epoch = next((one for one in reversed(epochs) if one.number == number), epochs[0])
+        if kind != FrameKind.DIVERGENCE_REPORT:
+            epoch.has_run = True
+        elif is_take_over(item[PAYLOAD]):
+            epoch.is_taken_over = True
