@@ -1,7 +1,7 @@
 """Gives each replica the CPU limit of a pod, with a control group of its own. This needs root.
 
-The groups lie at the top, so that a replica weighs as much as a node or the client, as pods with equal requests do. Under
-a common group, all replicas together would weigh as much as one of those.
+The groups lie at the top, so that a replica weighs as much as a node or the client, like pods with equal requests.
+Under a common group, all replicas together would weigh as much as one of those.
 """
 
 import contextlib
