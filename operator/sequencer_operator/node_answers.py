@@ -12,6 +12,7 @@ from sequencer_operator.api.common import JsonObject
 from sequencer_operator.plan.backup_facts import BackupFacts, StoredService, StoredSnapshot, Window
 from sequencer_operator.plan.facts import Checkpoint, NodeFacts
 from sequencer_operator.plan.log_facts import (
+    COMMAND_PLACE,
     AdvisedStep,
     CanaryFacts,
     Halt,
@@ -96,7 +97,8 @@ def _step(found: JsonObject) -> AdvisedStep:
     if not command:
         return AdvisedStep(purpose)
     words = f"{command} {shlex.join(found.get('arguments', ()))}".rstrip()
-    return AdvisedStep(purpose if "{command}" in purpose else f"{purpose}, run {{command}}.", words)
+    _, place, _ = purpose.partition(COMMAND_PLACE)
+    return AdvisedStep(purpose if place else f"{purpose}, run {COMMAND_PLACE}.", words)
 
 
 def _logged_reader(found: JsonObject) -> LoggedReader:

@@ -72,7 +72,7 @@ def test_the_architecture_has_each_crate_with_its_dependencies():
 
 def test_the_architecture_has_each_package():
     source = ROOT / "node/python/sequencer"
-    public = [*(path.parent for path in source.glob("*/__init__.py")), *source.glob("[a-z]*.py")]
+    public = [*(path.parent for path in source.glob("[a-z]*/__init__.py")), *source.glob("[a-z]*.py")]
     assert set(re.findall(r"`sequencer\.([a-z]\w+)`", ARCHITECTURE)) == {path.stem for path in public}
 
 

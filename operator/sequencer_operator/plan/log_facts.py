@@ -200,9 +200,12 @@ class VerdictFacts:
     reports: tuple[CanaryFacts, ...] = ()
 
 
+COMMAND_PLACE = "{command}"
+
+
 @dataclass(frozen=True)
 class AdvisedStep:
-    """One step of a verdict: its sentence, in which `{command}` stands for the words behind `sequencer`."""
+    """One step of a verdict: its sentence, in which `COMMAND_PLACE` stands for the words behind `sequencer`."""
 
     sentence: str
     words: str = ""

@@ -15,7 +15,7 @@ from sequencer_operator.api.common import SUMMARY_MAX, PerformanceStatus
 from sequencer_operator.api.service import ServiceKind, StateMachineServiceStatus
 from sequencer_operator.plan.conditions import DISKS_AND_CLOCK, KEEPING_UP, MESSAGE_MAX, Claim, write_time
 from sequencer_operator.plan.facts import ClusterFacts, Identity, ServiceFacts
-from sequencer_operator.plan.log_facts import AdvisedStep, Slowness
+from sequencer_operator.plan.log_facts import COMMAND_PLACE, AdvisedStep, Slowness
 from sequencer_operator.plan.permissions import reader_name
 from sequencer_operator.plan.wordings import Wording
 
@@ -153,7 +153,7 @@ def _advice(verdict: Slowness, cluster: str, namespace: str, reader: str = "") -
 
     if not verdict.steps:
         return Wording.COMMAND.pattern.sub(lambda found: spell(found[1]), verdict.advice)
-    return " ".join(step.sentence.replace("{command}", spell(step.words)) for step in verdict.steps)
+    return " ".join(step.sentence.replace(COMMAND_PLACE, spell(step.words)) for step in verdict.steps)
 
 
 def _steady(

@@ -10,6 +10,7 @@ Invariant: nothing that runs inside the pause of a switch is in the background.
 
 import threading
 from collections.abc import Callable, Iterable, Iterator
+from contextvars import ContextVar
 from os import pread  # The guard against nondeterminism replaces the attributes of `os` and `time`.
 from time import sleep
 from typing import Final, ParamSpec, TypeVar
@@ -49,22 +50,18 @@ class _Pace:
             self._file.close()
 
 
-class _Current(threading.local):
-    pace: _Pace | None = None
-
-
-_CURRENT: Final = _Current()
+_PACE: Final[ContextVar[_Pace | None]] = ContextVar("pace", default=None)
 
 
 def in_background(task: Callable[P, T], is_so: bool = True) -> Callable[P, T]:
     """Return a task for an executor, in which `give_way` pauses; the task itself unless `is_so`."""
 
     def run(*arguments: P.args, **named: P.kwargs) -> T:
-        before, _CURRENT.pace = _CURRENT.pace, (pace := _Pace())
+        before = _PACE.set(pace := _Pace())
         try:
             return task(*arguments, **named)
         finally:
-            _CURRENT.pace = before
+            _PACE.reset(before)
             pace.close()
 
     return run if is_so else task
@@ -72,13 +69,13 @@ def in_background(task: Callable[P, T], is_so: bool = True) -> Callable[P, T]:
 
 def is_in_background() -> bool:
     """Return whether the calling thread runs such a task."""
-    return _CURRENT.pace is not None
+    return _PACE.get() is not None
 
 
 def give_way() -> None:
     """Pause if the calling thread is in the background. A slice between two calls should take a few milliseconds."""
-    if _CURRENT.pace is not None:
-        _CURRENT.pace.pause()
+    if (pace := _PACE.get()) is not None:
+        pace.pause()
 
 
 def in_slices(parts: Iterable[bytes]) -> Iterator[memoryview]:

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from sequencer._problems import Problem, Step, split_words
 from sequencer._wordings import Wording
 from sequencer.kubernetes._operations import describe_past, newest, seconds_since, went_back
-from sequencer.kubernetes._resources import Cluster, Condition, Member, ResourcePart, Service
+from sequencer.kubernetes._resources import Cluster, Condition, Member, Part, Service
 from sequencer.types import service_id
 
 _BAD_WHEN_TRUE = {"QuorumLost", "UpgradeBlocked", "DataLeft", "BackupMissing"}
@@ -34,7 +34,7 @@ _RELEASED_CAUSES = {
 }
 
 
-class Attention(ResourcePart, frozen=True):
+class Attention(Part, frozen=True):
     """Something that needs attention."""
 
     kind: str

@@ -10,23 +10,23 @@ from datetime import UTC, datetime
 from sequencer.errors import FailedError
 from sequencer.kubernetes._calls import Kubectl
 from sequencer.kubernetes._operations import age
-from sequencer.kubernetes._resources import PREFIX, Cluster, Pod, ResourcePart, Service
+from sequencer.kubernetes._resources import PREFIX, Cluster, Part, Pod, Service
 
 _GRACE_S = 30.0
 """Covers a takeover by another operator, and a difference between its clock and that of this host."""
 
 
-class _LeaseSpec(ResourcePart, frozen=True):
+class _LeaseSpec(Part, frozen=True):
     holder_identity: str = ""
     renew_time: datetime | None = None
     lease_duration_seconds: int = 0
 
 
-class _Lease(ResourcePart, frozen=True):
+class _Lease(Part, frozen=True):
     spec: _LeaseSpec = _LeaseSpec()
 
 
-class _Leases(ResourcePart, frozen=True):
+class _Leases(Part, frozen=True):
     items: list[_Lease]
 
 

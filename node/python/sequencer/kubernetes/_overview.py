@@ -12,9 +12,9 @@ from sequencer.kubernetes._resources import (
     Cluster,
     Member,
     Operation,
+    Part,
     PastOperation,
     Pod,
-    ResourcePart,
     Service,
     Versions,
     read_all,
@@ -23,7 +23,7 @@ from sequencer.kubernetes._resources import (
 )
 
 
-class ServicePart(ResourcePart, frozen=True):
+class ServicePart(Part, frozen=True):
     """A service, or a gateway or reader with the pod of the active one."""
 
     name: str
@@ -40,14 +40,14 @@ class ServicePart(ResourcePart, frozen=True):
     """Whether a service drops no message without a notice; None if the operator does not say."""
 
 
-class BackupPart(ResourcePart, frozen=True):
+class BackupPart(Part, frozen=True):
     """Object stores, and the time of the newest snapshot in all of them."""
 
     stores: list[str]
     snapshot_at: str | None
 
 
-class Overview(ResourcePart, frozen=True):
+class Overview(Part, frozen=True):
     """A cluster with its services, gateways and backups. `kubectl sequencer status --output json` prints it."""
 
     namespace: str

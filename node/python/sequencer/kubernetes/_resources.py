@@ -18,11 +18,11 @@ SERVICES = "statemachineservices.sequencer.dev"
 _PODS = "app.kubernetes.io/managed-by=sequencer-operator"
 
 
-class ResourcePart(msgspec.Struct, frozen=True, rename="camel"):
+class Part(msgspec.Struct, frozen=True, rename="camel"):
     """Base class of the models: frozen, with camel-case names in JSON."""
 
 
-class Metadata(ResourcePart, frozen=True):
+class Metadata(Part, frozen=True):
     """Metadata of an object."""
 
     name: str
@@ -33,7 +33,7 @@ class Metadata(ResourcePart, frozen=True):
     annotations: dict[str, str] = {}
 
 
-class Condition(ResourcePart, frozen=True):
+class Condition(Part, frozen=True):
     """Condition of a resource."""
 
     type: str
@@ -43,7 +43,7 @@ class Condition(ResourcePart, frozen=True):
     last_transition_time: str = ""
 
 
-class Member(ResourcePart, frozen=True):
+class Member(Part, frozen=True):
     """Member of a cluster."""
 
     id: int
@@ -58,7 +58,7 @@ class Member(ResourcePart, frozen=True):
     """Code for `reason`, such as `NoPod`; empty with an operator up to release 0.3.0."""
 
 
-class Operation(ResourcePart, frozen=True):
+class Operation(Part, frozen=True):
     """Operation in progress."""
 
     type: str
@@ -72,7 +72,7 @@ class Operation(ResourcePart, frozen=True):
     began_at: str = ""
 
 
-class PastOperation(ResourcePart, frozen=True):
+class PastOperation(Part, frozen=True):
     """Finished operation."""
 
     type: str
@@ -85,14 +85,14 @@ class PastOperation(ResourcePart, frozen=True):
     longest_gap_ms: int | None = None
 
 
-class Rejected(ResourcePart, frozen=True):
+class Rejected(Part, frozen=True):
     """Record of an image that has failed on a member."""
 
     running: str
     """Image that the members run instead."""
 
 
-class Versions(ResourcePart, frozen=True):
+class Versions(Part, frozen=True):
     """Cluster versions: the finalized one, and the highest one that all members support."""
 
     finalized: int = 1
@@ -100,52 +100,52 @@ class Versions(ResourcePart, frozen=True):
     finalize_at: str | None = None
 
 
-class OrphanedService(ResourcePart, frozen=True):
+class OrphanedService(Part, frozen=True):
     """Service in the log that has neither a resource nor a replica."""
 
     name: str
     id: int
 
 
-class BackupState(ResourcePart, frozen=True):
+class BackupState(Part, frozen=True):
     """Status of the backup."""
 
     snapshot_at: str | None = None
 
 
-class BackupSpec(ResourcePart, frozen=True):
+class BackupSpec(Part, frozen=True):
     """Object stores of a cluster."""
 
     stores: list[str] = []
     credentials_secret: str | None = None
 
 
-class TlsStatus(ResourcePart, frozen=True):
+class TlsStatus(Part, frozen=True):
     """TLS status. The members use TLS in every state except `Plain`."""
 
     state: str = "Starting"
 
 
-class Ports(ResourcePart, frozen=True):
+class Ports(Part, frozen=True):
     """Ports of each member."""
 
     link: int = 20000
     admin: int = 20001
 
 
-class Network(ResourcePart, frozen=True):
+class Network(Part, frozen=True):
     """Network of the members."""
 
     ports: Ports = Ports()
 
 
-class Consensus(ResourcePart, frozen=True):
+class Consensus(Part, frozen=True):
     """Timeouts of the members."""
 
     election_timeout_ms: int = 1000
 
 
-class ClusterSpec(ResourcePart, frozen=True):
+class ClusterSpec(Part, frozen=True):
     """Desired state of a cluster."""
 
     image: str = ""
@@ -156,7 +156,7 @@ class ClusterSpec(ResourcePart, frozen=True):
     backup: BackupSpec | None = None
 
 
-class ClusterStatus(ResourcePart, frozen=True):
+class ClusterStatus(Part, frozen=True):
     """Observed state of a cluster."""
 
     observed_generation: int = 0
@@ -178,7 +178,7 @@ class ClusterStatus(ResourcePart, frozen=True):
     orphaned_services: list[OrphanedService] = []
 
 
-class Cluster(ResourcePart, frozen=True, tag_field="kind", tag="SequencerCluster"):
+class Cluster(Part, frozen=True, tag_field="kind", tag="SequencerCluster"):
     """A `SequencerCluster`."""
 
     metadata: Metadata
@@ -208,7 +208,7 @@ class Cluster(ResourcePart, frozen=True, tag_field="kind", tag="SequencerCluster
         raise FailedError(f"Cluster {self.name} has no member {number}. Its members: {known}.")
 
 
-class ActiveVersion(ResourcePart, frozen=True):
+class ActiveVersion(Part, frozen=True):
     """Active version of a service. An operator up to release 0.2.0 omits `image` and `entrypoints`."""
 
     version: int
@@ -227,7 +227,7 @@ class ActiveVersion(ResourcePart, frozen=True):
         return self.run_by or self.version
 
 
-class CanarySpec(ResourcePart, frozen=True):
+class CanarySpec(Part, frozen=True):
     """New version of a service that runs beside the active one."""
 
     version: int
@@ -247,7 +247,7 @@ class CanarySpec(ResourcePart, frozen=True):
     warning: str = ""
 
 
-class Rollback(ResourcePart, frozen=True):
+class Rollback(Part, frozen=True):
     """Result of the last request for a rollback."""
 
     phase: str
@@ -255,7 +255,7 @@ class Rollback(ResourcePart, frozen=True):
     message: str = ""
 
 
-class ServiceSpec(ResourcePart, frozen=True):
+class ServiceSpec(Part, frozen=True):
     """Desired state of a service."""
 
     cluster_ref: str = ""
@@ -268,13 +268,13 @@ class ServiceSpec(ResourcePart, frozen=True):
     entrypoints: list[str] = []
 
 
-class Performance(ResourcePart, frozen=True):
+class Performance(Part, frozen=True):
     """Summary of the performance verdicts on a service."""
 
     summary: str = "unknown"
 
 
-class ServiceStatus(ResourcePart, frozen=True):
+class ServiceStatus(Part, frozen=True):
     """Observed state of a service."""
 
     observed_generation: int = 0
@@ -289,7 +289,7 @@ class ServiceStatus(ResourcePart, frozen=True):
     conditions: list[Condition] = []
 
 
-class Service(ResourcePart, frozen=True, tag_field="kind", tag="StateMachineService"):
+class Service(Part, frozen=True, tag_field="kind", tag="StateMachineService"):
     """A `StateMachineService`."""
 
     metadata: Metadata
@@ -310,13 +310,13 @@ class Service(ResourcePart, frozen=True, tag_field="kind", tag="StateMachineServ
         return (self.metadata.namespace, self.spec.cluster_ref) == (cluster.metadata.namespace, cluster.name)
 
 
-class PodSpec(ResourcePart, frozen=True):
+class PodSpec(Part, frozen=True):
     """Desired state of a pod."""
 
     node_name: str = ""
 
 
-class ContainerStatus(ResourcePart, frozen=True):
+class ContainerStatus(Part, frozen=True):
     """State of a container; `state` has one key: waiting, running or terminated."""
 
     name: str
@@ -324,7 +324,7 @@ class ContainerStatus(ResourcePart, frozen=True):
     state: dict[str, object] = {}
 
 
-class PodStatus(ResourcePart, frozen=True):
+class PodStatus(Part, frozen=True):
     """Observed state of a pod."""
 
     pod_ip: str = msgspec.field(default="", name="podIP")
@@ -332,7 +332,7 @@ class PodStatus(ResourcePart, frozen=True):
     container_statuses: list[ContainerStatus] = []
 
 
-class Pod(ResourcePart, frozen=True):
+class Pod(Part, frozen=True):
     """A pod of a member, of a replica or of the backup."""
 
     metadata: Metadata
@@ -379,15 +379,15 @@ class Pod(ResourcePart, frozen=True):
         return (self.metadata.namespace, owner) == (cluster.metadata.namespace, cluster.name)
 
 
-class _Resources(ResourcePart, frozen=True):
+class _Resources(Part, frozen=True):
     items: list[Cluster | Service]
 
 
-class _Pods(ResourcePart, frozen=True):
+class _Pods(Part, frozen=True):
     items: list[Pod]
 
 
-class _Secret(ResourcePart, frozen=True):
+class _Secret(Part, frozen=True):
     data: dict[str, bytes] = {}
 
 
