@@ -52,10 +52,13 @@ def test_the_copy_follows_through_a_slow_network(tmp_path: Path, s3: S3Server) -
     with (
         Cluster(tmp_path / "nodes") as cluster,
         StoreProxy(s3, delay_s=0.2, lost=1) as proxy,
-        Client(list(cluster.addresses.values()), cluster=cluster.name) as client,
     ):
+        cluster.leader()
         copying = CopyProcess(cluster, s3, url=proxy.url)
-        with client.open_session("test") as session:
+        with (
+            Client(list(cluster.addresses.values()), cluster=cluster.name) as client,
+            client.open_session("test") as session,
+        ):
             last = [session.publish(bytes([number]) * 10_000) for number in range(20)][-1]
         wait_until_copied(cluster, s3, last)
         assert copying.stop() == 0

@@ -237,7 +237,8 @@ def test_the_first_call_of_a_session_learns_that_the_service_has_sent_nothing(tm
         Cluster(tmp_path, durability=Durability.MEMORY) as cluster,
         ReplicaProcess(cluster, "picky", 1, machine="support.machines.typed:Picky", schemas=(801,)) as picky,
     ):
-        picky.wait_until_ready()
+        # The first call must precede the replica's first progress: an equal state brings no second one.
+        picky.wait_for_text("event=ready")
         for name in ("before-any-output", "behind-an-output"):
             with connect(cluster) as client, client.open_session(name) as session:
                 with pytest.raises(NoAnswerError, match="The service sent nothing for the input"):

@@ -107,7 +107,7 @@ def test_commands_use_a_cluster_with_tls_and_the_classes_of_this_host(stage, tmp
             done = stage.run("service", "skip", "till", "7", "--cluster", "main", "-n", "trading")
             assert "`kubectl sequencer service status --cluster main --namespace trading`" in done.stderr
             done = stage.run("subscribe", "--class", "Unknown", "--no-follow")
-            assert "`kubectl sequencer schema list`" in done.stderr
+            assert "`kubectl sequencer schema list`" in " ".join(done.stderr.replace("│", "").split())
 
         def remedy():
             return re.search("do not answer: (.*)", stage.run("service", "status", "-n", "trading").stdout)

@@ -30,7 +30,7 @@ impl Drop for Content {
                 pages += u32::from(!is_kept);
                 if has_clone && pages >= PAGES_IN_SLICE && dropped.elapsed() < PAUSES_MAX {
                     pages = 0;
-                    std::thread::sleep(PAUSE);
+                    std::thread::park_timeout(PAUSE);
                 }
             });
             // Otherwise only the pages that were written since the clone are free, and the next writes need as many.

@@ -183,6 +183,9 @@ def _on_kubernetes(command: Callable[..., None], path: str) -> Callable[..., Non
                 # The error is no content of a message, so its advice is adapted for every command.
                 advise_for(advice)
                 raise
+            except typer.BadParameter as error:
+                error.message = advice.adapt(error.message)
+                raise
 
     run.__signature__ = inspect.Signature(list(offered.values()))  # type: ignore[attr-defined]
     run.__annotations__ = {name: one.annotation for name, one in offered.items()}
