@@ -147,7 +147,7 @@ MUTATIONS = {
         (
             f"{_ARCHIVING}._restore_check:RestoreCheck.verdict",
             "",
-            "return Verdict('', self._result.began_at)",
+            "return CheckResult('', self._result.began_at)",
         ),
     ),
     "damaged-origin-is-believed": _mutation(
