@@ -4,7 +4,8 @@ Three synced nodes, two replicas and a client run on this host, with a directory
 ledger is filled, and takes as many calls as it can. Then, at a fixed rate, it goes through a calm window, a snapshot,
 the restart of a replica, a canary that changes a rule and adds a field to each account, its promotion, and a rollback.
 The side `functions` is that with tables, but converts the accounts with `@migrates(table=...)`.
-At the end, its books must have each transfer once.
+At the end, its books must have each transfer once, and a replica with tables must have stayed within the memory that
+the guide advises for its pod.
 
 The output is one line of JSON for each side and round; a wait lasts from the time at which a transfer is due.
 

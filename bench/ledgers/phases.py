@@ -15,7 +15,7 @@ from typing import Final
 from sequencer.client import Client
 from sequencer.local import ClusterSettings, Process, RunningCluster, rss_kib, run_cluster
 
-from bench.ledgers.limits import cpu_limits
+from bench.ledgers.limits import advised_memory_mib, pod_limits
 from bench.ledgers.service import Booked, GetFees, Transfer, name_of
 from bench.ledgers.versions import source_of
 from bench.versions.client import NAME, open_accounts, sending
@@ -63,12 +63,12 @@ def measure(
     with (
         tempfile.TemporaryDirectory(dir="/dev/shm") as store,
         tempfile.TemporaryDirectory(dir="/dev/shm") as states,
-        cpu_limits(cpu) as limit,
+        pod_limits(cpu) as pods,
         run_cluster(home, ClusterSettings()) as cluster,
     ):
         cluster.wait_for_leader()
         ledger = Ledger(cluster, side, store)
-        ledger.on_started, ledger.states = limit, Path(states) if own_disk else None
+        ledger.on_started, ledger.states = pods.add, Path(states) if own_disk else None
         ledger.start(1)
         open_accounts(cluster.description, accounts)
         figures = {"memory_mib": float(rss_kib(ledger.running[1][0].pid) >> 10)}
@@ -115,6 +115,10 @@ def measure(
                 figures["active_peak_mib"] = _status_kib(ledger.running[1][1].pid, "VmHWM") >> 10
         if (fees := asyncio.run(_fees(cluster))) != calls + client.sent:
             raise SystemExit(f"the ledger has booked {fees} of {calls + client.sent} transfers")
+        if side != "dicts" and pods.peak_mib > (limit_mib := advised_memory_mib(accounts)):
+            raise SystemExit(f"a replica has used {pods.peak_mib} MiB, but its pod would have {limit_mib}")
+        if cpu:
+            figures["pod_peak_mib"] = pods.peak_mib
         for version in list(ledger.running):
             ledger.kill(version)
         return figures
