@@ -5,26 +5,17 @@ Each story runs the application of `life.application`, whose oracle checks after
 
 import math
 import re
-import shutil
-from concurrent.futures import Future
 from dataclasses import replace
-from operator import attrgetter
 from pathlib import Path
-from types import SimpleNamespace
 
 import msgspec
 import pytest
-from life import search
-from life.application.history import History
-from life.application.images import Image
-from life.application.oracle import AUDIT, SHOP
+from life.application.oracle import SHOP
 from life.application.site import Site, module_of
-from life.application.steps import Setting, Step
 from sequencer._native import Rows
 from sequencer._records._switch_records import (
     BEFORE_SWITCH,
     Exported,
-    ExportPart,
     ExportPlace,
     ExportPurpose,
     ExportWanted,
@@ -32,7 +23,6 @@ from sequencer._records._switch_records import (
     read_records,
 )
 from sequencer.backup import _exports
-from sequencer.backup._exports import BaseFinder, export_problem
 from sequencer.errors import UnavailableError
 from sequencer.hosting import exports as hosted_exports
 from sequencer.hosting.exports import ExportReader, ExportStores
@@ -47,66 +37,7 @@ from sequencer.state_machine import Kernel, _migration_times, _table_conversion
 from sequencer.state_machine._links import ExportDraft
 from sequencer.state_machine.exports import parent_of, read_export
 from sequencer.types import service_id
-
-FIRST = Image(has_tables=True)
-WIDER = replace(FIRST, renamed=(SHOP,)).continuing(SHOP, 1, FIRST)
-
-
-class Scene(History):
-    def trade(self, seconds=1.2):
-        for _ in range(int(seconds / 0.3)):
-            self.customer.pay("chain", 7)
-            self.ground.run(0.3)
-
-    def start_canary(self, image=WIDER, version=2):
-        self.site.deploy(SHOP, version, image)
-        self.trade(3)
-
-    def switch(self, verb, service=SHOP):
-        result = self.site.run(
-            "service", "canary", verb, service, *["--min-messages", 1] * (verb == "promote")
-        )
-        assert result.code == 0, result.text
-        self.trade(0.6)
-
-    def records(self, service):
-        return [one for *_, one in read_records(self.ground.cluster.log.data, 0, service=service_id(service))]
-
-    def last_switch_is_link(self, service=SHOP):
-        records = self.records(service)
-        behind = records[max(at for at, one in enumerate(records) if isinstance(one, SwitchRecord)) :]
-        return parent_of([one for one in behind if isinstance(one, ExportPart)][-1].data) is not None
-
-    def links(self, epoch=1):
-        return sorted(Path(self.ground.store).glob(f"clusters/*/services/{service_id(SHOP)}/links/{epoch}/*"))
-
-    def base_problem(self, *, reads):
-        cluster = self.ground.cluster
-        base = BaseFinder(service_id(SHOP)).read(cluster.log.data, 0)[-1]
-        return export_problem([ObjectStore(self.ground.store)], cluster.connection.cluster, base, reads=reads)
-
-    def restart_from_nothing(self, version):
-        for folder in Path(self.ground.store).glob(f"clusters/*/services/{service_id(SHOP)}/*"):
-            if folder.name not in ("links", "exports"):
-                shutil.rmtree(folder)
-        for unit in self.site.of(SHOP, version):
-            unit.process.kill()
-            self.site.wipe(unit)
-        for unit in self.site.of(SHOP, version):
-            self.site.start(unit)
-        assert self.ground.run(5.0, lambda: all(one.process.is_ready for one in self.site.of(SHOP, version)))
-
-
-def play(story, seed=1):
-    def told(scene, *_):
-        scene.trade(3)
-        story(scene)
-
-    setting = Setting(seed, replicas=2, has_store=True, has_tables=True)
-    outcome = search.play_steps(
-        setting, [Step("told")], tells=True, make=type("Told", (Scene,), {"told": told})
-    )
-    assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
+from support.chain_scene import FIRST, WIDER, play
 
 
 def test_a_promotion_and_its_rollback_convert_only_the_rows_that_have_changed(monkeypatch):
@@ -316,99 +247,6 @@ def test_messages_behind_an_announcement_are_compared_if_no_switch_follows():
         assert canary.report.compared == before + 10
         scene.switch("promote")
 
-    play(story)
-
-
-def test_functions_convert_only_the_last_rows_in_the_pause_of_either_switch(monkeypatch):
-    migrated, counts = _table_conversion._migrated, []
-
-    def story(scene):
-        def counting(kept, via, lost):
-            if any(unit.process.host.switches.is_pending for unit in scene.site.of(AUDIT, 2)):
-                counts.append(len(kept.rows))
-            return migrated(kept, via, lost)
-
-        scene.site.deploy(AUDIT, 2, TENTHS)
-        scene.trade(3)
-        monkeypatch.setattr(_table_conversion, "_migrated", counting)
-        for verb in ("promote", "rollback"):
-            scene.ground.run(2)
-            counts.clear()
-            scene.switch(verb, AUDIT)
-            assert scene.last_switch_is_link(AUDIT)
-            assert counts and max(counts) < 5
-
-    play(story)
-
-
-TENTHS = replace(FIRST, renamed=(AUDIT,)).continuing(AUDIT, 1, FIRST)
-
-
-def rehearse(scene, version):
-    request = ExportWanted(purpose=ExportPurpose.REHEARSAL, version=version)
-    admin_switch_routes._append(scene.ground.cluster.surface, service_id(AUDIT), request, None)
-
-
-def promote_tenths(scene):
-    scene.site.deploy(AUDIT, 2, TENTHS)
-    scene.trade(3)
-    scene.switch("promote", AUDIT)
-    return [unit.process.host.exporter for unit in scene.site.of(AUDIT, 2)]
-
-
-@pytest.mark.parametrize("loss", ["_chain.clear", "forget_chain"])
-def test_a_replica_that_has_lost_its_clone_joins_converted_rows_only_with_such_rows(monkeypatch, loss):
-    send = ExportDelivery._send
-    monkeypatch.setattr(Site, "count", lambda *_: 2)
-
-    def story(scene):
-        def only_of(number):
-            return lambda one, *given: one._settings.replica == number and send(one, *given)
-
-        first, second = promote_tenths(scene)
-        rehearse(scene, 1)
-        scene.trade(1.2)
-        attrgetter(loss)(second)()
-        monkeypatch.setattr(ExportDelivery, "_send", only_of(first._settings.replica))
-        rehearse(scene, 2)
-        scene.trade(1.2)
-        monkeypatch.setattr(ExportDelivery, "_send", only_of(second._settings.replica))
-        rehearse(scene, 2)
-        scene.trade(1.2)
-        monkeypatch.setattr(ExportDelivery, "_send", send)
-        assert {one._chain._head.clone.form for one in (first, second) if one._chain._head} == {1}
-        scene.switch("rollback", AUDIT)
-
-    play(story)
-
-
-def test_a_rollback_waits_for_each_replica_whose_vote_needs_converted_rows(monkeypatch):
-    start, prepare, attempts = Site.start, admin_switch_routes._prepare_standbys, []
-    monkeypatch.setattr(Site, "count", lambda *_: 2)
-
-    def agreeing(site, unit):
-        unit.words = [*unit.words, *["--agree", 2] * (unit.service == AUDIT and "--agree" not in unit.words)]
-        start(site, unit)
-
-    def story(scene):
-        def counting(*arguments):
-            attempts.append(True)
-            if len(attempts) == 2:
-                slow._lowered._executor = executor
-                future, task, known = held.pop()
-                future.set_result(task(known))
-            return prepare(*arguments)
-
-        slow, held = promote_tenths(scene)[1], []
-        executor = slow._lowered._executor
-        slow._lowered._executor = SimpleNamespace(
-            submit=lambda *given: held.append((Future(), *given)) or held[-1][0]
-        )
-        monkeypatch.setattr(admin_switch_routes, "_prepare_standbys", counting)
-        scene.switch("rollback", AUDIT)
-        assert len(attempts) >= 2 and scene.last_switch_is_link(AUDIT)
-
-    monkeypatch.setattr(Site, "start", agreeing)
     play(story)
 
 

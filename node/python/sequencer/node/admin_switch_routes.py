@@ -50,7 +50,7 @@ from sequencer.node.service_view import (
     skip_command,
     view_command,
 )
-from sequencer.verdict import Terms, Verdict, judge
+from sequencer.verdict import ReplicaReport, Terms, Verdict, judge
 from sequencer.verdict.service_facts import read_replicas, read_report
 from sequencer.verdict.switch_record import plan_switch
 from sequencer.verdict.unhandled import check_skip
@@ -128,15 +128,31 @@ def _prepare_standbys(surface: Surface, service_id: ServiceId, data: ServiceSwit
     return False
 
 
-def _check_chain(view: ServiceView, verdict: Verdict, *, is_prepared: bool) -> None:
+def _has_form(report: ReplicaReport, version: int) -> bool:
+    """Return whether the links of an active replica have the form of rows that a switch to a version needs."""
+    if not report.row_versions or version in (report.rehearsed_for, report.version):
+        return True
+    return report.rehearsed_for is not None and {version, report.rehearsed_for}.isdisjoint(
+        report.row_versions
+    )
+
+
+def _check_chain(
+    surface: Surface, service_id: ServiceId, view: ServiceView, verdict: Verdict, *, is_prepared: bool
+) -> None:
     """Refuse a switch while a replica that it needs works on all rows, because clients would wait for that."""
     active = [it.report for it in read_replicas(view) if it.is_active and it.report and not it.is_stale]
     # The first link is large too, because it has all changes from the time of the first load.
     needed = max((one.chain_at for one in active), default=0) + (not is_prepared)
     late = [one for one in verdict.reports if one.tables_at is not None and one.tables_at < needed]
     unmet = [f"replica {one.replica} is still loading all rows" for one in late]
-    if sum(not one.is_converting for one in active) < view.agree:
-        unmet += [f"replica {it.replica} is still converting all rows" for it in active if it.is_converting]
+    unready = [one for one in active if one.is_converting or not _has_form(one, verdict.version)]
+    if len(active) - len(unready) < view.agree:
+        unmet += [f"replica {one.replica} is still converting all rows" for one in unready]
+        if not all(one.is_converting for one in unready):
+            # That replica has restarted behind the rehearsal, or another version has had a round since.
+            request = ExportWanted(purpose=ExportPurpose.REHEARSAL, version=verdict.version)
+            _request_export(surface, service_id, request, None)
     if unmet:
         text = f"Version {verdict.version} is not ready: {'; '.join(unmet)}. Try again in a moment."
         raise _refusal("not_ready_to_switch", text, unmet=unmet, lost=verdict.lost, is_loading=True)
@@ -149,7 +165,7 @@ def switch_service(surface: Surface, service_id: ServiceId, data: ServiceSwitch)
     if _prepared_for(verdict) and not verdict.is_halted:
         is_prepared = _prepare_standbys(surface, service_id, data)
         view, verdict = _approve(surface, service_id, data)
-        _check_chain(view, verdict, is_prepared=is_prepared)
+        _check_chain(surface, service_id, view, verdict, is_prepared=is_prepared)
     record = plan_switch(
         verdict,
         data,

@@ -57,6 +57,7 @@ class ReplicaReports:
             host.is_on_trial,
             self._is_ready,
             host.exporter.is_converting,
+            host.exporter.rehearsed_for,
         )
         if now_s < self._due_s and news == self._news and canary is self._canary:
             return
@@ -111,6 +112,8 @@ class ReplicaReports:
             table_bytes=table_bytes(host.kernel) if isinstance(host.kernel, Kernel) else 0,
             chain_at=host.exporter.chain_at,
             is_converting=host.exporter.is_converting,
+            row_versions=host.exporter.row_versions(host.kernel),
+            rehearsed_for=host.exporter.rehearsed_for,
             tables_at=host.tables.position,
         )
 

@@ -119,9 +119,10 @@ class Switching(Applying):
         has_tables = for_version >= version or reads_tables(running.tables_since, for_version)
         return running.tables() if has_tables and self.stopped is None else {}
 
-    def _has_row_functions(self) -> bool:
-        """Return whether functions convert the rows of a table for any lower version."""
-        return any(cls._spec.row_migrations for cls in self._machines.classes)
+    def _row_versions(self) -> set[int]:
+        """Return the lower versions for which functions convert the rows of a table."""
+        found = (version for cls in self._machines.classes for _, version, _ in cls._spec.row_migrations)
+        return {version for version in found if version < self.acting.version}
 
     def _row_lowering(self, for_version: int) -> Callable[[Lowered], Tables] | None:
         """Return a function for any thread that converts the present rows for a lower version; None if none changes.

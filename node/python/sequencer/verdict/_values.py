@@ -102,6 +102,8 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
         table_bytes: Size of the rows in its tables.
         chain_at: Position of the first export of its chain, which has all rows; 0 for none.
         is_converting: Whether it must finish converting its rows for a lower version before it can export links.
+        row_versions: Lower versions that need a chain of their own, because functions convert the rows for them.
+        rehearsed_for: Version of the last round in the stores, whose form of rows its links have; None if unknown.
         tables_at: Position of the tables that it holds as a standby; None for none.
     """
 
@@ -137,6 +139,8 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
     table_bytes: int = 0
     chain_at: int = 0
     is_converting: bool = False
+    row_versions: tuple[int, ...] = ()
+    rehearsed_for: int | None = None
     tables_at: int | None = None
 
 

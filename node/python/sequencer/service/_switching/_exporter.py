@@ -80,6 +80,7 @@ class Exporter:
 
     Attributes:
         stores: Exports in the object stores.
+        rehearsed_for: See `ReplicaReport`.
     """
 
     def __init__(
@@ -104,8 +105,7 @@ class Exporter:
         self._writer = ExportWriter(environment.clock, has_stores=bool(snapshots.stores))
         self._executor = environment.executor("exporting", 1)
         self._chain = ExportChain()
-        self._rehearsed: int | None = None
-        """Version of the last round in the stores, which decides the form of the links behind it; None if unknown."""
+        self.rehearsed_for: int | None = None
         self._lowered = LoweredRows(environment.executor("lowering", 1))
         self._clock = environment.clock.monotonic
         self._is_link = False
@@ -122,7 +122,14 @@ class Exporter:
     def is_wanted(self) -> bool:
         """Whether a request waits for `begin`, and neither a copy nor a link of a chain is under way."""
         is_chaining = bool(self._threads) or any(one.is_chained for one in self._deliveries.values())
-        return bool(self._wanted) and not (self._running or is_chaining or self._lowered.is_running)
+        is_free = not (self._running or is_chaining or self._lowered.is_running)
+        return bool(self._wanted and is_free and self._due())
+
+    def _due(self) -> list[tuple[Position, ExportWanted]]:
+        """Return the requests that wait for no rollback, the oldest first."""
+        return [
+            one for one in self._wanted.items() if not self._lowered.delays(one[1].version, self._clock())
+        ]
 
     @property
     def is_busy(self) -> bool:
@@ -146,6 +153,11 @@ class Exporter:
         """See `ReplicaReport`."""
         return self._lowered.has_pass and not self._chain.begins_at(is_exporting=False)
 
+    def row_versions(self, kernel: Kernel | NativeKernel) -> tuple[int, ...]:
+        """See `ReplicaReport`."""
+        found = sorted(kernel._row_versions()) if isinstance(kernel, Kernel) and kernel.is_in_charge else ()
+        return tuple(one for one in found if self._chained_tables(kernel, one, None))
+
     def want(self, at: Position, request: ExportWanted) -> None:
         """Note a request for a rehearsal or for samples; it replaces an equal one."""
         others = [one for one in self._wanted.items() if one[1] != request]
@@ -153,7 +165,7 @@ class Exporter:
 
     def send_samples(self, kernel: Kernel | NativeKernel, queries: Sequence[Query]) -> bool:
         """Answer the oldest request if it asks only for queries; return whether it does."""
-        at, request = next(iter(self._wanted.items()))
+        at, request = self._due()[0]
         if request.purpose is not ExportPurpose.SAMPLES:
             return False
         del self._wanted[at]
@@ -181,7 +193,7 @@ class Exporter:
         self, kernel: Kernel | NativeKernel, source: Source, queries: Sequence[Query], amend: Amend | None
     ) -> None:
         """Begin the export for the oldest request, with the answers to these queries."""
-        at, request = next(iter(self._wanted.items()))
+        at, request = self._due()[0]
         if self._export_aside(at, request, kernel, source, queries, amend):
             self._wanted.pop(at, None)
 
@@ -242,7 +254,7 @@ class Exporter:
         logged, delivery = export.record, self._deliveries.get(export.record.request)
         version = None if export.request is None else export.request.version
         if logged.place is ExportPlace.STORE and version not in (active, BEFORE_SWITCH):
-            self._rehearsed = version
+            self.rehearsed_for = version
         is_first = self._chain.on_exported(logged, export.at, self._clock())
         if delivery is not None and delivery.is_chained:
             if delivery.exported.hash != logged.hash:
@@ -254,12 +266,12 @@ class Exporter:
         """Export all rows next time, because the replica has another kernel."""
         self._chain.clear()
         self._lowered.clear()
-        self._rehearsed = None
+        self.rehearsed_for = None
 
-    def rest(self, now_s: float) -> None:
+    def rest(self, now_s: float, *, is_running: bool) -> None:
         """Free what an idle exporter does not need."""
         self._chain.turn(now_s)
-        self._lowered.turn(now_s)
+        self._lowered.turn(now_s, is_running=is_running)
 
     def on_void(self, at: Position) -> None:
         """Delete what this replica has stored for a switch that is void: nobody ever reads it."""
@@ -357,7 +369,7 @@ class Exporter:
         tables = {} if is_base else self._chained_tables(kernel, version, amend)
         chained: Callable[[], Encode] | None = None
         if tables and isinstance(kernel, Kernel):
-            if version == kernel.acting.version and self._rehearsed is None and kernel._has_row_functions():
+            if version == kernel.acting.version and self.rehearsed_for is None and kernel._row_versions():
                 # The others may continue a chain of converted rows, which a clone of these must never join.
                 return True
             # No round begins at a request for the active version, so nobody compares answers.
@@ -404,12 +416,15 @@ class Exporter:
         """Note a rehearsal in the chain, and return a function that drafts it; None if rows must be converted first."""
         # Nobody continues an export for the active version. It only keeps the tables of standbys current.
         is_catch_up = version == kernel.acting.version
-        form = (self._rehearsed or 0) if is_catch_up else version
+        form = (self.rehearsed_for or 0) if is_catch_up else version
         if form == 0 or (lower := kernel._row_lowering(form)) is None:
             form = 0
-        elif (found := self._lowered.take(lower, form, kernel.position, self._clock())) is None:
-            return None
         else:
+            found = self._lowered.take(lower, form, kernel.position, self._clock())
+            if not is_catch_up:
+                self._lowered.reserve(tables, kernel.acting.version, self._clock())
+            if found is None:
+                return None
             tables = found
             _warn([] if is_catch_up else describe_losses(self._lowered.known))
         parent, before = self._chain.begin(place, form, kernel.time_ns, tables)

@@ -1,6 +1,9 @@
 """Keeps the rows that an active replica has converted for a lower version, so that an export converts only changes.
 
 A thread converts all rows first, and then those that were written meanwhile, until few are left for the replica itself.
+
+A chain has one form of rows. So behind the rehearsal of a rollback, the rounds of higher versions wait for a while:
+each of them would begin a chain of unconverted rows, and the rollback would have to move all rows again.
 """
 
 import math
@@ -17,6 +20,9 @@ _NEAR_BYTES: Final = 256 << 10
 """Log whose writes the replica converts between two messages."""
 _PASSES_MAX: Final = 5
 """Under a load that the thread cannot follow, the replica converts the rest after so many passes."""
+_RESERVED_S_MIN: Final = 10.0
+_RESERVED_BYTES_PER_S: Final = 1 << 20
+"""A rollback has the chain for this time, and for as long as its rows take at this rate. Commands wait longer."""
 
 
 class LoweredRows:
@@ -36,6 +42,16 @@ class LoweredRows:
         self._pass: tuple[Future[Tables], Lowered] | None = None
         self._version = self._position = self._passes = 0
         self._used_s = math.inf
+        self._reserved_s, self._active = -math.inf, 0
+
+    def reserve(self, tables: Tables, active: int, now_s: float) -> None:
+        """Keep the chain for the rollback from an active version that is being rehearsed."""
+        moving_s = sum(one.rows.size for one in tables.values()) / _RESERVED_BYTES_PER_S
+        self._reserved_s, self._active = now_s + _RESERVED_S_MIN + moving_s, active
+
+    def delays(self, version: int, now_s: float) -> bool:
+        """Return whether a request for a version must wait for a rollback."""
+        return version > self._active and now_s < self._reserved_s
 
     @property
     def is_running(self) -> bool:
@@ -75,7 +91,9 @@ class LoweredRows:
         )
         return None
 
-    def turn(self, now_s: float) -> None:
-        """Drop rows that nobody has used for long."""
+    def turn(self, now_s: float, *, is_running: bool) -> None:
+        """Drop rows that nobody has used for long. A version that has halted makes no links, so it delays nobody."""
+        if not is_running:
+            self._reserved_s = -math.inf
         if now_s - self._used_s > PERIOD_S:
             self.clear()

@@ -361,7 +361,7 @@ class Switches:
         if exporter.is_busy:
             exporter.turn(now_s)
         else:
-            exporter.rest(now_s)
+            exporter.rest(now_s, is_running=mode is Mode.RUNNING)
         self._tables.turn(now_s)
 
     def _rehearse(self, mode: Mode, now_s: float) -> None:
