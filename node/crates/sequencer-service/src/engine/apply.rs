@@ -92,7 +92,10 @@ impl<P: Program> Engine<P> {
             Ok(Err(Pause::Trouble(trouble))) => trouble,
             Err(panic) => Trouble::Failed(self.program.panicked(panic)),
         };
-        Err(Halt::Stopped(self.stop(trouble)))
+        let stop = self.stop(trouble);
+        // The outputs for the inputs before count, however the log was divided into parts.
+        self.state.epochs.compact();
+        Err(Halt::Stopped(stop))
     }
 
     /// Begins the epochs that start before a position.
