@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sequencer_wire::{
-    Body, BodyError, CloseReason, ClusterVersion, Frame, FrameFields, FrameKind, Member, Membership, NodeId,
-    Position, RestoreRecord, Retention as Hold, SchemaOwner, ServiceStart, SnapshotStep,
+    Body, BodyError, CloseReason, ClusterVersion, Frame, FrameFields, FrameKind, Membership, Position,
+    RestoreRecord, Retention as Hold, SchemaOwner, ServiceStart, SnapshotStep,
 };
 
 mod builds;
@@ -20,6 +20,7 @@ mod catalogue;
 mod codec;
 mod groups;
 mod journal;
+mod members;
 mod readers;
 mod recent_outputs;
 mod records;
@@ -370,13 +371,6 @@ impl Ledger {
         }
     }
 
-    fn set_members(&mut self, at: Position, end: Position, list: Membership) {
-        let members = self.members.replace(Box::new(list));
-        let members_end = std::mem::replace(&mut self.members_end, end);
-        self.members_version += 1;
-        self.journal.push(at, Before::Members { members, members_end });
-    }
-
     /// Allocates journal entries for the frames that may be uncommitted at one time.
     pub(crate) fn reserve_journal(&mut self, entries: usize) {
         self.journal.reserve(entries);
@@ -410,66 +404,6 @@ impl Ledger {
         }
         self.journal = Journal::default();
         self.commit(start);
-    }
-
-    /// The newest member list; `None` if no frame holds one.
-    pub fn members(&self) -> Option<&Membership> {
-        self.members.as_deref()
-    }
-
-    /// The newest list whose frame ends at or below `durable`.
-    pub(crate) fn members_by(&self, durable: Position) -> Option<&Membership> {
-        let mut list = self.members.as_deref();
-        let mut list_end = self.members_end;
-        for entry in self.journal.iter().rev() {
-            if list_end <= durable {
-                break;
-            }
-            if let Before::Members { members, members_end } = &entry.before {
-                list = members.as_deref();
-                list_end = *members_end;
-            }
-        }
-        list
-    }
-
-    /// Looks up a member in all lists that may take effect: the newest one, and those that a truncation could restore.
-    pub(crate) fn listed(&self, id: NodeId) -> Option<Member> {
-        let replaced = self.journal.iter().filter_map(|entry| match &entry.before {
-            Before::Members { members, .. } => members.as_deref(),
-            _ => None,
-        });
-        let mut lists = self.members.as_deref().into_iter().chain(replaced);
-        lists.find_map(|list| list.members.get(id).copied())
-    }
-
-    /// Number of member lists in frames that end past `committed`.
-    pub fn lists_after(&self, committed: Position) -> usize {
-        let replaced = self.journal.iter().filter_map(|entry| match &entry.before {
-            Before::Members { members_end, .. } => Some(*members_end),
-            _ => None,
-        });
-        replaced.chain([self.members_end]).filter(|end| *end > committed).count()
-    }
-
-    /// Whether a truncation could leave the log without a member list.
-    pub(crate) fn may_lose_lists(&self) -> bool {
-        let is_first =
-            |entry: &journal::Entry| matches!(&entry.before, Before::Members { members: None, .. });
-        self.members.is_none() || self.journal.iter().any(is_first)
-    }
-
-    pub(crate) fn members_end(&self) -> Position {
-        self.members_end
-    }
-
-    pub(crate) fn members_version(&self) -> u64 {
-        self.members_version
-    }
-
-    /// Whether the newest member list is uncommitted and may still be undone.
-    pub(crate) fn is_membership_pending(&self) -> bool {
-        self.members_end > self.journal.committed()
     }
 
     /// The committed trim floor.

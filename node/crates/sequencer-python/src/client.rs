@@ -1,29 +1,32 @@
 //! `Client`: one session, one subscription, and the outputs of one replica, controlled by the caller.
 
+mod messages;
+mod outputs;
+mod poll;
+mod settings;
+
 use std::os::fd::AsRawFd;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use pyo3::buffer::PyBuffer;
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyList, PySequence, PyString, PyTuple};
+use pyo3::types::{PyList, PySequence, PyString, PyTuple};
 use sequencer_client::{
-    ClientError, Command, Content, Expected, Filter, Os, OutputSettings, Query, QueryAnswer, QueryOutcome,
-    Record, Role, SessionSettings, Settings, SubscribeAt, System, Waker, split_record,
+    Command, Content, Filter, Os, OutputSettings, Query, QueryAnswer, QueryOutcome, Record, SessionSettings,
+    SubscribeAt, System, Waker,
 };
-use sequencer_wire::{ClusterId, ClusterVersion, LogEnd, Position, Term};
+use sequencer_wire::{ClusterVersion, LogEnd, Position, Term};
 
+use self::messages::{Route, start_call, take, with_bytes};
+pub(crate) use self::settings::{certified_name, settings};
 use crate::client_event::Heard;
 use crate::direct_call::{OpenCall, wait_for_answer};
 use crate::error::Error;
 use crate::node::seconds;
 use crate::replica_loop::{ReplicaLoop, Run, send_pending};
 use crate::system::{AnySystem, Either};
-
-/// Time without an event after which a yielding poll sleeps, as a node does: with fewer cores than loops, the others need the core more.
-const YIELDING: Duration = Duration::from_micros(100);
 
 /// Client with one session, one subscription, and the outputs of one replica. It works only inside its methods, and starts no threads.
 #[pyclass(frozen, module = "sequencer._native")]
@@ -42,16 +45,6 @@ struct State {
     open_call: Option<OpenCall>,
     /// Basis of the outputs that have none: see `name_skips`.
     skips_basis: Option<LogEnd>,
-}
-
-/// Services, schema id and version of the message, whether it is a query, whether the answer may be early, and the accepted schemas.
-type Route = (Services, u16, u16, bool, bool, Vec<u16>);
-
-/// The called service, alone or with the other services of a chain.
-#[derive(FromPyObject)]
-enum Services {
-    One(u32),
-    Chain(u32, Vec<u32>),
 }
 
 #[pymethods]
@@ -456,49 +449,6 @@ impl Client {
 }
 
 impl Client {
-    pub(crate) fn poll_for<'py>(
-        &self,
-        py: Python<'py>,
-        timeout: Option<Duration>,
-        idle: &str,
-    ) -> PyResult<Bound<'py, PyList>> {
-        let rest: Option<(fn(), Duration)> = match idle {
-            "wait" => None,
-            "yield" => Some((std::thread::yield_now, YIELDING)),
-            "spin" => Some((std::hint::spin_loop, Duration::MAX)),
-            _ => return Err(Error::Choice { field: "idle", expected: "wait, yield or spin" }.into()),
-        };
-        let mut state = self.state()?;
-        let State { client, heard, .. } = &mut *state;
-        py.detach(|| match rest {
-            None => client.poll(timeout, &mut |event| heard.note(&event)),
-            Some(rest) => look_again(client, heard, timeout, rest),
-        })
-        .map_err(Error::from)?;
-        heard.tell(py)
-    }
-
-    /// Queues consecutive outputs, and the end of their epoch; returns how many the client has taken.
-    pub(crate) fn send_batch(
-        &self,
-        epoch: u32,
-        first_k: u64,
-        records: &Bound<'_, PyAny>,
-        end_at: Option<u64>,
-        basis: Option<LogEnd>,
-    ) -> PyResult<usize> {
-        let mut state = self.state()?;
-        let basis = basis.or(state.skips_basis);
-        let (taken, is_all) = match records.cast::<PyBytes>() {
-            Ok(records) => send_records(&mut state.client, epoch, first_k, records.as_bytes(), basis)?,
-            Err(_) => send_tuples(&mut state.client, epoch, first_k, records.cast::<PyList>()?, basis)?,
-        };
-        let Some(at) = end_at.filter(|_| is_all) else { return Ok(taken) };
-        let k = first_k + taken as u64;
-        let is_taken = state.client.end_outputs(epoch, k, Position(at)).map_err(Error::from)?;
-        Ok(taken + usize::from(is_taken))
-    }
-
     pub(crate) fn subscribed_term(&self) -> Result<Option<Term>, Error> {
         Ok(self.state()?.client.subscribed_term())
     }
@@ -527,165 +477,4 @@ impl From<AnyClient> for Client {
         let state = Mutex::new(State { client, heard: Heard::default(), open_call: None, skips_basis: None });
         Self { state, is_lent: AtomicBool::new(false), waker }
     }
-}
-
-/// Converts the arguments with which a client is created.
-pub(crate) fn settings(
-    cluster: &str,
-    addresses: Vec<String>,
-    identity: &str,
-    secret: Option<Vec<u8>>,
-    role: &str,
-) -> Result<Settings, Error> {
-    let role = match role {
-        "client" => Role::Client,
-        "operator" => Role::Operator,
-        _ => return Err(Error::Choice { field: "role", expected: "client or operator" }),
-    };
-    Ok(Settings {
-        identity: identity.to_owned(),
-        secret,
-        role,
-        ..Settings::new(cluster_id(cluster)?, addresses)
-    })
-}
-
-/// Check a directory of certificates, and return identity and domain.
-#[pyfunction]
-#[pyo3(signature = (directory, *, is_renewal = false))]
-pub(crate) fn certified_name(directory: PathBuf, is_renewal: bool) -> Result<(String, String), Error> {
-    use sequencer_client::Certificates;
-    let load = if is_renewal { Certificates::load_renewed } else { Certificates::load };
-    let found = load(&directory).map_err(ClientError::from)?;
-    Ok((found.identity.clone(), found.domain.clone()))
-}
-
-fn start_call(
-    client: &mut AnyClient,
-    (services, schema_id, schema_version, is_query, is_early, schemas): Route,
-    payload: &[u8],
-    timeout_s: Option<f64>,
-    takes_first: bool,
-) -> Result<u64, ClientError> {
-    // As in asyncio, a negative timeout is over, and an infinite one never is.
-    let timeout = timeout_s.and_then(|seconds| Duration::try_from_secs_f64(seconds.max(0.0)).ok());
-    let record = Record { schema_id, schema_version, cause: Position::START, payload };
-    let (service, through) = match services {
-        Services::One(service) => (service, Vec::new()),
-        Services::Chain(service, through) => (service, through),
-    };
-    client.call(&record, is_query, Expected { service, through, schemas, takes_first, is_early, timeout })
-}
-
-/// Polls repeatedly until there is an event or the timeout has passed. After the time `awake`, the poll sleeps.
-fn look_again(
-    client: &mut AnyClient,
-    heard: &mut Heard,
-    timeout: Option<Duration>,
-    (rest, awake): (fn(), Duration),
-) -> Result<(), ClientError> {
-    let start = Instant::now();
-    loop {
-        let spent = start.elapsed();
-        let wait =
-            if spent < awake { Some(Duration::ZERO) } else { timeout.map(|it| it.saturating_sub(spent)) };
-        client.poll(wait, &mut |event| heard.note(&event))?;
-        if !heard.is_empty() || timeout.is_some_and(|timeout| start.elapsed() >= timeout) {
-            return Ok(());
-        }
-        rest();
-    }
-}
-
-/// Sends outputs that a native kernel has encoded. Returns the number of accepted outputs, and whether all were accepted.
-fn send_records(
-    client: &mut AnyClient,
-    epoch: u32,
-    first_k: u64,
-    records: &[u8],
-    basis: Option<LogEnd>,
-) -> Result<(usize, bool), Error> {
-    let (mut rest, mut taken) = (records, 0);
-    while !rest.is_empty() {
-        let (record, after) =
-            split_record(rest).ok_or(Error::Choice { field: "records", expected: "whole records" })?;
-        if !client.send_output_ahead(epoch, first_k + taken as u64, &record, basis)? {
-            return Ok((taken, false));
-        }
-        (rest, taken) = (after, taken + 1);
-    }
-    Ok((taken, true))
-}
-
-/// Sends outputs from Python records; see `send_records`.
-fn send_tuples(
-    client: &mut AnyClient,
-    epoch: u32,
-    first_k: u64,
-    records: &Bound<'_, PyList>,
-    basis: Option<LogEnd>,
-) -> PyResult<(usize, bool)> {
-    for (index, record) in records.iter().enumerate() {
-        if !send_output(client, epoch, first_k + index as u64, record.cast::<PyTuple>()?, basis)? {
-            return Ok((index, false));
-        }
-    }
-    Ok((records.len(), true))
-}
-
-/// Sends one output: schema id, schema version, cause, payload.
-fn send_output(
-    client: &mut AnyClient,
-    epoch: u32,
-    k: u64,
-    record: &Bound<'_, PyTuple>,
-    basis: Option<LogEnd>,
-) -> PyResult<bool> {
-    let payload = record.get_item(3)?;
-    let record = Record {
-        schema_id: record.get_item(0)?.extract()?,
-        schema_version: record.get_item(1)?.extract()?,
-        cause: Position(record.get_item(2)?.extract()?),
-        payload: payload.cast::<PyBytes>()?.as_bytes(),
-    };
-    Ok(client.send_output_ahead(epoch, k, &record, basis).map_err(Error::from)?)
-}
-
-/// Publishes the items from `start` on, until one does not fit. Returns the number of the first message, and how many were accepted. An error is returned
-/// only if the first item causes it.
-fn take(start: usize, end: usize, mut publish: impl FnMut(usize) -> PyResult<u64>) -> PyResult<(u64, usize)> {
-    let mut first = 0;
-    for index in start..end {
-        match publish(index) {
-            Ok(number) if index == start => first = number,
-            Ok(_) => {}
-            Err(error) if index == start => return Err(error),
-            Err(_) => return Ok((first, index - start)),
-        }
-    }
-    Ok((first, end.saturating_sub(start)))
-}
-
-/// Calls `act` with the bytes of a Python object.
-fn with_bytes<R>(
-    object: &Bound<'_, PyAny>,
-    act: impl FnOnce(&[u8]) -> Result<R, ClientError>,
-) -> PyResult<R> {
-    if let Ok(bytes) = object.cast::<PyBytes>() {
-        return act(bytes.as_bytes()).map_err(|error| Error::from(error).into());
-    }
-    // Copy the content of other objects, because it may change during the call.
-    let bytes = PyBuffer::<u8>::get(object)?.to_vec(object.py())?;
-    act(&bytes).map_err(|error| Error::from(error).into())
-}
-
-/// Parses a UUID of 32 hexadecimal digits.
-fn cluster_id(text: &str) -> Result<ClusterId, Error> {
-    let wrong = || Error::Choice { field: "cluster", expected: "a UUID" };
-    let digits: Vec<u8> = text.bytes().filter(|byte| *byte != b'-').collect();
-    if digits.len() != 32 || !digits.iter().all(u8::is_ascii_hexdigit) {
-        return Err(wrong());
-    }
-    let digits = std::str::from_utf8(&digits).map_err(|_| wrong())?;
-    u128::from_str_radix(digits, 16).map(|id| ClusterId(id.to_be_bytes())).map_err(|_| wrong())
 }

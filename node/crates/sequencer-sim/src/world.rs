@@ -1,6 +1,8 @@
 //! The simulated world: one queue of events and one active node at a time, until the cluster has recovered or a rule is broken.
 
-use std::cmp::{Ordering, Reverse};
+mod schedule;
+
+use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use sequencer_runtime::Replica;
@@ -8,7 +10,9 @@ use sequencer_storage::{SimDisk, SplitMix64};
 use sequencer_wire::{NodeId, Position, decode_peer};
 use serde_json::json;
 
-use crate::actors::{self, Actor, Asked, Reply};
+pub(crate) use self::schedule::Action;
+use self::schedule::Due;
+use crate::actors::{self, Actor};
 use crate::checker::{Checker, Violation};
 use crate::effects::Outside;
 use crate::network::Network;
@@ -29,99 +33,6 @@ const SEED_SALT: u64 = 0x05e9_0e9c_e500;
 
 /// Upper limit of events. No seed needs as many, so a world that reaches it makes no progress.
 const EVENTS_MAX: u64 = 5_000_000;
-
-/// A scheduled event.
-#[derive(Debug)]
-pub(crate) enum Action {
-    /// Delivery of a peer message, with the data UUID that its connection named.
-    Deliver {
-        from: usize,
-        to: usize,
-        data: [u8; 16],
-        bytes: Vec<u8>,
-    },
-    /// The connection between two nodes ends, as `from` sees it.
-    Disconnect {
-        from: usize,
-        to: usize,
-    },
-    Wake {
-        node: usize,
-        life: u64,
-    },
-    SyncDone {
-        node: usize,
-        life: u64,
-    },
-    Resume {
-        node: usize,
-    },
-    /// A burst of frames that need no session.
-    Flood,
-    /// Next step of an upgrade to another release.
-    Upgrade,
-    /// Turn of an actor.
-    Act {
-        actor: usize,
-    },
-    /// Arrival of a request at a node.
-    Ask {
-        actor: usize,
-        node: usize,
-        tag: u64,
-        asked: Box<Asked>,
-    },
-    /// Arrival of a reply at an actor.
-    Reply {
-        actor: usize,
-        tag: u64,
-        reply: Box<Reply>,
-    },
-    Strike(Fault),
-    Ambush {
-        node: usize,
-        life: u64,
-        fault: Fault,
-    },
-    Calm {
-        unblock: bool,
-    },
-    FreeDisk {
-        node: usize,
-    },
-    Start {
-        node: usize,
-    },
-    CheckServing,
-}
-
-/// An action with its due time. Actions with equal due times keep the order in which they were scheduled.
-#[derive(Debug)]
-struct Due {
-    at_ns: u64,
-    count: u64,
-    action: Action,
-}
-
-impl PartialEq for Due {
-    fn eq(&self, other: &Self) -> bool {
-        self.count == other.count
-    }
-}
-
-impl Eq for Due {}
-
-impl PartialOrd for Due {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for Due {
-    fn cmp(&self, other: &Self) -> Ordering {
-        (self.at_ns, self.count).cmp(&(other.at_ns, other.count))
-    }
-}
 
 pub(crate) struct World {
     pub(crate) profile: Profile,
