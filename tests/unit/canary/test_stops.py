@@ -23,7 +23,7 @@ def test_a_failure_keeps_the_outputs_of_earlier_inputs_and_none_of_its_own(tmp_p
     log, at = bank.log.data, positions[cut]
     kernel = Kernel([Fragile], service=SERVICE, version=2)
     kernel.keep_outputs_of(None)
-    kernel.apply(log[:at], 0)
+    kernel.apply_frames(log[:at], at=0)
     with pytest.raises(StoppedError):
-        kernel.apply(log[at:], at)
+        kernel.apply_frames(log[at:], at=at)
     assert [msgpack.decode(one[3], type=Balance).cents for one in kernel.take_kept()] == [7, 8]
