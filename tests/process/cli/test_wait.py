@@ -83,3 +83,17 @@ def test_a_service_is_ready_with_as_many_replicas_as_must_agree_and_a_failed_can
                 status = ("service", "canary", "status", "accounts")
                 wait_for(lambda: "KeyError" in cluster.run(*status).stdout, "the failure of the canary")
                 assert waits("--replica", "3", "--timeout", "2").returncode == ExitCode.UNAVAILABLE
+
+
+def test_a_backup_is_ready_once_each_store_can_restore_this_cluster(tmp_path):
+    place = ("--dir", folder := tmp_path / "cluster")
+    (empty := tmp_path / "empty").mkdir()
+    with started("wait", "backup", *place) as early, running(folder, "--nodes", "1") as cluster:
+        assert cluster.run("wait", "cluster").returncode == 0
+        assert cluster.run("wait", "backup", "--timeout", "2").returncode == ExitCode.UNAVAILABLE
+        assert early.poll() is None
+        with started("backup", "archiver", *place):
+            assert early.wait(WAIT_S) == 0
+        assert cluster.run("backup", "verify").returncode == 0
+        both = cluster.run("wait", "backup", "--store", folder / "store", "--store", empty, "--timeout", "2")
+        assert (both.returncode, str(empty) in both.stderr) == (ExitCode.UNAVAILABLE, True)

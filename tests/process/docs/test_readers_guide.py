@@ -95,7 +95,10 @@ def test_receipts_are_sent_as_printed_and_a_reader_outlasts_its_instances_and_it
         assert "1 passed" in guide.run("Test it", project)
         cluster.event("ready")
         assert "To ann@example.com: your balance is 9750" in guide.run("Run it", project)
+        assert cluster.run("wait", "reader", "receipts", "--stopped", "--timeout", "2").returncode == 4
         printed = guide.run("When a handler fails", project)
+        for name in ("receipts", "unknown"):
+            assert cluster.run("wait", "reader", name, "--timeout", "2").returncode == 4
         guide.run("Continue", project, values={"3472": re.search(r"reader skip receipts (\d+)", printed)[1]})
         with Client.from_directory(".sequencer") as client:
             records = b"".join(

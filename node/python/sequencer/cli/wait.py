@@ -17,10 +17,11 @@ from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
 from sequencer.cli.output import print_text
 from sequencer.environment import SYSTEM
-from sequencer.errors import FailedError, RetryableError, UnavailableError
+from sequencer.errors import ConfigError, FailedError, RetryableError, UnavailableError
+from sequencer.performance.values import OK, VerdictKind
 from sequencer.types import service_id
 
-app = Commands(help="Wait until the cluster or a service is ready.", no_args_is_help=True)
+app = Commands(help="Wait until the cluster, a service, a reader or a backup is ready.", no_args_is_help=True)
 _Timeout = Annotated[
     float, typer.Option(metavar="SECONDS", min=2, help="Time after which the command exits with 4.")
 ]
@@ -61,7 +62,51 @@ def service(
     _wait(what, lacks, options, timeout)
 
 
-def _wait(what: str, lacks: Callable[[Admin], str], options: ConnectionOptions, timeout_s: float) -> None:
+@app.command(epilog=EPILOG)
+def reader(
+    name: Annotated[str, typer.Argument(metavar="READER", help="Name of the reader.")],
+    *,
+    stopped: Annotated[
+        bool, typer.Option("--stopped", help="Wait until it has stopped at a message instead.")
+    ] = False,
+    options: ConnectionOptions,
+    timeout: _Timeout = 60.0,
+) -> None:
+    """Wait until a reader has an active instance, and reports neither a problem nor a lag.
+
+    Example: sequencer wait reader receipts
+    """
+
+    def lacks(admin: Admin) -> str:
+        health = admin.reader(name).status()
+        if health.state == (VerdictKind.READER_STOPPED if stopped else OK):
+            return ""
+        return (
+            health.verdict.text if health.verdict else health.why_unknown or f"Its state is {health.state}."
+        )
+
+    _wait(f"Reader {name}", lacks, options, timeout, state="stopped" if stopped else "ready")
+
+
+@app.command(epilog=EPILOG)
+def backup(*, options: ConnectionOptions, timeout: _Timeout = 60.0) -> None:
+    """Wait until the running cluster can be restored from each store, to the end of the log that is stored there.
+
+    Example: sequencer wait backup
+    """
+    # Each look lists the stores.
+    _wait("The backup", _backup_lacks, options, timeout, every_s=1.0)
+
+
+def _wait(
+    what: str,
+    lacks: Callable[[Admin], str],
+    options: ConnectionOptions,
+    timeout_s: float,
+    *,
+    state: str = "ready",
+    every_s: float = 0.1,
+) -> None:
     """Wait until `lacks` returns no sentence."""
     why = ""
 
@@ -74,9 +119,28 @@ def _wait(what: str, lacks: Callable[[Admin], str], options: ConnectionOptions, 
             why = str(error)
         return not why
 
-    if not wait_for(is_ready, clock=SYSTEM.clock, timeout_s=timeout_s):
-        raise UnavailableError(f"{what} is not ready after {timeout_s:g} s. {why}", retry_after_s=1.0)
-    print_text(f"{what} is ready.")
+    if not wait_for(is_ready, clock=SYSTEM.clock, timeout_s=timeout_s, every_s=every_s):
+        raise UnavailableError(f"{what} is not {state} after {timeout_s:g} s. {why}", retry_after_s=1.0)
+    print_text(f"{what} is {state}.")
+
+
+def _backup_lacks(admin: Admin) -> str:
+    # The libraries of the stores load slowly, and the other commands do not need them.
+    from sequencer.backup import log_archives, summarize
+    from sequencer.object_store import ObjectStore
+
+    if not admin.connection.stores:
+        raise ConfigError("No object store is given: use --store.", path="store")
+    uuid = str(admin.leader(wait_s=0).cluster)
+    # A directory need not exist yet: the archiver creates it.
+    for store in map(ObjectStore, admin.connection.stores):
+        archive = next((one for one in log_archives(store) if one.cluster == uuid), None)
+        if archive is None:
+            return f"{store.location} has no log of this cluster. Check that its archiver runs."
+        summary = summarize(archive)
+        if not summary.ranges or summary.end < summary.log_end:
+            return f"The log in {store.location} cannot be restored to its end. {summary.obstacle}".rstrip()
+    return ""
 
 
 def _cluster_lacks(admin: Admin) -> str:
