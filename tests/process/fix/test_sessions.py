@@ -1,7 +1,7 @@
 """The session cases of `tests/data/fix/sessions.txt`, played against our gateway and against QuickFIX/J.
 
 Cluster, gateway, JVM and sockets are real. Each case has a session of its own in each version of FIX, and all run
-concurrently. A case that depends on timeouts gets new sessions if it fails, because a busy host may stall either side.
+concurrently. Each is played once, so its timeouts leave a busy host several seconds.
 """
 
 from concurrent.futures import ThreadPoolExecutor
@@ -17,67 +17,50 @@ from support.fix.wire import VERSIONS, Peer
 from support.processes.cluster import Cluster
 
 CASES = read_cases()
-TIMED_ATTEMPTS = 3
 THREADS = 24
 FULL = {version: Terms(f"FULL{version[-1]}", version) for version in VERSIONS}
 IGNORING = {"ValidateUserDefinedFields": "N", "AllowUnknownMsgFields": "Y"}
 
 
-def sessions(index, version):
-    """Return the sessions for the attempts at a case."""
+def session(index, version):
+    """Return the session of a case."""
     options = CASES[index].options
-    return [
-        Terms(
-            f"C{index}V{version[-1]}A{attempt}",
-            version,
-            password=PASSWORD if "password" in options else None,
-            uses_next_expected="next_expected" in options,
-            settings=IGNORING if "ignore_unknown" in options else {},
-        )
-        for attempt in range(TIMED_ATTEMPTS if "timed" in options else 1)
-    ]
+    return Terms(
+        f"C{index}V{version[-1]}",
+        version,
+        password=PASSWORD if "password" in options else None,
+        uses_next_expected="next_expected" in options,
+        settings=IGNORING if "ignore_unknown" in options else {},
+    )
 
 
 RUNS = {
-    (index, version): sessions(index, version) for index, it in enumerate(CASES) for version in it.versions
+    (index, version): session(index, version) for index, it in enumerate(CASES) for version in it.versions
 }
-SESSIONS = [terms for attempts in RUNS.values() for terms in attempts]
+SESSIONS = list(RUNS.values())
 
 
-def play_all(acceptor, port, keys=RUNS):
-    """Play cases, and return the history of each that has gone wrong, by its key."""
+def play_all(acceptor, port):
+    """Play all cases, and fail with the history of each that has gone wrong."""
 
     def run(key):
         case, version = CASES[key[0]], key[1]
-        for terms in RUNS[key]:
-            try:
-                play(case.script(acceptor, version), port, terms.comp_id, version)
-                return None
-            except AssertionError as error:
-                failure = f"=== {version}: the counterparty {case.action}\n{error}"
-        return failure
+        try:
+            play(case.script(acceptor, version), port, RUNS[key].comp_id, version)
+        except AssertionError as error:
+            return f"=== {version}: the counterparty {case.action}\n{error}"
+        return None
 
-    slow_first = sorted(keys, key=lambda key: "timed" not in CASES[key[0]].options)
+    slow_first = sorted(RUNS, key=lambda key: "slow" not in CASES[key[0]].options)
     with ThreadPoolExecutor(THREADS) as pool:
-        return {key: text for key, text in zip(slow_first, pool.map(run, slow_first), strict=True) if text}
-
-
-def require_none(failures):
+        failures = list(filter(None, pool.map(run, slow_first)))
     if failures:
-        pytest.fail(
-            "\n".join([*failures.values(), f"{len(failures)} of {len(RUNS)} runs have failed"]), pytrace=False
-        )
+        pytest.fail("\n".join([*failures, f"{len(failures)} of {len(RUNS)} runs have failed"]), pytrace=False)
 
 
 def test_quickfix_behaves_as_the_cases_say(tmp_path):
-    # QuickFIX/J has short timeouts of its own, such as for a Logout, which a busy host can trip in any case.
-    failures = RUNS
-    for attempt in range(TIMED_ATTEMPTS):
-        if failures:
-            (directory := tmp_path / str(attempt)).mkdir()
-            with Acceptor(directory, [terms for key in failures for terms in RUNS[key]]) as acceptor:
-                failures = play_all(THEIRS, acceptor.port, failures)
-    require_none(failures)
+    with Acceptor(tmp_path, SESSIONS) as acceptor:
+        play_all(THEIRS, acceptor.port)
 
 
 def make_patient(config):
@@ -98,7 +81,7 @@ def venue(tmp_path_factory):
 
 
 def test_our_gateway_behaves_as_the_cases_say(venue):
-    require_none(play_all(OURS, venue.port))
+    play_all(OURS, venue.port)
 
 
 @pytest.mark.parametrize("version", VERSIONS)

@@ -118,6 +118,8 @@ class Acceptor(_Jvm):
             "ConnectionType": "acceptor",
             "SocketAcceptAddress": "127.0.0.1",
             "SocketAcceptPort": self.port,
+            # A busy host can exceed the default of 2 s.
+            "LogoutTimeout": 10,
             **{"memory": {}, "file": files, "synced": files | {"FileStoreSync": "Y"}}[store],
             **({"FileLogPath": directory / "log"} if is_logged else {}),
         }
