@@ -25,7 +25,7 @@ from typing import Any
 
 from sequencer import _native
 from sequencer.local import ClusterSettings, cpu_s, rss_kib, run_cluster
-from sequencer.node.config import MIB, Durability, Idle, Limits
+from sequencer.node.config import MIB, Durability, Idle, Limits, Timing
 
 RATE = 1_000
 READERS = (
@@ -35,7 +35,6 @@ READERS = (
     ("100 TCP subscribers at the leader", 100, "leader", True, 20_000),
 )
 """Name, number and node of the readers, whether they use only TCP, and the rate of the load; 0 for window 1000."""
-ATTEMPTS = 5
 WARMUP_S = 2.0
 STOP_WAIT_S = 20.0
 WAIT_S_MAX = 900.0
@@ -137,8 +136,10 @@ def readers(rounds: int) -> Iterator[Figures]:
     The CPU time alone would mislead: readers take cores from the client, whose larger batches are cheaper.
     """
     limits = Limits(reserve_bytes=MIB, retain_bytes=512 * MIB, snapshot_every_bytes=64 * MIB)
+    # The overload must cause no election: a follower's CPU time would hide the readers' cost.
+    timing = Timing(election_timeout_ms=2000)
     with run_cluster(
-        None, ClusterSettings(durability=Durability.MEMORY, idle=Idle.WAIT, limits=limits)
+        None, ClusterSettings(durability=Durability.MEMORY, idle=Idle.WAIT, limits=limits, timing=timing)
     ) as local:
         name, addresses = local.description.cluster, local.description.addresses
 
@@ -151,19 +152,17 @@ def readers(rounds: int) -> Iterator[Figures]:
                 "warmup_seconds": 0,
                 "idle": "wait",
             }
-            # An overloaded cluster may elect another leader, and a follower's CPU time would hide the readers' cost.
-            for _ in range(ATTEMPTS):
-                leader = local.wait_for_leader()
-                pid = local.nodes[leader.node].pid
-                before_s = cpu_s(pid)
-                report = json.loads(_native.run_load(name, addresses, json.dumps(wishes).encode()))
-                used_s = cpu_s(pid) - before_s
-                if local.wait_for_leader().term == leader.term:
-                    return {
-                        "leader's CPU per message": used_s / report["received"],
-                        "round trip (p50)": report["rtt_us"]["p50"],
-                    }
-            raise SystemExit(f"the leader has changed in each of {ATTEMPTS} runs; use a quieter host")
+            leader = local.wait_for_leader()
+            pid = local.nodes[leader.node].pid
+            before_s = cpu_s(pid)
+            report = json.loads(_native.run_load(name, addresses, json.dumps(wishes).encode()))
+            used_s = cpu_s(pid) - before_s
+            if local.wait_for_leader().term != leader.term:
+                raise SystemExit("the leader has changed during a run; use a quieter host")
+            return {
+                "leader's CPU per message": used_s / report["received"],
+                "round trip (p50)": report["rtt_us"]["p50"],
+            }
 
         measure(0, seconds=8.0)
         for what, count, at, tcp_only, rate in READERS:
