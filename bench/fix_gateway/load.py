@@ -11,7 +11,7 @@ from exchange.answers import percentiles_us
 from sequencer.local.processes import rss_kib
 from sequencer.node import Timing
 from support.fix.quickfix import Acceptor, Terms
-from support.fix.venue import IN_LINE, Venue
+from support.fix.venue import Venue
 from support.fix.wire import ACCEPTOR
 
 from bench.fix_gateway.client import Client, after
@@ -153,7 +153,7 @@ def _crowd(venue: Venue) -> Client:
 def _fail(venue: Venue, client: Client, fault: str, orders_per_s: float) -> list[float]:
     """Cause one fault under load, restore the pair, and return the wait of each session in ms."""
     active, failed_s, is_due = venue.active(), 0.0, after(0.5)
-    lines = active.text().count(IN_LINE)
+    lines = active.session_count()
     left = list(client.sessions)
 
     def has_resumed() -> bool:
@@ -170,5 +170,5 @@ def _fail(venue: Venue, client: Client, fault: str, orders_per_s: float) -> list
     if fault == "crash":
         active.wait()
         active.again()
-    client.wait(lambda: active.text().count(IN_LINE) > lines, "a warm gateway")
+    client.wait(lambda: active.session_count() > lines, "a warm gateway")
     return waits_ms

@@ -2,7 +2,7 @@
 
 from support.fix.fussy import ACME, order
 from support.fix.operation import log_on, receive
-from support.fix.venue import IN_LINE, run_venue
+from support.fix.venue import run_venue
 from support.processes.dev_cluster import wait_for
 
 DESK, GATEWAY = "support.fix.fussy:Desk", "support.fix.fussy:WideGateway"
@@ -21,7 +21,7 @@ def test_this_build_passes_as_a_canary_and_rejects_an_order_of_the_release(tmp_p
                 peer.send(order(f"order-{peer.next_out}"))
                 receive(peer, "8")
                 assert new.process.poll() is None
-                return IN_LINE in new.text() or None
+                return new.session_count() > 0 or None
 
             wait_for(is_proved, "the proof of this build")
 

@@ -53,7 +53,7 @@ def test_only_one_of_two_clusters_acts_on_the_outside_world(tmp_path: Path, s3: 
             (tmp_path / "talker.toml").write_text(f"said = {json.dumps(str(records))}\n", encoding="utf-8")
             given = ("--config", str(tmp_path / "talker.toml"), "--store", s3.url)
             with GatewayProcess(copy, "support.machines.gateways:Talker", "doors", "east", *given) as gateway:
-                gateway.wait_for_text("ready: in line")
+                gateway.wait_until_in_line()
                 status = copy.status(copy.leader())
                 assert status is not None and status.retention.are_gateways_off
                 assert read_lines(records) == []

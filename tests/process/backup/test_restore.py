@@ -68,4 +68,4 @@ def test_a_lost_cluster_continues_from_the_store(
                 next(frames)
         # A replica without any snapshot reads both logs, one after the other.
         with ReplicaProcess(new, "kept", 2, *store, "--version", "2") as replica:
-            replica.wait_for_text("ready: another version is active")
+            replica.wait_until_ready()

@@ -1,7 +1,7 @@
 """A gateway without the version of the mapping that a session uses must leave the role to one that has it."""
 
 from support.fix.quickfix import Terms
-from support.fix.venue import IN_LINE, counterparties, run_venue
+from support.fix.venue import counterparties, run_venue
 from support.fix.wire import Peer
 from support.processes.dev_cluster import wait_for
 
@@ -12,14 +12,14 @@ def test_it_fails_its_start_probe_and_waits_for_a_slow_predecessor(tmp_path):
         healthy = venue.active()
         healthy.wait_for_text("FIX session acme: has new terms")
         hasty = venue.start("b", "--no-check-code", gateway="support.fix.upgraded:HastyGateway")
-        hasty.wait_for_text(IN_LINE)
+        hasty.wait_until_in_line()
         assert "acme uses version 1 of the mapping" in venue.probe("b", "/startedz")
 
         # A predecessor that starts again is later in line than any that has only handed over its role.
         healthy.stop()
         hasty.wait_for_text("offers its role")
         venue.restart(healthy)
-        wait_for(lambda: hasty.text().count(IN_LINE) == 2 or None, "the return of the hasty gateway")
+        wait_for(lambda: hasty.session_count() == 2 or None, "the return of the hasty gateway")
         assert venue.active() is healthy
         with Peer(venue.port, "ACME") as peer:
             assert peer.log_on().type == "A"

@@ -6,7 +6,7 @@ import re
 from sequencer.cli.app import run
 from support.fix.fussy import ACME, order
 from support.fix.operation import log_on, receive, session
-from support.fix.venue import IN_LINE, run_venue
+from support.fix.venue import run_venue
 from support.processes.dev_cluster import wait_for
 
 DESK, WIDE, NARROW = (f"support.fix.fussy:{name}" for name in ("Desk", "WideGateway", "NarrowGateway"))
@@ -74,7 +74,7 @@ def test_a_gateway_halts_at_a_report_that_it_cannot_decode_and_its_successor_sen
         assert f"position {position}" in command("status")
         assert narrow.stop() == 0
 
-        venue.start("a", gateway=WIDE).wait_for_text(IN_LINE, 2)
+        venue.start("a", gateway=WIDE).wait_until_in_line(2)
         with log_on(venue, "acme", next_out=peer.next_out) as peer:
             peer.send("35=2|7=3|16=3")
             assert receive(peer, "8")[11] == "too-long"

@@ -30,7 +30,7 @@ from support.fix.operation import (
     wait_for_session,
 )
 from support.fix.quickfix import Terms
-from support.fix.venue import IN_LINE, Venue, cluster_with_lifelines, counterparties
+from support.fix.venue import Venue, cluster_with_lifelines, counterparties
 from support.fix.versions import CANCEL
 from support.fix.wire import Peer, order
 from support.processes.dev_cluster import wait_for
@@ -82,9 +82,9 @@ def warm(venue):
 
 def hand_over(venue):
     old, new = venue.active(), warm(venue)
-    count = old.text().count(IN_LINE)
+    count = old.session_count()
     old.hand_over()
-    old.wait_for_text(IN_LINE, count + 1)
+    old.wait_until_in_line(count + 1)
     assert venue.active() is new
 
 
@@ -446,8 +446,8 @@ def test_corrected_code_ends_a_doubt_without_a_loss_and_a_session_changes_its_ma
 
     for gateway in (warm(venue), venue.active()):
         assert gateway.stop() == 0
-        count = gateway.text().count(IN_LINE)
-        venue.start(gateway.name, gateway="support.fix.versions:Second").wait_for_text(IN_LINE, count + 1)
+        count = gateway.session_count()
+        venue.start(gateway.name, gateway="support.fix.versions:Second").wait_until_in_line(count + 1)
 
     assert metric(venue, "is_in_doubt") is None
     with log_on(venue, "doubt", next_out=3) as peer:

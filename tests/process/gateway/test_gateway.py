@@ -31,7 +31,6 @@ from support.processes.gateways import TIMEOUT_S, GatewayProcess, read_lines
 from support.processes.services import TESTS, ReplicaProcess
 
 GROUP = "doors"
-IN_LINE = "ready: in line"
 
 
 @pytest.fixture(scope="module")
@@ -143,7 +142,7 @@ def pair(doors: Doors, stack: contextlib.ExitStack) -> tuple[GatewayProcess, Gat
     first = stack.enter_context(doors.start("east"))
     doors.wait_until_it_speaks(first)
     second = stack.enter_context(doors.start("west"))
-    second.wait_for_text(IN_LINE)
+    second.wait_until_in_line()
     return first, second
 
 
@@ -155,9 +154,9 @@ def test_after_a_kill_the_other_one_goes_on_within_its_time_out(doors: Doors) ->
             last_s = float(doors.of(first, "word")[-1]["at"])
             began_s = doors.wait_until_it_speaks(second)
             show("takeover after a kill", seconds=round(began_s - last_s, 3), timeout=TIMEOUT_S)
-            lined_up = first.text().count(IN_LINE)
+            lined_up = first.session_count()
             first.again()
-            first.wait_for_text(IN_LINE, lined_up + 1)
+            first.wait_until_in_line(lined_up + 1)
             first, second = second, first
         assert doors.check() > 20
 
@@ -187,12 +186,12 @@ def test_a_planned_hand_over_takes_no_time_out(doors: Doors) -> None:
         assert "sequencer_gateway_role_epoch" in doors.probe(second, "/metrics")[1]
         gaps = []
         for _ in range(4):
-            lined_up = first.text().count(IN_LINE)
+            lined_up = first.session_count()
             first.hand_over()
             began_s = doors.wait_until_it_speaks(second)
             last_s = max(float(it["at"]) for it in doors.of(first, "demoted"))
             gaps.append(round((began_s - last_s) * 1000, 1))
-            first.wait_for_text(IN_LINE, lined_up + 1)
+            first.wait_until_in_line(lined_up + 1)
             first, second = second, first
         show("hand-overs, from the last word of one to the first of the next", ms=gaps)
         # Far below any timeout, even on a busy host.
@@ -295,14 +294,14 @@ def test_a_node_on_the_same_host_sees_that_a_gateway_has_died_so_the_other_one_n
         east = stack.enter_context(doors.start("east", *options))
         doors.wait_until_it_speaks(east)
         west = stack.enter_context(doors.start("west", *options))
-        west.wait_for_text(IN_LINE)
+        west.wait_until_in_line()
         for one in (east, west):
             one.wait_for_text("a node watches this process")
         east.kill()
         doors.wait_until_it_speaks(west)
         cluster.wait_for_log(1, "a gateway has died")
         east.again()
-        east.wait_for_text(IN_LINE, count=2)
+        east.wait_until_in_line(count=2)
         # A planned stop closes the session itself.
         assert west.stop() == 0
         doors.wait_until_it_speaks(east)

@@ -23,7 +23,7 @@ def test_a_gateway_ends_when_its_log_is_replaced_and_then_skips_its_snapshot(tmp
         cluster.start(*nodes)
         machine = "support.machines.gateways:Talker"
         with GatewayProcess(cluster, machine, "doors", "east", "--config", str(config)) as gateway:
-            gateway.wait_for_text("ready: in line")
+            gateway.wait_until_in_line()
             assert gateway.stop() == ExitCode.OK
             gateway.again()
             gateway.wait_for_text(CAUGHT_UP, 2)

@@ -31,7 +31,6 @@ from support.processes.secure_cluster import Certificates
 from support.processes.services import ReplicaProcess
 
 NAMES = ("east", "north", "west")
-IN_LINE = "ready: in line"
 PROMOTED = "message=active"
 PATIENT_S = 10.0
 """Timeout with which a busy host neither moves the role nor closes waiting clients."""
@@ -123,7 +122,7 @@ class Group:
         made = GatewayProcess(
             self._cluster, "support.machines.relay:Crier", self._name, name, *options, *probe, **process
         )
-        made.wait_for_text(IN_LINE)
+        made.wait_until_in_line()
         return made
 
     def ask(self, name: str, path: str) -> tuple[int, bytes]:
@@ -207,7 +206,7 @@ def test_a_gateway_that_stops_serves_its_clients_until_others_can_be_routed_else
             *("--config", str(config), "--relay-host", "127.0.0.1", "--linger", "600"),
         )
         with lingering:
-            lingering.wait_for_text(IN_LINE)
+            lingering.wait_until_in_line()
             epoch = listeners["east"].wait_for_epoch(2)
             lingering.process.terminate()
             lingering.wait_for_text("stopping soon")
@@ -257,7 +256,7 @@ def test_without_a_relay_only_the_active_gateway_listens_at_a_port_that_is_activ
     with start("east", ports["east"]) as east, Listener(ports["east"]) as at_east:
         epoch = at_east.wait_for_epoch(1)
         with start("west", ports["west"]) as west, Listener(ports["west"]) as at_west:
-            west.wait_for_text(IN_LINE)
+            west.wait_until_in_line()
             assert refuses("west")
             with start("north", ports["west"]) as north:
                 north.wait_for_text("Address already in use")

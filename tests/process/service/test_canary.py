@@ -142,7 +142,7 @@ def test_a_version_that_answers_differently_is_shown_and_not_promoted(cluster: C
     with ReplicaProcess(cluster, "one", 1):
         asker.begin()
         with ReplicaProcess(cluster, "one", 2, *CONTINUED, machine="Next") as canary:
-            canary.wait_for_text("another version is active")
+            canary.wait_until_ready()
             asker.ask(200)
             asker.until_answered()
             canary.wait_for_text("answers an input differently")
@@ -171,7 +171,7 @@ def test_a_fault_of_the_active_version_is_not_blamed_on_the_canary(cluster: Clus
         ReplicaProcess(cluster, "one", 2, *same, machine="Wavering") as canary,
     ):
         asker.begin()
-        canary.wait_for_text("another version is active")
+        canary.wait_until_ready()
         asker.ask(200)
         asker.until(lambda: len(asker.answers) >= asker.asked, "all answers")
         said = []
@@ -207,7 +207,7 @@ def test_a_version_waits_until_another_system_allows_its_promotion(cluster: Clus
         gate = ("--gate", f"calendar=http://127.0.0.1:{server.server_port}/")
         canary = stack.enter_context(ReplicaProcess(cluster, "one", 2, *CONTINUED, *gate, machine="Echo"))
         asker.begin()
-        canary.wait_for_text("another version is active")
+        canary.wait_until_ready()
         asker.ask(200)
         asker.until_answered()
         compared(canary, 10)

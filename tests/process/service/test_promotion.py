@@ -104,7 +104,7 @@ def test_versions_follow_each_other_under_load_while_replicas_of_both_are_killed
             for replica in (3, 4)
         ]
         for replica in second:
-            replica.wait_for_text("another version is active, this one sends no outputs")
+            replica.wait_until_ready()
 
         promoted = under_load(cluster, asker, "promote", "both", "--version", "2", "--wait", "0")
         assert (promoted["outcome"], promoted["epoch"], promoted["end"]) == ("admitted", 2, None)
@@ -161,7 +161,7 @@ def test_a_version_that_died_after_the_switch_finishes_from_its_snapshot_before_
             for replica in (3, 4)
         ]
         for replica in second:
-            replica.wait_for_text("another version is active, this one sends no outputs")
+            replica.wait_until_ready()
         asker.ask(2000)
         asker.until_answered()
         for replica in first:

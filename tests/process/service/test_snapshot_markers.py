@@ -62,7 +62,7 @@ def test_all_replicas_keep_equal_snapshots_of_the_position_of_a_marker(cluster: 
         shadow = stack.enter_context(
             ReplicaProcess(cluster, "marked", 3, "--version", "2", machine="Twofold")
         )
-        shadow.wait_for_text("another version is active, this one sends no outputs")
+        shadow.wait_until_ready()
         asker.ask(1000)
         first = want(cluster, asker, "marked")
         second = want(cluster, asker, "marked")

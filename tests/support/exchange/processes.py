@@ -212,7 +212,7 @@ class Exchange:
             timeout_s=self._timeout_s,
         )
         self._stack.enter_context(one)
-        one.wait_for_text("ready: in line")
+        one.wait_until_in_line()
         if number == 0:
             one.wait_for_text("message=active")
         return one

@@ -17,7 +17,7 @@ from support.fix.audit import Evidence, read_log, resend_whole_day
 from support.fix.desk import TRADED_SYMBOL, Place, Report
 from support.fix.operation import fix
 from support.fix.quickfix import Initiator, Session, Terms
-from support.fix.venue import GATEWAY, IN_LINE, Venue, cluster_with_lifelines, counterparties, mutual_tls
+from support.fix.venue import GATEWAY, Venue, cluster_with_lifelines, counterparties, mutual_tls
 from support.fix.wire import order
 from support.processes.archiver import CopyProcess
 from support.processes.dev_cluster import wait_for
@@ -198,13 +198,13 @@ class TradingDay(contextlib.ExitStack):
         self._code = UPGRADED
         canary = self.venue.start(_CANARY, "--check-code", gateway=UPGRADED)
         canary.wait_for_text("message=canary")
-        wait_for(lambda: IN_LINE in canary.text() or self.trade(), "a proof of the new code")
+        wait_for(lambda: canary.session_count() > 0 or self.trade(), "a proof of the new code")
         active = self.venue.active()
         for old in sorted(self._pair(), key=lambda it: it is active):
             with self._within_burst():
                 assert old.stop() == 0
-            lined_up = old.text().count(IN_LINE)
-            self.venue.start(old.name, "--check-code", gateway=UPGRADED).wait_for_text(IN_LINE, lined_up + 1)
+            lined_up = old.session_count()
+            self.venue.start(old.name, "--check-code", gateway=UPGRADED).wait_until_in_line(lined_up + 1)
         with self._within_burst():
             assert canary.stop() == 0
         self._counterparties = self.venue.counterparties = counterparties(*SESSIONS, mapping=2)

@@ -20,7 +20,6 @@ from support.processes.services import ReplicaProcess
 
 GATEWAY = "support.fix.mapping:DeskGateway"
 GROUP = "fix"
-IN_LINE = "ready: in line"
 
 
 def counterparties(*sessions: Terms, **settings: object) -> dict[str, dict[str, object]]:
@@ -92,10 +91,10 @@ class Venue:
             )
             self.start(self._names[0], gateway=self._gateway)
             self.replica.wait_until_ready()
-            self.gateways[self._names[0]].wait_for_text(IN_LINE)
+            self.gateways[self._names[0]].wait_until_in_line()
             self.active()
             for name in self._names[1:]:
-                self.start(name, gateway=self._gateway).wait_for_text(IN_LINE)
+                self.start(name, gateway=self._gateway).wait_until_in_line()
             self._stack = stack.pop_all()
         return self
 
@@ -119,9 +118,9 @@ class Venue:
 
     def restart(self, gateway: GatewayProcess) -> None:
         """Start a gateway again after it has exited, and wait until it can take the role."""
-        count = gateway.text().count(IN_LINE)
+        count = gateway.session_count()
         gateway.again()
-        gateway.wait_for_text(IN_LINE, count + 1)
+        gateway.wait_until_in_line(count + 1)
 
     def rewrite(self) -> None:
         """Write the files of all gateways again, after a change of `counterparties` or `settings`."""

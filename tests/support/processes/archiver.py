@@ -8,44 +8,25 @@ from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.program import Program
 from support.processes.s3_server import S3Server
 
 
-class CopyProcess:
+class CopyProcess(Program):
     """A process that copies the log of a cluster to a store."""
 
     def __init__(self, cluster: Cluster, s3: S3Server | None, *options: str, url: str = "") -> None:
-        command = [
-            sys.executable,
-            "-m",
-            "sequencer.cli",
-            "backup",
-            "archiver",
-            "--delay",
-            "0.1",
-            "--report-mib",
-            "0.05",
-            "--store",
-            url or (s3.url if s3 else ""),
-            *options,
-        ]
+        command = ["backup", "archiver", "--delay", "0.1", "--report-mib", "0.05"]
+        command += ["--store", url or (s3.url if s3 else ""), *options]
         command += ["--connect", ",".join(cluster.addresses.values()), "--cluster", cluster.name]
         command += ["--node", ",".join(config.admin for config in cluster.configs.values())]
-        self._log = (cluster.directory / "copy.log").open("a", encoding="utf-8")
-        self.process = subprocess.Popen(
-            [*command, "--stop-with-stdin"], stdin=subprocess.PIPE, stderr=self._log
-        )
+        super().__init__(command, cluster.directory / "copy.log")
 
     def stop(self) -> int:
-        """Stop the process, and return its exit code."""
-        self.process.communicate(timeout=WAIT_S)
-        self._log.close()
-        return self.process.returncode
-
-    def kill(self) -> None:
-        """Kill the process."""
-        self.process.kill()
-        self.stop()
+        """Close the standard input, which also stops a process that is still starting, and return the exit code."""
+        if self.process.stdin is not None:
+            self.process.stdin.close()
+        return self.wait()
 
 
 def run_backup(cluster: Cluster, command: str, *options: str) -> subprocess.CompletedProcess[str]:

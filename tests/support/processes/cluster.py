@@ -7,8 +7,6 @@ fails.
 
 import contextlib
 import json
-import os
-import signal
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -30,8 +28,9 @@ from sequencer.node.config_file import config_to_toml, read_config
 from sequencer.node.native import init_node
 from sequencer.node.status import NodeStatus, Role
 from sequencer.types import Position, Term
-from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.dev_cluster import wait_for
 from support.processes.leadership import hand_over
+from support.processes.program import Program
 
 STATUS_WAIT_S = 1.0
 """A stopped node does not answer, so status requests need a short timeout."""
@@ -98,7 +97,7 @@ class Cluster:
         self._options = options
         self._wrap = wrap
         self._environment = dict(environment or {})
-        self._processes: dict[int, subprocess.Popen[bytes]] = {}
+        self._processes: dict[int, Program] = {}
         configs = plan(
             ClusterSettings(durability=durability),
             cluster=uuid4(),
@@ -136,22 +135,14 @@ class Cluster:
         """Start nodes that are not running."""
         for node in nodes:
             if node in self._processes:
-                self._end(node)
-            command = [str(self.python(node)), "-m", "sequencer.cli", "node", "--stop-with-stdin", "--config"]
-            with log_path(self.directory, node).open("ab") as log:
-                self._processes[node] = subprocess.Popen(
-                    [
-                        *(self._wrap(node) if self._wrap else ()),
-                        *command,
-                        str(config_path(self.directory, node)),
-                        *self._options,
-                    ],
-                    # The node exits when the test process ends for any reason and closes this pipe.
-                    stdin=subprocess.PIPE,
-                    stdout=log,
-                    stderr=log,
-                    env={**os.environ, **self._environment},
-                )
+                self._processes[node].wait()
+            self._processes[node] = Program(
+                ["node", "--config", str(config_path(self.directory, node)), *self._options],
+                log_path(self.directory, node),
+                python=self.python(node),
+                wrap=self._wrap(node) if self._wrap else (),
+                environment=self._environment,
+            )
 
     def python(self, node: int) -> Path:
         """Return the interpreter for the next start of a node; its environment contains the package."""
@@ -160,29 +151,25 @@ class Cluster:
     def kill(self, *nodes: int) -> None:
         """Kill the processes of nodes; several are killed at the same time."""
         for node in nodes:
-            self._processes[node].kill()
+            self._processes[node].process.kill()
         for node in nodes:
-            self._end(node)
+            self._processes[node].wait()
 
     def terminate(self, node: int) -> int:
         """Ask a node to stop, wait until it exits, and return its exit code."""
-        self._processes[node].terminate()
-        return self._end(node)
+        return self._processes[node].stop()
 
     def wait_for_end(self, node: int) -> int:
         """Wait until a node exits by itself, and return its exit code."""
-        return self._end(node)
+        return self._processes[node].wait()
 
     def freeze(self, node: int) -> None:
         """Stop a node with SIGSTOP, until `thaw`."""
-        process = self._processes[node]
-        process.send_signal(signal.SIGSTOP)
-        # On a busy host, its other threads run on until the main thread has taken the signal.
-        os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+        self._processes[node].pause()
 
     def thaw(self, node: int) -> None:
         """Continue a stopped node."""
-        self._processes[node].send_signal(signal.SIGCONT)
+        self._processes[node].resume()
 
     def close(self) -> None:
         """Kill all running nodes."""
@@ -212,11 +199,11 @@ class Cluster:
     @property
     def running(self) -> list[int]:
         """Return the ids of the nodes whose processes run."""
-        return [node for node, process in self._processes.items() if process.poll() is None]
+        return [node for node, one in self._processes.items() if one.process.poll() is None]
 
     def pid(self, node: int) -> int:
         """Return the process id of a running node."""
-        return self._processes[node].pid
+        return self._processes[node].process.pid
 
     @property
     def addresses(self) -> dict[int, str]:
@@ -315,14 +302,6 @@ class Cluster:
     def closed_segments(self, node: int) -> list[Path]:
         """Return the complete segment files of a node's log, oldest first."""
         return sorted(self.log_directory(node).glob("*.segment"))[:-1]
-
-    def _end(self, node: int) -> int:
-        process = self._processes[node]
-        code = process.wait(WAIT_S)
-        if process.stdin is not None:
-            with contextlib.suppress(BrokenPipeError):
-                process.stdin.close()
-        return code
 
 
 @contextlib.contextmanager

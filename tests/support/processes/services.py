@@ -1,12 +1,10 @@
 """Runs replicas of a service as real processes, with a client that checks their replies in the log."""
 
 import re
-import signal
 import subprocess
 import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Self
 
 import msgspec
 from sequencer import _native
@@ -16,6 +14,7 @@ from sequencer.types import FrameKind, Position
 from support.machines.services import ANSWER, ASK, LATER, POISON, Answer
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.program import Program
 from support.processes.readiness import wait_for_replica
 
 TESTS = Path(__file__).parents[2]
@@ -24,7 +23,7 @@ UNDECODABLE = b"\xc1"
 """Bytes that are never valid msgpack."""
 
 
-class ReplicaProcess:
+class ReplicaProcess(Program):
     """One replica process.
 
     Args:
@@ -35,7 +34,6 @@ class ReplicaProcess:
 
     Attributes:
         state: Directory of the replica's state.
-        process: The running process.
     """
 
     def __init__(
@@ -55,47 +53,20 @@ class ReplicaProcess:
         self._name = options[options.index("--name") + 1] if "--name" in options else name
         self._has_reports = python == sys.executable
         self.state = cluster.directory / f"{name}-{replica}"
-        self._log = cluster.directory / f"{name}-{replica}.log"
-        addresses = ",".join(cluster.addresses.values())
-        self._command = [
-            *wrap,
-            *(str(python), "-m", "sequencer.cli", "service", machine),
-            *("--connect", addresses, "--cluster", cluster.name, "--name", name),
+        words = [
             *(
-                "--replica",
-                str(replica),
-                "--state",
-                str(self.state),
-                "--stop-with-stdin",
-                *registered,
-                *options,
+                "service",
+                machine,
+                "--connect",
+                ",".join(cluster.addresses.values()),
+                "--cluster",
+                cluster.name,
             ),
+            *("--name", name, "--replica", str(replica), "--state", str(self.state), *registered, *options),
         ]
-        self.process = self._start()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.kill()
-
-    def again(self) -> None:
-        """Restart the replica after its process has exited."""
-        assert self.process.poll() is not None
-        self.process = self._start()
-
-    def kill(self) -> None:
-        """Kill the process."""
-        self.process.kill()
-        self.wait()
-
-    def pause(self) -> None:
-        """Stop the process with SIGSTOP, until `resume`."""
-        self.process.send_signal(signal.SIGSTOP)
-
-    def resume(self) -> None:
-        """Continue the process."""
-        self.process.send_signal(signal.SIGCONT)
+        super().__init__(
+            words, cluster.directory / f"{name}-{replica}.log", python=python, wrap=wrap, cwd=TESTS
+        )
 
     def stop(self) -> int:
         """Ask the replica to stop, and return its exit code."""
@@ -104,19 +75,7 @@ class ReplicaProcess:
             lambda: self.process.poll() is not None or "following the log" in self._text_of_run() or None,
             f"a start in {self._log}",
         )
-        self.process.terminate()
-        return self.wait()
-
-    def wait(self) -> int:
-        """Wait until the process exits, and return its exit code."""
-        code = self.process.wait(WAIT_S)
-        if self.process.stdin is not None:
-            self.process.stdin.close()
-        return code
-
-    def text(self) -> str:
-        """Return the log output of the process."""
-        return self._log.read_text(encoding="utf-8", errors="replace")
+        return super().stop()
 
     def wait_for_text(self, pattern: str) -> None:
         """Wait until the log output matches a pattern."""
@@ -132,21 +91,6 @@ class ReplicaProcess:
         else:
             # The first releases state their readiness only in this line.
             wait_for(lambda: "ready: " in self._text_of_run(), f"readiness in {self._log}")
-
-    def _text_of_run(self) -> str:
-        """Return the log output since the last start."""
-        return self._log.read_bytes()[self._run_offset :].decode(errors="replace")
-
-    def _start(self) -> subprocess.Popen[bytes]:
-        with self._log.open("ab") as log:
-            self._run_offset = log.tell()
-            return subprocess.Popen(
-                self._command,
-                stdin=subprocess.PIPE,
-                stdout=log,
-                stderr=log,
-                cwd=TESTS,
-            )
 
 
 class Asker:

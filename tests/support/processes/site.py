@@ -28,6 +28,7 @@ from sequencer.object_store import ObjectStore, new_key
 from sequencer.types import FrameKind
 from support.processes.cluster import SMALL
 from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.gateways import IN_LINE
 from support.processes.readiness import wait_for_replica
 
 TESTS = Path(__file__).parents[2]
@@ -209,7 +210,7 @@ class Site:
         commands = {
             "archiver": (_ARCHIVER, "copying the log"),
             "replica": (f"{_REPLICA} --version {self.version}", ""),
-            "gateway": (_GATEWAY, "ready:"),
+            "gateway": (_GATEWAY, IN_LINE),
         }
         for host in hosts:
             self.start(host, f"{commands[host][0]} {options}")
