@@ -7,13 +7,13 @@ so the shell adds the options of the connection, and the plugin for kubectl spel
 import re
 import shlex
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, Final
+from typing import Any, Concatenate, Final, ParamSpec, TypeVar
 
 import msgspec
 from msgspec.structs import replace
 
 from sequencer._wordings import Wording
-from sequencer.errors import FailedError, UnavailableError
+from sequencer.errors import FailedError, SequencerError
 
 GROUPS: Final = frozenset(
     {
@@ -37,6 +37,11 @@ LOCAL: Final = frozenset(
 )
 """Commands that talk to no cluster."""
 _PLACE: Final = "{command}"
+_CARRIED: Final = "_problem"
+"""Attribute of an exception that has its problem, and the part of its message that renders it."""
+
+P = ParamSpec("P")
+E = TypeVar("E", bound=Exception)
 
 
 class Step(msgspec.Struct, frozen=True):
@@ -48,7 +53,7 @@ class Step(msgspec.Struct, frozen=True):
         command: Words of the command behind its program, such as `service skip`; empty if the step is no command.
         arguments: Its arguments and flags, without those of the connection.
         needs_change: Whether the user must first correct the code or the options with which the command runs.
-        program: `sequencer`; in the status of the plugin, `kubectl`.
+        program: `sequencer`; for a step that exists only on Kubernetes, `kubectl`.
     """
 
     purpose: str
@@ -64,8 +69,9 @@ class Step(msgspec.Struct, frozen=True):
 
     @property
     def is_local(self) -> bool:
-        """Whether the command talks to no existing cluster, so that it is the same everywhere."""
-        return self.command in LOCAL or (self.command == "bench" and "--sweep" in self.arguments)
+        """Whether the command is the same everywhere: it talks to no existing cluster, or selects one by itself."""
+        is_sweep = self.command == "bench" and "--sweep" in self.arguments
+        return self.command in LOCAL or is_sweep or self.program != "sequencer"
 
 
 Spelling = Callable[[Step], str]
@@ -133,7 +139,7 @@ def split_words(line: str) -> list[str]:
 
 
 def respell(text: str, spell: Spelling) -> str:
-    """Spell the commands in a text that has no steps, such as the message of an error."""
+    """Spell the commands in a text that has no steps, such as a refusal or a report of another process."""
 
     def spelled(found: re.Match[str]) -> str:
         step = step_of(split_words(found[1]))
@@ -167,23 +173,49 @@ class Problem(msgspec.Struct, frozen=True):
         """Return the text, followed by the steps."""
         return f"{self.text} {self.advice(spell)}".rstrip()
 
+    def within(self, before: str, behind: str = "") -> "Problem":
+        """Return the problem with more text in front, and with more sentences as its last step."""
+        return replace(
+            self, text=before + self.text, steps=(*self.steps, Step(behind)) if behind else self.steps
+        )
 
-class ProblemError(FailedError):
-    """A failure that carries its problem, so that each program can spell the steps for its users."""
+    def error(self, make: Callable[Concatenate[str, P], E], /, *arguments: P.args, **named: P.kwargs) -> E:
+        """Return an exception of any class that carries this problem, and has it as its message."""
+        return self.attach(make(self.render(), *arguments, **named))
 
-    def __init__(self, problem: Problem) -> None:
-        super().__init__(problem.render())
-        self.problem = problem
-
-
-class PassingProblemError(UnavailableError):
-    """The same for a failure after which the caller may try again."""
-
-    def __init__(self, problem: Problem, *, retry_after_s: float) -> None:
-        super().__init__(problem.render(), retry_after_s=retry_after_s)
-        self.problem = problem
+    def attach(self, error: E, spell: Spelling | None = None) -> E:
+        """Let an exception carry this problem, which its message renders with `spell`. Return the exception."""
+        setattr(error, _CARRIED, (self, self.render(spell)))
+        return error
 
 
-def problem_of(error: BaseException) -> Problem | None:
-    """Return the problem that an exception carries, if its message is nothing else."""
-    return error.problem if isinstance(error, ProblemError | PassingProblemError) else None
+def class_code(kind: type[BaseException]) -> str:
+    """Return the code of a failure without a problem of its own: that of its nearest class in `sequencer.errors`."""
+    public = (one for one in kind.__mro__ if one.__module__ == SequencerError.__module__)
+    nearest = next((one for one in public if one not in (SequencerError, FailedError)), FailedError)
+    return re.sub("(?<=.)(?=[A-Z])", "_", nearest.__name__.removesuffix("Error")).lower()
+
+
+def problem_of(error: BaseException) -> Problem:
+    """Return the problem of any exception. Its text and its steps together say all that the message says.
+
+    An exception that quotes its cause has the problem of that cause.
+    """
+    message = str(error)
+    cause: BaseException | None = error
+    while cause is not None and not hasattr(cause, _CARRIED):
+        cause = cause.__cause__
+    if cause is not None:
+        problem: Problem
+        problem, rendered = getattr(cause, _CARRIED)
+        before, quoted, behind = f"{message} ".partition(f"{rendered} ")
+        if quoted:
+            return problem.within(before, behind.removesuffix(" "))
+        if cause is error:
+            return replace(problem, text=message, steps=())
+    facts = {
+        name: value
+        for name, value in vars(error).items()
+        if isinstance(value, str | int | float) and value != "" and not name.startswith("_")
+    }
+    return Problem(class_code(type(error)), message, {**getattr(error, "facts", {}), **facts})

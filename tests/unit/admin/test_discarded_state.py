@@ -7,9 +7,10 @@ Checked: the problem, that the log is unchanged, and that the service answers co
 from dataclasses import replace
 
 import pytest
-from sequencer._problems import ProblemError
+from sequencer._problems import problem_of
 from sequencer.admin import Admin
 from sequencer.archiving import ArchiverProcess, ArchiverSettings
+from sequencer.errors import FailedError
 from support.fakes.memory_store import MemoryStore
 from support.machines.bank import SERVICE
 from support.machines.switching_bank import FeeTill, FreeTill
@@ -60,10 +61,10 @@ def lose(desk, folder):
 
 def refusal(desk, service=None):
     before = desk.service.history()
-    with pytest.raises(ProblemError) as refused:
+    with pytest.raises(FailedError) as refused:
         (service or desk.service).rewind(discard_state=True)
     assert desk.service.history() == before
-    return refused.value.problem
+    return problem_of(refused.value)
 
 
 @pytest.mark.parametrize(("folder", "code"), [("log", "log_is_gone"), ("exports", "export_is_gone")])

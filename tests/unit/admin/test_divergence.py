@@ -12,8 +12,9 @@ from dataclasses import replace
 
 import msgspec
 import pytest
-from sequencer._problems import ProblemError
+from sequencer._problems import problem_of
 from sequencer.cli.exits import ExitCode
+from sequencer.errors import FailedError
 from sequencer.service import Mode
 from sequencer.service._divergence import DivergenceError
 from sequencer.state_machine import Context, handles
@@ -229,10 +230,10 @@ def leave_only_a_wrong_replica(desk):
 def test_the_same_version_is_not_promoted_if_no_replica_reproduces_the_log(desk):
     leave_only_a_wrong_replica(desk)
     assert "service force-promote" not in steps(desk)
-    with pytest.raises(ProblemError) as refusal:
+    with pytest.raises(FailedError) as refusal:
         desk.service.force_promote(2)
-    assert (refusal.value.problem.code, desk.service.status().until) == ("log_not_reproduced", None)
-    assert list(refusal.value.problem.steps) == list(steps(desk).values())
+    assert (problem_of(refusal.value).code, desk.service.status().until) == ("log_not_reproduced", None)
+    assert list(problem_of(refusal.value).steps) == list(steps(desk).values())
     assert DISPUTED_ANSWERS in promote_corrected(desk)
     assert desk.deposit(1) == 1229
 

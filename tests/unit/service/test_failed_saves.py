@@ -9,12 +9,12 @@ import json
 
 import msgspec
 import pytest
-from sequencer._problems import ProblemError
+from sequencer._problems import problem_of
 from sequencer.admin import Admin
 from sequencer.cli.app import run
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import ExitCode
-from sequencer.errors import UnavailableError
+from sequencer.errors import FailedError, UnavailableError
 from sequencer.hosting.failed_saves import PAUSE_S_MAX
 from sequencer.hosting.snapshots import SnapshotDirectory, list_snapshots
 from sequencer.monitoring.doctor import Check, diagnose
@@ -151,9 +151,12 @@ def test_the_command_fails_until_a_replica_saves(world, cause):
     world.full = {1} if cause == "disk" else set()
     world.start(1, SharingTill)
     world.deposit(13 if cause == "state" else 1)
-    with pytest.raises(ProblemError) as raised:
+    with pytest.raises(FailedError) as raised:
         world.service.snapshot()
-    assert (raised.value.problem.code, raised.value.problem.facts["failed"]) == ("snapshot_not_saved", [1])
+    assert (problem_of(raised.value).code, problem_of(raised.value).facts["failed"]) == (
+        "snapshot_not_saved",
+        [1],
+    )
     assert list_snapshots(world.directory / "1") == []
 
     world.full = set()
@@ -182,5 +185,6 @@ def test_replicas_of_earlier_releases_leave_it_unknown_unless_another_one_fails(
     assert (snapshot.saved_by, bool(snapshot.why_unknown)) == (None, True)
     world.full = {2}
     world.start(2)
-    with pytest.raises(ProblemError):
+    with pytest.raises(FailedError) as raised:
         world.service.snapshot()
+    assert problem_of(raised.value).code == "snapshot_not_saved"

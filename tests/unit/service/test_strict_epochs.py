@@ -14,11 +14,11 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 from sequencer import _native
-from sequencer._problems import ProblemError
+from sequencer._problems import problem_of
 from sequencer._records._switch_records import Converted
 from sequencer.admin import Admin
 from sequencer.cli.trace import parse_within
-from sequencer.errors import RefusedError
+from sequencer.errors import FailedError, RefusedError
 from sequencer.monitoring import make_trace
 from sequencer.node.gateway_status import gateway_problems
 from sequencer.replay import ClusterLog
@@ -279,10 +279,13 @@ def test_the_skip_of_a_timer_needs_its_name_and_leaves_the_message_at_its_frame(
     bank.cluster.run(0.1)
     assert any(f"skip till {at} --timer 1" in one for one in till.health().remedies.values())
     for wrong in (None, 2):
-        with pytest.raises(ProblemError) as refusal:
+        with pytest.raises(FailedError) as refusal:
             till.skip(at, timer=wrong)
-        assert (refusal.value.problem.code, refusal.value.problem.facts["timer"]) == ("skip_needs_timer", 1)
-    assert refusal.value.problem.steps[-1].arguments[:4] == ("till", str(at), "--timer", "1")
+        assert (problem_of(refusal.value).code, problem_of(refusal.value).facts["timer"]) == (
+            "skip_needs_timer",
+            1,
+        )
+    assert problem_of(refusal.value).steps[-1].arguments[:4] == ("till", str(at), "--timer", "1")
     assert not bank.log.frames(kind=FrameKind.SKIP)
     till.skip(at, timer=1)
     notice = [TimerNotice(1)] * (cluster_version == 5)
@@ -415,9 +418,9 @@ def test_a_trimmed_position_is_skipped_only_if_a_replica_has_halted_there(make_b
         bank.publish(bytes(60_000), 498)
     bank.cluster.run(1)
     assert bank.cluster.trim() > at + 8
-    with pytest.raises(ProblemError) as refusal:
+    with pytest.raises(FailedError) as refusal:
         till.skip(at + 8)
-    assert refusal.value.problem.code == "skip_unchecked"
+    assert problem_of(refusal.value).code == "skip_unchecked"
     assert not bank.log.frames(kind=FrameKind.SKIP)
     till.skip(at)
 

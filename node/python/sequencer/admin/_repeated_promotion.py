@@ -4,7 +4,7 @@ Only a replica that computes the outputs in the log can end the epoch. The leade
 another version take over, so a promotion without such a replica blocks every other way out.
 """
 
-from sequencer._problems import Problem, ProblemError
+from sequencer._problems import Problem
 from sequencer.admin._service_health import judge_service, lacks_agreeing_replica
 from sequencer.errors import FailedError
 from sequencer.node.service_view import ServiceView
@@ -32,7 +32,7 @@ def check_repeated_promotion(view: ServiceView, *, discard_state: bool) -> None:
         )
         problem = judge_service(view).problem
         facts = {"service": view.name, "version": view.version, "diverged": list(view.diverged)}
-        raise ProblemError(Problem("log_not_reproduced", text, facts, problem.steps if problem else ()))
+        raise Problem("log_not_reproduced", text, facts, problem.steps if problem else ()).error(FailedError)
 
 
 def advice_for_repeated_promotion(name: str) -> str:

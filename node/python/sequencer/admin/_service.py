@@ -6,9 +6,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-import msgspec
-
-from sequencer._problems import Problem, ProblemError
+from sequencer._problems import Problem
 from sequencer._records._bodies import (
     RECOMPUTED,
     STANDBYS_CHECKED,
@@ -199,7 +197,7 @@ class Service:
         check_numbers(position=position, timer=timer)
         view = self._view(is_needed=False)
         if view is not None and (problem := check_skip(view, position, timer or 0)) is not None:
-            raise ProblemError(problem)
+            raise problem.error(FailedError)
         try:
             next(self._admin.log.read_to_end(position))
         except SubscriptionEndedError as error:
@@ -209,7 +207,7 @@ class Service:
                 and view is not None
                 and (problem := check_trimmed_skip(view, position))
             ):
-                raise ProblemError(problem) from error
+                raise problem.error(FailedError) from error
             if error.reason == "no_such_position":
                 # A wrong name or a missing permission is the more useful error. The leader checks both, and then
                 # refuses a skip beyond its log.
@@ -473,7 +471,7 @@ class Service:
 def _refusal(what: str, why: Problem | str) -> FailedError:
     if isinstance(why, str):
         return FailedError(f"{what} {why}")
-    return ProblemError(msgspec.structs.replace(why, text=f"{what} {why.text}"))
+    return why.within(f"{what} ").error(FailedError)
 
 
 def _continues_state(view: ServiceView, to: LogVersion) -> bool:

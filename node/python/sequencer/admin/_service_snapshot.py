@@ -6,7 +6,7 @@ from functools import partial
 from typing import Final
 
 from sequencer._native import decode_body
-from sequencer._problems import PassingProblemError, Problem, ProblemError, Step
+from sequencer._problems import Problem, Step
 from sequencer._records._bodies import wanted_body
 from sequencer.admin._log import Appended
 from sequencer.admin._saves import REMOVE_CAUSE, Saves, describe_failures, read_saves
@@ -126,12 +126,12 @@ def _unsaved_error(log: ServiceLog, position: Position, saves: Saves, reasons: s
     facts = {"service": log.name, "position": position, "failed": sorted(saves.failed)}
     if saves.failed and not saves.pending:
         again = Step("To check that", "service snapshot", (log.name,))
-        return ProblemError(Problem("snapshot_not_saved", text, facts, (REMOVE_CAUSE, again)))
+        return Problem("snapshot_not_saved", text, facts, (REMOVE_CAUSE, again)).error(FailedError)
     steps = (
         Step("To see whether replicas of the active version run", "service status", (log.name,)),
         Step("A large state takes longer: see --wait."),
     )
-    return PassingProblemError(Problem("snapshot_not_reported", text, facts, steps), retry_after_s=1.0)
+    return Problem("snapshot_not_reported", text, facts, steps).error(UnavailableError, retry_after_s=1.0)
 
 
 def _open_stores(log: ServiceLog, urls: Sequence[str]) -> dict[str, Callable[[Position], bool]]:

@@ -8,11 +8,11 @@ import gc
 import sys
 from collections.abc import Callable
 from importlib import import_module
-from pathlib import Path
 from typing import NoReturn
 
 from sequencer._system._stop_requests import end_process
 from sequencer.cli.exits import EPILOG, ExitCode, exit_code
+from sequencer.cli.failures import problem_of_failure
 from sequencer.cli.option_groups import Commands, program_options
 from sequencer.cli.output import print_note
 from sequencer.cli.streams import protect_streams
@@ -37,8 +37,6 @@ _GROUPS = {
     "profile": "profile",
 }
 """Commands with subcommands, and their modules."""
-_CONTEXT = 60
-"""Number of characters that an error shows in front of an invalid one."""
 
 
 def make_app(command: str | None = None) -> Commands:
@@ -109,23 +107,9 @@ def run_app(app: Commands, arguments: list[str] | None = None, *, name: str | No
     except SequencerError as error:
         print_note(str(error))
         return exit_code(error)
-    except OSError as error:
-        if error.filename is not None:
-            print_note(
-                f"{error.filename} cannot be used: {error.strerror}. Check the path and its permissions."
-            )
-        elif isinstance(error, FileNotFoundError) and Path().stat().st_nlink == 0:
-            print_note("The current directory was deleted. Change to another one.")
-        else:
+    except (OSError, UnicodeEncodeError) as error:
+        if (problem := problem_of_failure(error)) is None:
             raise
-        return ExitCode.FAILED
-    except UnicodeEncodeError as error:
-        if not "\udc80" <= error.object[error.start] <= "\udcff":
-            raise
-        # Python represents the bytes of arguments and file names that are not UTF-8 by these characters.
-        before = error.object[max(0, error.start - _CONTEXT) : error.start].rpartition("\n")[2]
-        byte = ord(error.object[error.start]) - 0xDC00
-        place = f"behind {before!r}" if before else "at the start of a name"
-        print_note(f"Byte {byte:#x} {place} is not UTF-8. Write names and paths in UTF-8.")
-        return ExitCode.USAGE
+        print_note(problem.text)
+        return ExitCode.FAILED if isinstance(error, OSError) else ExitCode.USAGE
     return code

@@ -7,7 +7,7 @@ import typer
 
 from sequencer._native import CLUSTER_VERSION
 from sequencer.cli.connection import ConnectionOptions, LeaseOption
-from sequencer.cli.output import Output, OutputOption, print_json, print_text, printing_refusal
+from sequencer.cli.output import Output, OutputOption, print_json, print_text
 from sequencer.errors import FailedError
 
 
@@ -38,8 +38,7 @@ def finalize(
     """
     version = CLUSTER_VERSION
     if supports is None:
-        with printing_refusal(output):
-            done = options.admin(changes=True).finalize(to, take_lease=take_lease)
+        done = options.admin(changes=True).finalize(to, take_lease=take_lease)
         answer, version = asdict(done), done.version
         text = f"Cluster version {version} is finalized. Older releases cannot run as members any more."
         if version < CLUSTER_VERSION:

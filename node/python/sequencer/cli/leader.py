@@ -9,7 +9,7 @@ from sequencer.cli.connection import ConnectionOptions, LeaseOption
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.option_groups import Commands
-from sequencer.cli.output import Output, OutputOption, print_json, print_text, printing_refusal
+from sequencer.cli.output import Output, OutputOption, print_json, print_text
 
 app = Commands(help="Change the leader.", no_args_is_help=True)
 
@@ -32,8 +32,7 @@ def transfer(
 
     Example: sequencer leader transfer 2
     """
-    with printing_refusal(output):
-        done = options.admin(changes=True).transfer_leadership(member, take_lease=take_lease)
+    done = options.admin(changes=True).transfer_leadership(member, take_lease=take_lease)
     if output is Output.JSON:
         print_json({"ok": True, **asdict(done)})
     elif done.leader == done.previous:

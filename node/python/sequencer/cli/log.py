@@ -24,7 +24,7 @@ from sequencer.cli.log_options import (
 )
 from sequencer.cli.old_spellings import old_help
 from sequencer.cli.option_groups import Commands
-from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
+from sequencer.cli.output import LinesOption, Output, OutputOption, print_json, print_note, print_text
 from sequencer.cli.progress import byte_progress
 from sequencer.cli.streams import end_with_reader
 from sequencer.cli.typed_messages import TypesOption, load_types, with_catalogue
@@ -53,7 +53,7 @@ def tail(
         int, typer.Option("--count", "-n", metavar="COUNT", help="Number of frames.", min=1)
     ] = 10,
     types: TypesOption = None,
-    output: OutputOption = Output.TEXT,
+    output: LinesOption = Output.TEXT,
 ) -> None:
     """Print the last frames of the log.
 
@@ -84,7 +84,7 @@ def dump(
     to_position: ToOption = None,
     count: CountOption = None,
     types: TypesOption = None,
-    output: OutputOption = Output.TEXT,
+    output: LinesOption = Output.TEXT,
 ) -> None:
     """Print the log from a position, or from its start.
 

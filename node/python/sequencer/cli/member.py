@@ -9,7 +9,7 @@ import typer
 from sequencer.cli.connection import ConnectionOptions, LeaseOption
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
-from sequencer.cli.output import Output, OutputOption, print_json, print_text, printing_refusal
+from sequencer.cli.output import Output, OutputOption, print_json, print_text
 from sequencer.node.config import NODE_ID_MAX
 
 app = Commands(help="Add, promote and remove members, one at a time.", no_args_is_help=True)
@@ -35,8 +35,7 @@ def add(
 
     Example: sequencer member add 4
     """
-    with printing_refusal(output):
-        added = options.admin(changes=True).add_member(member, data=data, take_lease=take_lease)
+    added = options.admin(changes=True).add_member(member, data=data, take_lease=take_lease)
     if output is Output.JSON:
         print_json({"ok": True, **asdict(added)})
         return
@@ -57,8 +56,7 @@ def promote(
 
     Example: sequencer member promote 4
     """
-    with printing_refusal(output):
-        done = options.admin(changes=True).promote_member(member, take_lease=take_lease)
+    done = options.admin(changes=True).promote_member(member, take_lease=take_lease)
     if output is Output.JSON:
         print_json({"ok": True, **asdict(done), "id": member})
     else:
@@ -76,8 +74,7 @@ def remove(
 
     Example: sequencer member remove 3
     """
-    with printing_refusal(output):
-        done = options.admin(changes=True).remove_member(member, take_lease=take_lease)
+    done = options.admin(changes=True).remove_member(member, take_lease=take_lease)
     if output is Output.JSON:
         print_json({"ok": True, **asdict(done), "id": member})
     else:
@@ -108,8 +105,7 @@ def give_up_claim(
 
     Example: sequencer member give-up-claim 2 --term 7 --position 81920
     """
-    with printing_refusal(output):
-        done = options.admin(changes=True).give_up_claim(member, term=term, position=position)
+    done = options.admin(changes=True).give_up_claim(member, term=term, position=position)
     if output is Output.JSON:
         print_json({"ok": True, **asdict(done), "id": member})
     else:

@@ -17,6 +17,7 @@ from typing import Annotated, Any, Protocol, get_args, get_type_hints, runtime_c
 import typer
 
 from sequencer._text._printable import printable
+from sequencer.cli.failures import reporting_failure
 from sequencer.cli.old_spellings import OldFlag, old_help, spelling
 from sequencer.errors import SequencerError
 
@@ -116,7 +117,8 @@ def with_separate_options(command: Callable[..., None]) -> Callable[..., None]:
         made = {name: group(**{one: given[one] for one in names}) for name, (group, names) in groups.items()}
         own = {name: value for name, value in given.items() if name in signature.parameters}
         try:
-            command(**own, **made)
+            with reporting_failure(parameters, given):
+                command(**own, **made)
         except typer.BadParameter as error:
             error.message = printable(error.message)
             raise

@@ -6,18 +6,19 @@ cannot control the terminal or forge a line. Commands write for people only thro
 Only the functions for views import `rich`, which takes a tenth of the start-up time of a command.
 """
 
+import shlex
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from contextvars import ContextVar
 from enum import StrEnum
 from typing import TYPE_CHECKING, Annotated, Protocol
 
 import msgspec
 import typer
 
-from sequencer._problems import Spelling, Step, in_shell, problem_of
+from sequencer._problems import Spelling, Step, as_sentences, in_shell
 from sequencer._text._printable import printable, printable_lines
-from sequencer.errors import RefusedError, SequencerError
 
 if TYPE_CHECKING:
     from rich.console import Console, RenderableType
@@ -48,6 +49,7 @@ class Platform(Protocol):
 
 
 _platform: Platform | None = None
+_held: ContextVar[list[bytes] | None] = ContextVar("held", default=None)
 
 
 class Output(StrEnum):
@@ -62,6 +64,9 @@ class Output(StrEnum):
 OutputOption = Annotated[
     Output, typer.Option("--output", "-o", help="`text` for people, `json` for programs.", show_default=True)
 ]
+"""The option of a command whose JSON is one value, which is printed when the command ends."""
+LinesOption = Annotated[OutputOption, "lines"]
+"""The option of a command whose JSON is a stream of lines. With --watch, that holds for any command."""
 
 
 def advise_for(platform: Platform) -> None:
@@ -80,28 +85,38 @@ def spelling(flags: str) -> Spelling:
     return in_shell(flags) if _platform is None else _platform.spell
 
 
+def as_advice(step: Step, flags: str = "") -> str:
+    """Return a step as a sentence for the users of this program. `flags` follow its arguments."""
+    return as_sentences(
+        [msgspec.structs.replace(step, arguments=(*step.arguments, *shlex.split(flags)))], spelling("")
+    )
+
+
 def _rewrite(text: str) -> str:
+    # Any line may quote a node, a replica or a reader, whose advice arrives as text.
     return text if _platform is None else _platform.adapt(text)
 
 
-def print_json(value: object) -> None:
+def print_json(value: object, *, stderr: bool = False) -> None:
     """Print one line of JSON, in UTF-8 regardless of the terminal's encoding."""
-    typer.echo(printable(msgspec.json.encode(value).decode()).encode())
+    line = msgspec.json.encode(value)
+    if stderr or (held := _held.get()) is None:
+        typer.echo(printable(line.decode()).encode(), err=stderr)
+    else:
+        held.append(line)
 
 
 @contextmanager
-def printing_refusal(output: Output) -> Iterator[None]:
-    """With JSON output, print the cluster's refusal, or the problem, before its exception ends the command."""
+def holding_json(*, is_stream: bool) -> Iterator[list[bytes]]:
+    """Hold back the lines of `print_json` until the block ends, unless they are a stream. The caller may edit them."""
+    held: list[bytes] = []
+    token = _held.set(None if is_stream else held)
     try:
-        yield
-    except RefusedError as error:
-        if output is Output.JSON:
-            print_json(error.body)
-        raise
-    except SequencerError as error:
-        if output is Output.JSON and (problem := problem_of(error)) is not None:
-            print_json({"problem": problem})
-        raise
+        yield held
+    finally:
+        _held.reset(token)
+        for line in held:
+            print_json(msgspec.Raw(line))
 
 
 def print_text(*lines: str, color: str | None = None) -> None:

@@ -9,7 +9,7 @@ import typer
 
 from sequencer.cli.exits import ExitCode
 from sequencer.cli.json_messages import parse_message
-from sequencer.cli.output import Output, print_json, print_note, print_text
+from sequencer.cli.output import Output, holding_json, print_json, print_note, print_text
 from sequencer.cli.typed_messages import load_message_class, machine_types
 from sequencer.errors import FailedError
 
@@ -77,7 +77,9 @@ class Inspection:
         if kernel.stopped is not None:
             raise FailedError(f"The replay ends early: {kernel.stopped}.")
         if self.ask is not None:
-            _ask(kernel, *self.ask, output)
+            # The answer must not wait for the end of the debugger.
+            with holding_json(is_stream=True):
+                _ask(kernel, *self.ask, output)
         if self.break_at is not None:
             debug_input(kernel, log.frame_at(kernel.position), lambda error: print_text(f"{error}."))
         if self.test_at is not None:

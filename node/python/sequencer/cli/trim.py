@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from sequencer.cli.connection import ConnectionOptions, LeaseOption
-from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text, printing_refusal
+from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
 from sequencer.errors import FailedError
 from sequencer.monitoring.doctor import Verdict, check_bases_for_trim
 from sequencer.node.admin_bodies import EXACT_MAX
@@ -42,8 +42,7 @@ def trim(
                 "Name the stores of its replicas with --store, or accept the risk with --unchecked."
             )
         print_note(found.text)
-    with printing_refusal(output):
-        done = admin.trim(floor, take_lease=take_lease)
+    done = admin.trim(floor, take_lease=take_lease)
     if output is Output.JSON:
         print_json({"ok": True, **asdict(done), "floor": floor})
     elif done.outcome == "already_admitted":

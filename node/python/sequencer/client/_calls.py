@@ -159,8 +159,8 @@ class Route:
         """Return the error for a call that waits for a halted service."""
         problem = problems.halted(self.names[service], halt, position, self._class)
         if self.is_query:
-            return problems.HaltedQueryError(problem.render(), retry_after_s=1.0, kind=problem.code)
-        return NoAnswerError(problem.render(), position=position, kind=problem.code, facts=problem.facts)
+            return problem.error(problems.HaltedQueryError, retry_after_s=1.0, kind=problem.code)
+        return problem.error(NoAnswerError, position=position, kind=problem.code, facts=problem.facts)
 
     def refused(self, where: Condition, position: Position | None, how: str) -> NoAnswerError:
         """Return the error for a call that has ended after its condition has refused an output."""

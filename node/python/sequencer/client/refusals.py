@@ -51,6 +51,7 @@ class PartialLogError(NotAuthorizedError):
             (Step('Give the identity read = "all" on each member.'),),
         )
         super().__init__(self.problem.render(), kind="not_permitted", facts=self.problem.facts)
+        self.problem.attach(self)
 
 
 def ended_error(at: Position | None, reason: str, position: Position) -> SequencerError:

@@ -8,11 +8,10 @@ from typing import Final
 import msgspec
 
 from sequencer import _native
-from sequencer._problems import ProblemError
 from sequencer._records._bodies import NO_SERVICE
 from sequencer.client import Batch
 from sequencer.client.messages import decode_message, encode_message
-from sequencer.errors import RejectedError
+from sequencer.errors import FailedError, RejectedError
 from sequencer.gateway._gateway import LogMessage, Note
 from sequencer.node.gateway_status import halt_problem
 from sequencer.state_machine import Input, schema_of
@@ -34,11 +33,13 @@ from sequencer.types import FrameKind, Position
 _LOG = logging.getLogger(__name__)
 
 
-class HaltError(ProblemError):
+class HaltError(FailedError):
     """A gateway must not go past a message that its code cannot decode. Its host halts there."""
 
     def __init__(self, position: int, schema_id: int, why: str) -> None:
-        super().__init__(halt_problem("The gateway", position, schema_id, why))
+        self.problem = halt_problem("The gateway", position, schema_id, why)
+        super().__init__(self.problem.render())
+        self.problem.attach(self)
 
 
 def _note_prefix(group: int) -> bytes:

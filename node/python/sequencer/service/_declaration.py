@@ -74,7 +74,7 @@ class Declaration:
         """Compare the code with the declarations in a part of the log, before the kernel gets it.
 
         Raises:
-            ProblemError: The code lacks a handler, or cannot read a message that another build answers.
+            FailedError: The code lacks a handler, or cannot read a message that another build answers.
         """
         begin: int = at
         for start, _, name, fields in _native.find_records(frames, at=at, service=self._settings.service):

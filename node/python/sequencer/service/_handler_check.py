@@ -11,10 +11,11 @@ from collections.abc import Mapping
 from typing import Any
 
 from sequencer import _native
-from sequencer._problems import Problem, ProblemError, Step
+from sequencer._problems import Problem, Step
 from sequencer._records._bodies import NO_SERVICE
 from sequencer._records._switch_records import Whereabouts
 from sequencer.catalogue.values import Entry, Part, Use, read_declaration
+from sequencer.errors import FailedError
 from sequencer.service._settings import ServiceSettings
 from sequencer.state_machine.inputs import SCHEMA_ID
 from sequencer.state_machine.versions import LogVersion
@@ -37,7 +38,7 @@ class HandlerCheck:
         """Compare the code with the declaration behind the frames that `read` has got.
 
         Raises:
-            ProblemError: The code lacks a handler of the epoch's first declaration.
+            FailedError: The code lacks a handler of the epoch's first declaration.
         """
         self._lacking, is_first = {}, fields["epoch"] not in self._declared
         self._declared.add(fields["epoch"])
@@ -57,7 +58,7 @@ class HandlerCheck:
         """Look at the log between two declarations, before the kernel does.
 
         Raises:
-            ProblemError: It has a message for a handler that the code lacks.
+            FailedError: It has a message for a handler that the code lacks.
         """
         if at != self._read_to:
             self._began_at, self._declared, self._lacking = at, set(), {}
@@ -70,7 +71,7 @@ class HandlerCheck:
             if passed := [one[SCHEMA_ID] for one in inputs if one[SCHEMA_ID] in schemas]:
                 raise self._error(passed[0])
 
-    def _error(self, schema_id: int) -> ProblemError:
+    def _error(self, schema_id: int) -> FailedError:
         service, version = self._settings.name, self._settings.version
         name = self._lacking[schema_id].form.name
         text = (
@@ -81,6 +82,6 @@ class HandlerCheck:
             Step("Start code with that handler."),
             Step(f"To remove the handler, then promote this code as a version above {version}."),
         )
-        return ProblemError(
-            Problem("handler_lost", text, {"service": service, "schema_id": schema_id}, steps)
+        return Problem("handler_lost", text, {"service": service, "schema_id": schema_id}, steps).error(
+            FailedError
         )

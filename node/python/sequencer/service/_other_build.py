@@ -12,13 +12,14 @@ from typing import NamedTuple
 import msgspec
 
 from sequencer import _native
-from sequencer._problems import Problem, ProblemError, Step
+from sequencer._problems import Problem, Step
 from sequencer._records._bodies import read_query
 from sequencer.catalogue.classes import build_class
 from sequencer.catalogue.compatibility import differences
 from sequencer.catalogue.forms import Form
 from sequencer.catalogue.values import READS, Part
 from sequencer.client.messages import DECODING_ERRORS
+from sequencer.errors import FailedError
 from sequencer.service._settings import ServiceSettings
 from sequencer.state_machine.inputs import AT, KIND, KINDS_OF_INPUT, PAYLOAD, SCHEMA_ID, SCHEMA_VERSION
 from sequencer.types import FrameKind
@@ -72,7 +73,7 @@ class OtherBuild:
         """Look at a part of the log before the kernel does.
 
         Raises:
-            ProblemError: It has such a message.
+            FailedError: It has such a message.
         """
         if not self._differences:
             return
@@ -92,14 +93,16 @@ class OtherBuild:
                 if (is_read := found.own_reads(payload)) != found.other_reads(payload):
                     raise self._error(found.name, one[AT], is_read=is_read)
 
-    def _error(self, name: str, position: int, *, is_read: bool) -> ProblemError:
+    def _error(self, name: str, position: int, *, is_read: bool) -> FailedError:
         service, replica = self._settings.name, self._settings.replica
         text = (
             f"This replica ({replica}) {'reads' if is_read else 'cannot read'} the message {name} at {position}, but a "
             f"newer build of service {service} does{' not' * is_read}."
         )
         facts = {"service": service, "position": position}
-        return ProblemError(Problem("build_replaced", text, facts, (Step("Start it with the new code."),)))
+        return Problem("build_replaced", text, facts, (Step("Start it with the new code."),)).error(
+            FailedError
+        )
 
 
 def _fails(written: Form, read: Form) -> bool:

@@ -34,6 +34,7 @@ class UnfitSnapshotError(MisuseError):
     def __init__(self, problem: Problem, *, path: str) -> None:
         super().__init__(problem.render(), path=path)
         self.problem = problem
+        problem.attach(self)
 
 
 class StoppedError(SequencerError):

@@ -104,8 +104,8 @@ def not_handled(
         "not_handled" if not is_query else "unknown_query" if notice.reason == "no_answer" else "query_failed"
     )
     problem = Problem(code, text, {"input": cause, "schema_id": notice.schema_id}, (step,))
-    return (_QueryNotHandledError if is_query else NotHandledError)(
-        problem.render(),
+    return problem.error(
+        _QueryNotHandledError if is_query else NotHandledError,
         service=service,
         position=position,
         reason=notice.reason,

@@ -20,6 +20,7 @@ from sequencer.cli.backup.stores import (
 )
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.output import (
+    LinesOption,
     Output,
     OutputOption,
     make_table,
@@ -119,7 +120,7 @@ def verify(
             help="First store again what is damaged or missing, from the other stores and from the selected nodes.",
         ),
     ] = False,
-    output: OutputOption = Output.TEXT,
+    output: LinesOption = Output.TEXT,
 ) -> None:
     """Read all snapshots and the whole log, and check that each cluster can be restored from each store.
 

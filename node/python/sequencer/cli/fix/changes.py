@@ -7,7 +7,7 @@ import typer
 
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.fix.options import GroupOptions, NameArgument
-from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text, printing_refusal
+from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
 from sequencer.errors import FailedError, RefusedError
 
 if TYPE_CHECKING:
@@ -34,8 +34,7 @@ def hold(
     Example: sequencer fix hold acme
     """
     selected = _selected(names, is_all=is_all)
-    with printing_refusal(output):
-        done = gateways.admin(options, changes=True).hold(selected)
+    done = gateways.admin(options, changes=True).hold(selected)
     _print(done, output, "is held", "was held already")
 
 
@@ -73,15 +72,14 @@ def release(
     selected = _selected(names, is_all=is_all)
     if (next_in or next_out) and len(selected or ()) != 1:
         raise typer.BadParameter("numbers belong to one session. Name exactly one.")
-    with printing_refusal(output):
-        try:
-            done = gateways.admin(options, changes=True).release(
-                selected, next_in=next_in or 0, next_out=next_out or 0, may_lower=accept_repeats
-            )
-        except RefusedError as error:
-            if error.kind == "lowers_incoming":
-                error.args = (f"{error} If that is intended, add --accept-repeats.",)
-            raise
+    try:
+        done = gateways.admin(options, changes=True).release(
+            selected, next_in=next_in or 0, next_out=next_out or 0, may_lower=accept_repeats
+        )
+    except RefusedError as error:
+        if error.kind == "lowers_incoming":
+            error.args = (f"{error} If that is intended, add --accept-repeats.",)
+        raise
     _print(done, output, "is released", "was not held")
 
 
@@ -110,15 +108,14 @@ def reset(
     from sequencer.fix import SessionChange
 
     admin = gateways.admin(options, changes=True)
-    with printing_refusal(output):
-        status = admin.sessions(name)
-        (seen,) = status.sessions
-        if day is not None and day > seen.day:
-            raise typer.BadParameter(f"the day of {name} began at position {seen.day}.", param_hint=["--day"])
-        if day is None:
-            seen.check_absent()
-            _confirm_reset(seen, gateways.flags(options))
-        done = admin.reset(seen) if day in (None, seen.day) else SessionChange((), status)
+    status = admin.sessions(name)
+    (seen,) = status.sessions
+    if day is not None and day > seen.day:
+        raise typer.BadParameter(f"the day of {name} began at position {seen.day}.", param_hint=["--day"])
+    if day is None:
+        seen.check_absent()
+        _confirm_reset(seen, gateways.flags(options))
+    done = admin.reset(seen) if day in (None, seen.day) else SessionChange((), status)
     _print(done, output, "is reset", "was reset already")
 
 
@@ -135,8 +132,7 @@ def remove(
 
     Example: sequencer fix remove acme
     """
-    with printing_refusal(output):
-        was_there = gateways.admin(options, changes=True).remove(name)
+    was_there = gateways.admin(options, changes=True).remove(name)
     if output is Output.JSON:
         print_json({"ok": True, "changed": [name] if was_there else []})
     else:

@@ -13,7 +13,8 @@ import typer
 from sequencer._text._printable import printable
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.fix.options import GroupOptions, NameArgument
-from sequencer.cli.output import Output, OutputOption, print_json, print_note, printing_refusal
+from sequencer.cli.output import LinesOption, Output, print_json, print_note
+from sequencer.errors import RefusedError
 
 if TYPE_CHECKING:
     from sequencer.fix import LoggedMessage
@@ -90,7 +91,7 @@ def log(
     ] = None,
     gateways: GroupOptions,
     options: ConnectionOptions,
-    output: OutputOption = Output.TEXT,
+    output: LinesOption = Output.TEXT,
 ) -> None:
     """Print the messages of a session's day in both directions, oldest first, with | for SOH and without passwords.
 
@@ -124,8 +125,13 @@ def log(
         messages = read_day(state, name, wanted, previous=previous)
         messages = messages if last is None else deque(messages, last)
     else:
-        with printing_refusal(output):
+        try:
             messages = gateways.admin(options).log(name, wanted, last=last or _LAST, previous=previous)
+        except RefusedError as error:
+            # Unlike other streams, this one has the refusal as a line.
+            if output is Output.JSON:
+                print_json(error.body)
+            raise
     count = 0
     for count, message in enumerate(messages, 1):  # noqa: B007  # used behind the loop
         print_json(message) if output is Output.JSON else typer.echo(_line(message))

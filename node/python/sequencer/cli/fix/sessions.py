@@ -15,7 +15,6 @@ from sequencer.cli.output import (
     print_json,
     print_table,
     print_text,
-    printing_refusal,
 )
 
 if TYPE_CHECKING:
@@ -39,8 +38,7 @@ def sessions(
 
     Example: sequencer fix sessions acme
     """
-    with printing_refusal(output):
-        status = gateways.admin(options).sessions(*names or ())
+    status = gateways.admin(options).sessions(*names or ())
     if output is Output.JSON:
         print_json(status)
         return

@@ -5,7 +5,7 @@ from dataclasses import asdict
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.kubectl.options import ClusterArgument, KubectlOptions
 from sequencer.cli.kubectl.shared_commands import reach
-from sequencer.cli.output import Output, OutputOption, print_json, print_text, printing_refusal
+from sequencer.cli.output import Output, OutputOption, print_json, print_text
 from sequencer.kubernetes import read_cluster
 from sequencer.kubernetes._ownership import Ownership
 
@@ -23,8 +23,7 @@ def finalize(
         admin = ConnectionOptions().admin()
         # The plugin may be of another release than the members.
         version = admin.leader().supported_version
-        with printing_refusal(output):
-            done = admin.finalize(version)
+        done = admin.finalize(version)
     if output is Output.JSON:
         print_json({"ok": True, **asdict(done), "version": version})
     else:

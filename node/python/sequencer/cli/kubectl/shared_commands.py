@@ -10,7 +10,7 @@ import inspect
 import re
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import fields, replace
 from typing import Annotated, Any, get_args
 
@@ -18,6 +18,7 @@ import typer
 
 from sequencer.cli.bench_sweep import SweepOptions
 from sequencer.cli.connection import ConnectionOptions
+from sequencer.cli.failures import reporting_failure
 from sequencer.cli.kubectl.advice import Advice
 from sequencer.cli.kubectl.options import (
     ClusterArgument,
@@ -147,7 +148,8 @@ def _on_kubernetes(command: Callable[..., None], path: str) -> Callable[..., Non
             name, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=annotation
         )
 
-    def run(**given: Any) -> None:  # noqa: ANN401  # the values of any options
+    def prepare(given: Values, stack: ExitStack) -> tuple[Values, Advice]:
+        """Check the command, and open its access to the cluster. Return its values, and the advice for its errors."""
         kubectl = Kubectl(given["kube_namespace"], given["kube_context"])
         selected = given.get("kube_name") or given["kube_cluster"]
         if given["kube_cluster"] not in (None, selected):
@@ -170,13 +172,22 @@ def _on_kubernetes(command: Callable[..., None], path: str) -> Callable[..., Non
         if "replica_address" in values:
             # The command needs an answer from each replica that it is given.
             owner = replace(owner, services=[found] if (found := _service(owner, values)) else [])
-        with reach(owner, with_members=path not in STORES_ONLY, with_stores=not values["store"]) as access:
-            if path == "backup restore" and access.stores.forwards():
-                raise FailedError(
-                    f"The store of cluster {owner.cluster.name} is reached through a tunnel that ends with this "
-                    "command, so the services of a cluster on this host could not read their state. Restore on "
-                    "Kubernetes with spec.bootstrap.restore, or give --store a URL that this host reaches."
-                )
+        access = stack.enter_context(
+            reach(owner, with_members=path not in STORES_ONLY, with_stores=not values["store"])
+        )
+        if path == "backup restore" and access.stores.forwards():
+            raise FailedError(
+                f"The store of cluster {owner.cluster.name} is reached through a tunnel that ends with this "
+                "command, so the services of a cluster on this host could not read their state. Restore on "
+                "Kubernetes with spec.bootstrap.restore, or give --store a URL that this host reaches."
+            )
+        return values, advice
+
+    def run(**given: Any) -> None:  # noqa: ANN401  # the values of any options
+        with ExitStack() as stack:
+            # The command reports its own failures.
+            with reporting_failure(own, given):
+                values, advice = prepare(given, stack)
             try:
                 command(**values)
             except SequencerError:

@@ -11,7 +11,7 @@ from sequencer.admin import Reaction, ReaderAdmin
 from sequencer.admin._reader import REACTION_WAIT_S
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text, printing_refusal
+from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
 from sequencer.cli.reader.status import NameArgument, print_problems
 from sequencer.errors import FailedError
 from sequencer.node.admin_bodies import EXACT_MAX
@@ -43,8 +43,7 @@ def skip(
 
     Example: sequencer reader skip report 1136
     """
-    with printing_refusal(output):
-        reaction = _reader(name, options).skip(position, force=force, wait_s=wait)
+    reaction = _reader(name, options).skip(position, force=force, wait_s=wait)
     success = f"skips the message at position {position}, and is running."
     _print(reaction, success, options, wait, output, skipped=position)
 
@@ -59,8 +58,7 @@ def retry(
 
     Example: sequencer reader retry report
     """
-    with printing_refusal(output):
-        reaction = _reader(name, options).retry(wait_s=wait)
+    reaction = _reader(name, options).retry(wait_s=wait)
     _print(reaction, "is running.", options, wait, output)
 
 
@@ -89,8 +87,7 @@ def rebuild(
     Example: sequencer reader rebuild report --yes
     """
     reader = _reader(name, options)
-    with printing_refusal(output):
-        position = reader.check_rebuild(position)
+    position = reader.check_rebuild(position)
     if not yes:
         cursor = reader.status().status.cursor
         effects = (
@@ -103,8 +100,7 @@ def rebuild(
             f"its rows. {effects}",
             f"Rebuild {name}?",
         )
-    with printing_refusal(output):
-        reaction = reader.rebuild(position, wait_s=wait)
+    reaction = reader.rebuild(position, wait_s=wait)
     _print(reaction, f"has begun again at position {position}.", options, wait, output)
 
 
@@ -125,8 +121,7 @@ def delete(
             "at them only until the log is trimmed; later it may publish the commands a second time.",
             f"Delete {name}?",
         )
-    with printing_refusal(output):
-        done = reader.delete()
+    done = reader.delete()
     if output is Output.JSON:
         print_json({"ok": True, **asdict(done)})
     else:

@@ -13,11 +13,11 @@ import typer
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
 from sequencer.cli.output import (
+    LinesOption,
     Output,
     OutputOption,
     print_json,
     print_text,
-    printing_refusal,
 )
 from sequencer.cli.service.canary_text import describe_mismatch, print_findings
 from sequencer.cli.service.options import (
@@ -223,7 +223,7 @@ def diff(
         ),
     ] = 3,
     options: CanaryOptions,
-    output: OutputOption = Output.TEXT,
+    output: LinesOption = Output.TEXT,
 ) -> None:
     """Show inputs that the new version answers differently, with both answers, and where its state differs.
 
@@ -350,8 +350,7 @@ def abort(*, name: NameArgument, options: CanaryOptions, output: OutputOption = 
 
     Example: sequencer service canary abort ledger --version 2
     """
-    with printing_refusal(output):
-        version = options.canary(name, changes=True).abort()
+    version = options.canary(name, changes=True).abort()
     if output is Output.JSON:
         print_json({"version": version, "is_withdrawn": True})
     else:

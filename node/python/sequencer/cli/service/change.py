@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from sequencer.cli.old_spellings import old_option
-from sequencer.cli.output import Output, OutputOption, print_json, print_text, printing_refusal
+from sequencer.cli.output import Output, OutputOption, print_json, print_text
 from sequencer.cli.service.options import (
     AtOption,
     LoseOption,
@@ -117,8 +117,7 @@ def cancel(
 
     Example: sequencer service cancel ledger
     """
-    with printing_refusal(output):
-        done = options.service(name).cancel(epoch)
+    done = options.service(name).cancel(epoch)
     what = f"pending switch of {name}" if epoch is None else f"switch of {name} to epoch {epoch}"
     _print(done, f"The {what} is cancelled.", output)
 
@@ -175,8 +174,7 @@ def skip(
             "name the service once, and then the position: `sequencer service skip ledger 1136`."
         )
     service = options.service(names[0] if names else name)
-    with printing_refusal(output):
-        done = service.skip(int(last), timer=timer)
+    done = service.skip(int(last), timer=timer)
     _print(done, _describe_skip(options, service, int(last), timer), output)
 
 
@@ -258,8 +256,7 @@ def delete(name: NameArgument, options: ServiceOptions, output: OutputOption = O
 
     Example: sequencer service delete ledger
     """
-    with printing_refusal(output):
-        done = options.service(name).delete()
+    done = options.service(name).delete()
     _print(
         done,
         f"The cluster no longer keeps the log for {name}, unless one of its replicas still runs.",

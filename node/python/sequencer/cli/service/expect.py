@@ -5,7 +5,7 @@ from typing import Annotated
 import typer
 
 from sequencer.cli.connection import ConnectionOptions
-from sequencer.cli.output import Output, OutputOption, print_json, print_text, printing_refusal
+from sequencer.cli.output import Output, OutputOption, print_json, print_text
 
 
 def expect(
@@ -25,8 +25,7 @@ def expect(
 
     Example: sequencer service expect accounts auctions settlement
     """
-    with printing_refusal(output):
-        done = options.admin().expect(services=names or (), readers=readers or ())
+    done = options.admin().expect(services=names or (), readers=readers or ())
     if output is Output.JSON:
         print_json(done)
     elif done.outcome == "admitted":

@@ -4,9 +4,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, TypeVar
 
-from sequencer._problems import problem_of
 from sequencer.cli.output import Output, print_json, print_text
-from sequencer.errors import RefusedError, SequencerError
 
 if TYPE_CHECKING:
     from sequencer.admin import EpochEnd, Switch
@@ -20,8 +18,7 @@ def printing_progress(
 ) -> Iterator[Callable[[T], None]]:
     """Yield the callback for `on_progress`.
 
-    JSON is printed once, at the end, also if the wait fails: the change is in the log by then. A failure that has a
-    code adds the field `problem`.
+    JSON is printed once, at the end, also if the wait fails: the change is in the log by then.
 
     Args:
         as_text: Returns the lines for the newest step.
@@ -33,18 +30,11 @@ def printing_progress(
         if output is Output.TEXT and (lines := as_text(step)):
             print_text(*lines)
 
-    failure: dict[str, object] = {}
     try:
         yield on_progress
-    except SequencerError as error:
-        if output is Output.JSON and isinstance(error, RefusedError):
-            print_json(error.body)
-        if (problem := problem_of(error)) is not None:
-            failure["problem"] = problem
-        raise
     finally:
-        if output is Output.JSON and (steps or failure):
-            print_json({**(as_json(steps[-1]) if steps else {}), **failure})
+        if output is Output.JSON and steps:
+            print_json(as_json(steps[-1]))
 
 
 def switch_as_json(switch: "Switch") -> dict[str, object]:
