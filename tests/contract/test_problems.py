@@ -10,11 +10,23 @@ from pathlib import Path
 
 import pytest
 from reference.command_tree import PROGRAM, commands
-from sequencer._problems import GROUPS, LOCAL, Step, as_sentences, in_shell, respell, step_of, steps_of
+from sequencer import errors
+from sequencer._problems import (
+    GROUPS,
+    LOCAL,
+    Step,
+    as_sentences,
+    class_code,
+    in_shell,
+    respell,
+    step_of,
+    steps_of,
+)
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.kubectl.advice import Advice
 from sequencer.cli.kubectl.shared_commands import CHECKS
 from sequencer.kubernetes import Kubectl, _resources
+from sequencer.kubernetes._calls import kubectl_step
 from sequencer.kubernetes._ownership import Ownership
 from sequencer.node.status import ServiceStatus
 from sequencer.performance.values import VerdictKind
@@ -27,12 +39,20 @@ SOURCES = {path: path.read_text(encoding="utf-8") for path in sorted(PACKAGE.rgl
 MODULES = {
     path.relative_to(PACKAGE).as_posix(): ast.parse(source)
     for path, source in SOURCES.items()
-    if "sequencer._problems" in source or path.parent.name == "doctor"
+    if "sequencer._problems" in source or "kubectl_step" in source or path.parent.name == "doctor"
 }
-GENERIC = {"_problems.py", "cli/kubectl/advice.py", "kubernetes/_attention.py"}
+GENERIC = {"_problems.py", "cli/kubectl/advice.py", "kubernetes/_attention.py", "kubernetes/_calls.py"}
 """Modules that make steps of other steps or of whole commands."""
 CODE_NAMES = {"code", "CODES", "HALTED"}
 """Names of the variables, constants and keyword arguments through which a code may reach its problem."""
+ONLY_NAMED = {
+    "service canary start",
+    "service force-promote",
+    "service snapshot",
+    "service history",
+    "new",
+}
+"""Commands that a step may name without their required arguments, which the user chooses."""
 
 
 def calls(tree, *names):
@@ -67,7 +87,8 @@ def codes_in(name, tree):
                 ast.keyword(arg=key, value=value)
                 | ast.Assign(targets=[ast.Name(id=key)], value=value)
                 | ast.AnnAssign(target=ast.Name(id=key), value=value)
-            ) if key in CODE_NAMES:
+            ) if key in CODE_NAMES and getattr(value, "value", None) != "":
+                # An empty `code` is the digest of a program.
                 places.append(value)
     yield from (one.value for place in places for one in choices(place) if isinstance(one, ast.Constant))
 
@@ -78,6 +99,13 @@ def test_the_reference_has_each_code_once_and_no_other():
     listed = re.findall(r"^\| `(\w+)` +\|", tables, re.MULTILINE) + re.findall(r"`(\w+)`", fine)
     codes = {code for name, tree in MODULES.items() for code in codes_in(name, tree)}
     assert sorted(listed) == sorted(codes | {one.value for one in VerdictKind})
+
+
+def test_the_reference_has_the_code_of_each_class():
+    page = (ROOT / "docs/reference/errors.md").read_text(encoding="utf-8")
+    listed = re.findall(r"^\| \W*`(\w+Error)` \| `(\w+)` \|", page, re.MULTILINE)
+    classes = {name for name in vars(errors) if name.endswith("Error")} - {"SequencerError"}
+    assert dict(listed) == {name: class_code(getattr(errors, name)) for name in classes}
 
 
 def as_text(node):
@@ -104,8 +132,13 @@ def steps_in(name, tree):
                 for one in given
                 if not isinstance(one, ast.Starred)
             ]
-            is_whole = len(arguments) == len(given)
-            yield f"{name}:{call.lineno}", Step("", call.args[1].value, tuple(arguments)), is_whole
+            program = {one.arg: one.value.value for one in call.keywords if one.arg == "program"}
+            step = Step("", call.args[1].value, tuple(arguments), **program)
+            yield f"{name}:{call.lineno}", step, len(arguments) == len(given) and step.words not in ONLY_NAMED
+    for call in calls(tree, "kubectl_step"):
+        # One check has the verb as a parameter.
+        words = as_text(call.args[2]).replace("sequencer 1", "sequencer approve")
+        yield f"{name}:{call.lineno}", kubectl_step(Kubectl("trading"), "", words), True
     for call in calls(tree, "step"):
         for words in choices(call.args[2]):
             given = shlex.split(as_text(words).replace("NAME", "risk"))

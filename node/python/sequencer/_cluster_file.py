@@ -4,6 +4,7 @@ from pathlib import Path
 
 import msgspec
 
+from sequencer._problems import Problem, Step
 from sequencer._system import _paths
 from sequencer._text._text_files import EncodingError, read_text_file
 from sequencer.errors import ConfigError
@@ -53,8 +54,11 @@ def read_local_cluster(directory: Path, *, otherwise: str = "") -> LocalCluster:
     try:
         return msgspec.json.decode(read_text_file(path), type=LocalCluster)
     except FileNotFoundError as error:
-        text = f"{path} does not exist. Start a cluster with `sequencer dev --dir {directory}`{otherwise}."
-        raise ConfigError(text, path=str(path)) from error
+        text = f"{path} does not exist."
+        step = Step(f"Start a cluster with {{command}}{otherwise}.", "dev", ("--dir", str(directory)))
+        raise Problem("no_local_cluster", text, {"path": str(path)}, (step,)).error(
+            ConfigError, path=str(path)
+        ) from error
     except (OSError, EncodingError, msgspec.DecodeError, RecursionError) as error:
         raise ConfigError(f"{path} cannot be read: {error}.", path=str(path)) from error
 

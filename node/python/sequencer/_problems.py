@@ -53,7 +53,7 @@ class Step(msgspec.Struct, frozen=True):
         command: Words of the command behind its program, such as `service skip`; empty if the step is no command.
         arguments: Its arguments and flags, without those of the connection.
         needs_change: Whether the user must first correct the code or the options with which the command runs.
-        program: `sequencer`; for a step that exists only on Kubernetes, `kubectl`.
+        program: `sequencer`; `kubectl` for a step that exists only on Kubernetes.
     """
 
     purpose: str
@@ -71,7 +71,7 @@ class Step(msgspec.Struct, frozen=True):
     def is_local(self) -> bool:
         """Whether the command is the same everywhere: it talks to no existing cluster, or selects one by itself."""
         is_sweep = self.command == "bench" and "--sweep" in self.arguments
-        return self.command in LOCAL or is_sweep or self.program != "sequencer"
+        return self.command in {*LOCAL, "profile save"} or is_sweep or self.program != "sequencer"
 
 
 Spelling = Callable[[Step], str]

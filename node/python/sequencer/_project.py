@@ -14,6 +14,7 @@ from typing import Annotated, Any, Final, Literal, TypeVar
 
 import msgspec
 
+from sequencer._problems import Problem, Step
 from sequencer._system import _paths
 from sequencer._text._text_files import parse_toml, read_text_file
 from sequencer.errors import ConfigError
@@ -203,8 +204,11 @@ def require_project(directory: Path = Path()) -> Project:
     """As `read_project`, but an empty list is a `ConfigError` that says what to add."""
     if (project := read_project(directory)).entries:
         return project
-    text = f"There is no {PROJECT_FILE} here. Run the command in your project; `sequencer new` writes one."
-    raise ConfigError(_NO_SERVICE if _paths.exists(directory / PROJECT_FILE) else text, path="services")
+    if _paths.exists(directory / PROJECT_FILE):
+        raise ConfigError(_NO_SERVICE, path="services")
+    text = f"There is no {PROJECT_FILE} here."
+    step = Step("Run the command in your project; {command} writes one.", "new")
+    raise Problem("no_project", text, {}, (step,)).error(ConfigError, path="services")
 
 
 def listed_services(words: Collection[str]) -> list[ServiceEntry] | None:

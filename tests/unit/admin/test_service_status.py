@@ -120,7 +120,7 @@ def history(log, start=0, reports=NO_REPORTS):
 )
 def test_a_rewind_is_refused_only_if_it_would_lose_state(story, words):
     found = find_rewind_harm(history(write(story)))
-    assert found is None if words is None else words in found
+    assert found is None if words is None else words in found.render()
 
 
 @pytest.mark.parametrize(
@@ -149,7 +149,8 @@ def test_the_replicas_decide_a_rewind_if_the_promotion_of_their_canary_was_force
     )
 
     def harm(story, *found, **evidence):
-        return find_rewind_harm(history(write(story), reports=Reports("till", list(found), **evidence)))
+        problem = find_rewind_harm(history(write(story), reports=Reports("till", list(found), **evidence)))
+        return problem and problem.render()
 
     assert "continues the state" in harm("2 output", Found(report, "host:9464", 0.0))
     assert harm("2 output 3 output", Found(report, "host:9464", 0.0)) is None
@@ -166,4 +167,4 @@ def test_a_rewind_is_refused_if_the_promotion_was_trimmed():
     log = write("2 output")
     promotion, output = log.frames()[-2:]
     assert find_rewind_harm(history(log, start=promotion.at)) is None
-    assert "was trimmed" in find_rewind_harm(history(log, start=output.at))
+    assert "was trimmed" in find_rewind_harm(history(log, start=output.at)).render()

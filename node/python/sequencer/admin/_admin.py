@@ -8,6 +8,7 @@ from urllib.parse import urlencode
 from uuid import UUID, uuid4
 
 from sequencer import _native
+from sequencer._problems import Problem, Step
 from sequencer._records._starts import announcements
 from sequencer.admin._cluster_status import ClusterStatus
 from sequencer.admin._connection import Connection
@@ -295,10 +296,11 @@ class Admin:
         if elected is None:
             if found.leader is None:
                 raise found.why_no_leader()
-            raise FailedError(
-                f"No new leader was elected within {wait_s:g} s, so the old one continues. Check with `sequencer "
-                "status` that the other node runs and has caught up, and try again."
+            text = f"No new leader was elected within {wait_s:g} s, so the old one continues."
+            step = Step(
+                "Check with {command} that the other node runs and has caught up, and try again.", "status"
             )
+            raise Problem("leader_unchanged", text, {"wait_s": wait_s}, (step,)).error(FailedError)
         leader, term = elected
         if leader == before.node or to not in (None, leader):
             raise FailedError(

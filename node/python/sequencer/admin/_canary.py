@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
+from sequencer._problems import Problem, Step
 from sequencer._records._switch_records import SwitchMethod
 from sequencer.admin._frame_switch._canary_pages import PageCanary
 from sequencer.admin._frame_switch._canary_reports import ReportReader
@@ -240,10 +241,10 @@ class Canary:
                 f"No new version of {name} runs. Name one with --version to withdraw it nevertheless."
             )
         if version in (view.version, view.run_by):
-            raise FailedError(
-                f"Version {version} is active, so it cannot be aborted. Return to the previous version with "
-                f"`sequencer service canary rollback {name}`."
-            )
+            text = f"Version {version} is active, so it cannot be aborted."
+            step = Step("Return to the previous version with {command}.", "service canary rollback", (name,))
+            facts = {"service": name, "version": version}
+            raise Problem("already_active", text, facts, (step,)).error(FailedError)
         if view.switch is not None and version == pending:
             self._routes.post("void", epoch=view.switch.epoch, text="the version was aborted")
         elif view.until is not None and view.next_run_by == version:
@@ -276,8 +277,11 @@ class Canary:
     def _comparisons(self, verdict: Verdict) -> tuple[CanaryReport, ...]:
         if not verdict.reports:
             what = f"version {verdict.version}" if self._version else "a new version"
-            advice = " ".join(verdict.advice) or "Start one with `sequencer service canary start`."
-            raise FailedError(f"No replica of {what} of {self._log.name} was found. {advice}")
+            text = f"No replica of {what} of {self._log.name} was found."
+            steps = tuple(map(Step, verdict.advice)) or (
+                Step("Start one with {command}.", "service canary start"),
+            )
+            raise Problem("no_replica", text, {"service": self._log.name}, steps).error(FailedError)
         return tuple(one.canary for one in verdict.reports if one.canary is not None)
 
 

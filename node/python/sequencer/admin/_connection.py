@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Self
 from uuid import UUID
 
 from sequencer._cluster_file import default_stores, read_local_cluster
+from sequencer._problems import Problem, Step
 from sequencer._text._text_files import read_small_file
 from sequencer.admin._profiles import Profile, Profiles
 from sequencer.admin._selection import check_stores, check_variables, contradiction, select_cluster
@@ -66,8 +67,11 @@ class Connection:
             try:
                 object.__setattr__(self, "cluster", str(UUID(self.cluster)))
             except ValueError:
-                text = f"cluster: {self.cluster!r} is not a UUID. `sequencer status` shows that of a cluster."
-                raise ConfigError(text, path="cluster") from None
+                text = f"cluster: {self.cluster!r} is not a UUID."
+                step = Step("{command} shows that of a cluster.", "status")
+                raise Problem("invalid_cluster", text, {"cluster": self.cluster}, (step,)).error(
+                    ConfigError, path="cluster"
+                ) from None
         if bool(self.identity) != (self.secret is not None):
             raise contradiction("`identity` and `secret` must be used together.")
 

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import msgspec
 
+from sequencer._problems import Problem, Step
 from sequencer._system import _paths
 from sequencer._system._platform import sync
 from sequencer._text._text_files import EncodingError, parse_toml, read_text_file
@@ -140,11 +141,9 @@ class Profiles:
 
     def _existing(self, name: str) -> Path:
         if not _paths.exists(path := self.path(name)):
-            raise ConfigError(
-                f"There is no profile {name}. Profiles: {', '.join(self.names()) or 'none'}. Save one with "
-                f"`sequencer profile save {name} --node HOST:PORT`.",
-                path="profile",
-            )
+            text = f"There is no profile {name}. Profiles: {', '.join(self.names()) or 'none'}."
+            step = Step("Save one with {command}.", "profile save", (name, "--node", "HOST:PORT"))
+            raise Problem("no_profile", text, {"profile": name}, (step,)).error(ConfigError, path="profile")
         return path
 
 

@@ -1,13 +1,13 @@
 """Administers one reader. Each order enters the log, where the active instance finds it and reports back."""
 
 import contextlib
-import shlex
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
 import msgspec
 
+from sequencer._problems import Problem, Step, in_shell
 from sequencer._records._reader_records import OrderKind
 from sequencer.admin._verdicts import reader_health
 from sequencer.admin._waiting import wait_for
@@ -73,9 +73,13 @@ class ReaderAdmin:
                 state = f"has stopped at {where}, not at position {position}"
             else:
                 state = "has not stopped"
-            raise FailedError(
-                f"Reader {self.name} {state}, so nothing is skipped. {self._command('status')} shows its state. To "
-                "skip the message all the same, add --force."
+            text = f"Reader {self.name} {state}, so nothing is skipped."
+            steps = (
+                Step("{command} shows its state.", "reader status", (self.name,)),
+                Step("To skip the message all the same, add --force."),
+            )
+            raise self._error(
+                Problem("not_stopped_there", text, {"reader": self.name, "position": position}, steps)
             )
         return self._order(OrderKind.SKIP, position, before, wait_s)
 
@@ -178,14 +182,16 @@ class ReaderAdmin:
         wait_for(is_settled, clock=self._admin.environment.clock, timeout_s=wait_s)
         if last is None:
             # Not `UnavailableError`, which invites a second rebuild.
-            raise FailedError(
-                f"The order is in the log at position {order}, but no leader has answered since. Do not repeat it: "
-                f"{self._command('status')} shows its result."
+            text = f"The order is in the log at position {order}, but no leader has answered since."
+            step = Step("Do not repeat it: {command} shows its result.", "reader status", (self.name,))
+            raise self._error(
+                Problem("order_unconfirmed", text, {"reader": self.name, "order": order}, (step,))
             )
         return last
 
     def _check_stores(self, leader: NodeStatus, reader: ReaderStatus, position: int) -> None:
         floor, stored_from = Position(leader.retention.floor), None
+        steps: list[Step] = []
         if not reader.reads_archive:
             why = f"{self.name} reads no store. If one has the rest, restart the reader with --store."
         elif not self._admin.resolved().stores:
@@ -200,15 +206,17 @@ class ReaderAdmin:
                 except NoFrameError as error:
                     raise _no_frame(position) from error
                 stored_from = log.first(floor)
-            why = f"no store has the log from {position} to there. `sequencer backup status` shows what they have."
+            why = f"no store has the log from {position} to there."
+            steps = [Step("{command} shows what they have.", "backup status")]
         first = self._first_frame(leader)
-        advice = f"run {self._command('rebuild', f' --from {first}')}"
+        start, how = first, "To do without the older messages"
         if stored_from is not None:
             why = f"the stores have the rest without a gap only from {stored_from} on."
-            advice = f"run {self._command('rebuild', f' --from {stored_from}')} with the same stores"
-        raise FailedError(
-            f"Nothing was changed: the nodes have the log only from position {first} on, and {why} To do without the "
-            f"older messages, {advice}."
+            steps, start, how = [], stored_from, f"{how}, run {{command}} with the same stores."
+        text = f"Nothing was changed: the nodes have the log only from position {first} on, and {why}"
+        step = Step(how, "reader rebuild", (self.name, "--from", str(start)))
+        raise self._error(
+            Problem("rebuild_lacks_log", text, {"reader": self.name, "first": start}, (*steps, step))
         )
 
     def _first_frame(self, leader: NodeStatus) -> Position:
@@ -225,14 +233,17 @@ class ReaderAdmin:
         stores = [ObjectStore(url, environment=self._admin.environment) for url in connection.stores]
         return ArchivedLog([LogArchive(store, cluster=connection.cluster) for store in stores])
 
-    def _command(self, verb: str, more: str = "") -> str:
-        return f"`sequencer reader {verb} {shlex.quote(self.name)}{more}{self._options}`"
+    def _error(self, problem: Problem) -> FailedError:
+        def spell(step: Step) -> str:
+            return in_shell(self._options if step.arguments else "")(step)
+
+        return problem.attach(FailedError(problem.render(spell)), spell)
 
 
 def _no_frame(position: int) -> FailedError:
-    return FailedError(
-        f"No frame begins at position {position}. `sequencer subscribe` shows the positions of messages."
-    )
+    text = f"No frame begins at position {position}."
+    step = Step("{command} shows the positions of messages.", "subscribe")
+    return Problem("no_frame", text, {"position": position}, (step,)).error(FailedError)
 
 
 def _outcome(reader: ReaderStatus, order: int, must_pass: int) -> str:

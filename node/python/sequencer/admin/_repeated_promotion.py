@@ -4,7 +4,7 @@ Only a replica that computes the outputs in the log can end the epoch. The leade
 another version take over, so a promotion without such a replica blocks every other way out.
 """
 
-from sequencer._problems import Problem
+from sequencer._problems import Problem, Step
 from sequencer.admin._service_health import judge_service, lacks_agreeing_replica
 from sequencer.errors import FailedError
 from sequencer.node.service_view import ServiceView
@@ -21,10 +21,10 @@ def check_repeated_promotion(view: ServiceView, *, discard_state: bool) -> None:
         return
     if not view.diverged:
         # Another epoch of the same version would hide the previous one from `rewind`.
-        raise FailedError(
-            f"Version {view.version} is active already, and has not diverged. If it does not answer, `sequencer "
-            f"service status {view.name}` names the next step."
-        )
+        text = f"Version {view.version} is active already, and has not diverged."
+        step = Step("If it does not answer, {command} names the next step.", "service status", (view.name,))
+        facts = {"service": view.name, "version": view.version}
+        raise Problem("already_active", text, facts, (step,)).error(FailedError)
     if lacks_agreeing_replica(view) and not discard_state:
         text = (
             f"Version {view.version} is not promoted again: none of its replicas computes the answers in the log, so "
@@ -35,9 +35,11 @@ def check_repeated_promotion(view: ServiceView, *, discard_state: bool) -> None:
         raise Problem("log_not_reproduced", text, facts, problem.steps if problem else ()).error(FailedError)
 
 
-def advice_for_repeated_promotion(name: str) -> str:
+def advice_for_repeated_promotion(name: str) -> Step:
     """Return the next step if the epoch does not end."""
-    return (
+    return Step(
         "The switch is in the log, and waits for a replica that computes the answers in the log. Start the replicas "
-        f"that have ended. If they end again, `sequencer service status {name}` names the next step."
+        "that have ended. If they end again, {command} names the next step.",
+        "service status",
+        (name,),
     )

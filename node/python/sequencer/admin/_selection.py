@@ -16,6 +16,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from sequencer._cluster_file import CLUSTER_FILE, DEFAULT_DIRECTORY, read_local_cluster
+from sequencer._problems import Problem, Step
 from sequencer._system import _paths, _tls
 from sequencer._text._text_files import EncodingError, read_text_file
 from sequencer.admin._profiles import Profile, Profiles
@@ -57,10 +58,13 @@ def select_cluster(flags: Profile, *, profile: str = "", fallback: str = "") -> 
     elif not profile:
         flags, variables = (_with_certified_id(one, flags.tls or variables.tls) for one in (flags, variables))
     if profile and (_has_address(flags) or flags.directory):
-        raise contradiction(
-            "--profile selects a cluster, so it cannot be used with --node, --connect or --dir. To add "
-            f"addresses to the profile, edit its file; `sequencer profile show {profile}` prints the path."
+        text = "--profile selects a cluster, so it cannot be used with --node, --connect or --dir."
+        step = Step(
+            "To add addresses to the profile, edit its file; {command} prints the path.",
+            "profile show",
+            (profile,),
         )
+        raise Problem("usage", text, {"profile": profile}, (step,)).error(contradiction)
     ignored: tuple[str, ...] = ()
     if _has_address(flags) or flags.directory:
         place = flags
@@ -115,12 +119,21 @@ def check_variables(settings: Profile) -> None:
         )
     is_default = settings.directory and not os.environ.get("SEQUENCER_DIR")
     if is_default and not _paths.exists(DEFAULT_DIRECTORY / CLUSTER_FILE):
-        raise missing(
-            "SEQUENCER_ADDRESSES",
-            f"Neither {Path(settings.tls or MOUNT, 'addresses')} nor {DEFAULT_DIRECTORY / CLUSTER_FILE} exists, so "
-            f"nothing names a cluster. In a pod, mount the Secret CLUSTER-tls-clients at {settings.tls or MOUNT}. On "
-            "your own host, start `sequencer dev`, or run the program with `kubectl sequencer connect -- PROGRAM`.",
+        text = (
+            f"The variable SEQUENCER_ADDRESSES is not set. Neither {Path(settings.tls or MOUNT, 'addresses')} nor "
+            f"{DEFAULT_DIRECTORY / CLUSTER_FILE} exists, so nothing names a cluster."
         )
+        steps = (
+            Step(f"In a pod, mount the Secret CLUSTER-tls-clients at {settings.tls or MOUNT}."),
+            Step("On your own host, start {command},", "dev"),
+            Step(
+                "or run the program with {command}.",
+                "sequencer",
+                ("connect", "--", "PROGRAM"),
+                program="kubectl",
+            ),
+        )
+        raise Problem("no_cluster_named", text, {}, steps).error(ConfigError, path="SEQUENCER_ADDRESSES")
 
 
 def is_near_dev_cluster() -> bool:

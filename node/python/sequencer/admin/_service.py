@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from sequencer._problems import Problem
+from sequencer._problems import Problem, Step
 from sequencer._records._bodies import (
     RECOMPUTED,
     STANDBYS_CHECKED,
@@ -64,10 +64,16 @@ if TYPE_CHECKING:
     from sequencer.admin._admin import Admin
 
 _BEYOND_ANY_LOG = 2**63
-_TAKE_OVER_HINTS = {
-    "no_switch": "No replicas of another version wait for the end of this epoch, so there is nothing to take over. A "
-    "take-over is needed only after `force-promote` or `rewind`. If the replicas of the active version are down, "
-    "start them instead. If they have halted, `sequencer service status` names the next step.",
+_TAKE_OVER_HINTS: dict[str, Problem | str] = {
+    "no_switch": Problem(
+        "nothing_to_take_over",
+        "No replicas of another version wait for the end of this epoch, so there is nothing to take over. A "
+        "take-over is needed only after `force-promote` or `rewind`.",
+        steps=(
+            Step("If the replicas of the active version are down, start them instead."),
+            Step("If they have halted, {command} names the next step.", "service status"),
+        ),
+    ),
     "output_gap": "The leader's release cannot prevent outputs of the previous version. Upgrade the nodes, or start "
     "replicas of the previous version.",
 }
@@ -213,9 +219,10 @@ class Service:
                 # refuses a skip beyond its log.
                 with contextlib.suppress(RetryableError):
                     self._log.send(FrameKind.SKIP, cause=_BEYOND_ANY_LOG)
-                raise FailedError(
-                    f"No message begins at position {position}. `sequencer service status` shows where {self.name} "
-                    "has halted."
+                text = f"No message begins at position {position}."
+                advice = Step(f"{{command}} shows where {self.name} has halted.", "service status")
+                raise Problem("no_frame", text, {"position": position}, (advice,)).error(
+                    FailedError
                 ) from error
         return self._log.send(FrameKind.SKIP, cause=position, sequence=timer or 0)
 
@@ -275,8 +282,8 @@ class Service:
             if harm is None and self._may_be_lower(to.runner):
                 harm = find_promotion_harm(self._read_history(), to.runner)
             if harm is not None:
-                raise FailedError(
-                    f"Version {version} is not promoted. {harm} --discard-state promotes it regardless."
+                raise _refusal(
+                    f"Version {version} is not promoted.", harm, "--discard-state promotes it regardless."
                 )
         elif view is not None and _has_standbys(view, to.runner):
             case = "To hand its standbys the present state"
@@ -285,7 +292,7 @@ class Service:
                 raise _refusal(f"Version {version} is not promoted.", lack)
         request = self._send_promotion(view, to, at, discard_state=discard_state, allow_unseen=allow_unseen)
         switch = read_switch(self._log, request, version=version, at=at)
-        advice = advice_for_repeated_promotion(self.name) if is_active else ""
+        advice = advice_for_repeated_promotion(self.name) if is_active else None
         return self._follow(switch, wait_s, on_progress, advice)
 
     def _send_promotion(
@@ -340,7 +347,7 @@ class Service:
         ):
             raise _refusal(f"{self.name} is not rewound.", why)
         if not discard_state and (harm := find_rewind_harm(self._read_history())) is not None:
-            raise FailedError(f"{self.name} is not rewound. {harm} --discard-state rewinds regardless.")
+            raise _refusal(f"{self.name} is not rewound.", harm, "--discard-state rewinds regardless.")
         mark = STANDBYS_CHECKED if discard_state else UNANSWERED
         request = self._log.send(FrameKind.ROLLBACK, rollback_body(at=at), epoch=mark)
         switch = read_switch(self._log, request, version=None, at=at)
@@ -362,10 +369,9 @@ class Service:
         if epoch is None:
             status = view or self.status()
             if status.switch is None and status.until is None:
-                raise FailedError(
-                    f"No switch of {self.name} is pending, and version {status.version} is active. `sequencer service "
-                    f"history {self.name}` shows how the last one has ended."
-                )
+                text = f"No switch of {self.name} is pending, and version {status.version} is active."
+                advice = Step("{command} shows how the last one has ended.", "service history", (self.name,))
+                raise Problem("nothing_to_cancel", text, {"service": self.name}, (advice,)).error(FailedError)
             epoch = status.newest_epoch
         entries = () if view is None else view.history
         if any(one.epoch == epoch and one.method in RECORD_METHODS for one in entries):
@@ -387,7 +393,7 @@ class Service:
         on_progress(done := TakeOver(request=request))
         if not wait_s:
             return done
-        advice = "Check that replicas of the next version are running. Older releases cannot take over."
+        advice = Step("Check that replicas of the next version are running. Older releases cannot take over.")
         return wait_for_change(self._log, done, wait_s=wait_s, advice=advice, on_progress=on_progress)
 
     def delete(self) -> Appended:
@@ -400,7 +406,7 @@ class Service:
         return self._log.send(FrameKind.SERVICE_REGISTRATION, body, hints=_DELETE_HINTS)
 
     def _follow(
-        self, switch: Switch, wait_s: float, on_progress: Callable[[Switch], None], advice: str = ""
+        self, switch: Switch, wait_s: float, on_progress: Callable[[Switch], None], advice: Step | None = None
     ) -> Switch:
         on_progress(switch)
         if not wait_s:
@@ -468,10 +474,8 @@ class Service:
         return Reports(self.name, found)
 
 
-def _refusal(what: str, why: Problem | str) -> FailedError:
-    if isinstance(why, str):
-        return FailedError(f"{what} {why}")
-    return why.within(f"{what} ").error(FailedError)
+def _refusal(what: str, why: Problem, regardless: str = "") -> FailedError:
+    return why.within(f"{what} ", regardless).error(FailedError)
 
 
 def _continues_state(view: ServiceView, to: LogVersion) -> bool:

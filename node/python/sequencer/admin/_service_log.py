@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from sequencer._native import Frame
+from sequencer._problems import Problem, Step
 from sequencer.admin._log import WAIT_S, Appended
 from sequencer.errors import (
     ConfigError,
@@ -50,7 +51,7 @@ class ServiceLog:
         cause: int = 0,
         epoch: int = 0,
         sequence: int = 0,
-        hints: Mapping[str, str] | None = None,
+        hints: Mapping[str, Problem | str] | None = None,
     ) -> Appended:
         """Append a frame of the service to the log.
 
@@ -69,10 +70,10 @@ class ServiceLog:
             raise
         except RetryableError as error:
             if error.kind == "switch_pending":
-                error.args = (
-                    f"{with_service_name(str(error), self.id, self.name)}. Nothing has changed. To cancel that switch, "
-                    f"run `sequencer service cancel {self.name}`.",
-                )
+                text = f"{with_service_name(str(error), self.id, self.name)}. Nothing has changed."
+                step = Step("To cancel that switch", "service cancel", (self.name,))
+                problem = Problem("switch_unfinished", text, {"service": self.name}, (step,))
+                problem.attach(error).args = (problem.render(),)
             raise
         except RejectedError as error:
             refusal = {
@@ -81,7 +82,9 @@ class ServiceLog:
                 "is_retryable": False,
                 "facts": dict(error.facts),
             }
-            raise RefusedError((hints or {}).get(error.kind) or self._explain(error), body=refusal) from error
+            if isinstance(hint := (hints or {}).get(error.kind), Problem):
+                raise hint.error(RefusedError, body=refusal) from error
+            raise RefusedError(hint or self._explain(error), body=refusal) from error
 
     def read_back(self, appended: Appended, what: str) -> Frame:
         """Return the frame that `send` has appended; the leader fills in some of its fields.
@@ -101,7 +104,7 @@ class ServiceLog:
         what: str,
         *,
         wait_s: float = WAIT_S,
-        advice: str = "",
+        advice: tuple[Step, ...] = (),
     ) -> Frame:
         """Read the log from a position on, and return the first frame of the service that `is_wanted` accepts.
 
@@ -116,7 +119,8 @@ class ServiceLog:
                 timeout_s=wait_s,
             )
         except UnavailableError as error:
-            raise UnavailableError(f"{error} {advice}".strip(), retry_after_s=error.retry_after_s) from error
+            problem = Problem("change_unconfirmed", str(error), {"service": self.name}, advice)
+            raise problem.error(UnavailableError, retry_after_s=error.retry_after_s) from error
 
     def status_in(self, leader: NodeStatus) -> ServiceStatus | None:
         """Return the service's part of the leader's status; None if it is not registered."""

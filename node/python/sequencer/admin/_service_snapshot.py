@@ -63,8 +63,11 @@ def take_snapshot(
             lambda frame: frame.kind == FrameKind.PROGRESS and frame.cause >= marker.end,
             "The digest of the snapshot",
             wait_s=wait_s,
-            advice="The marker is in the log. Check that replicas of the active version are running. `sequencer "
-            "service status` also shows whether they have halted. A large state takes longer: see --wait.",
+            advice=(
+                Step("The marker is in the log. Check that replicas of the active version are running."),
+                Step("{command} also shows whether they have halted.", "service status"),
+                Step("A large state takes longer: see --wait."),
+            ),
         )
         if progress.cause == marker.end and (body := decode_body(FrameKind.PROGRESS, progress.payload)):
             found = {"digest": body["digest"], "epoch": progress.epoch, "outputs": progress.source_sequence}

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
+from sequencer._problems import Problem, Step
 from sequencer.admin._log import Appended
 from sequencer.admin._service_log import ServiceLog
 from sequencer.errors import UnavailableError
@@ -91,7 +92,7 @@ def read_switch(log: ServiceLog, request: Appended, *, version: int | None, at: 
 
 
 def wait_for_change(
-    log: ServiceLog, change: _Change, *, wait_s: float, advice: str, on_progress: Callable[[_Change], None]
+    log: ServiceLog, change: _Change, *, wait_s: float, advice: Step, on_progress: Callable[[_Change], None]
 ) -> _Change:
     """Wait for the end of the previous epoch, and then for the next version; each at most `wait_s` seconds.
 
@@ -103,31 +104,36 @@ def wait_for_change(
     """
     if (position := change.request.position) is not None:
         start = change.start if isinstance(change, Switch) else None
+        steps: tuple[Step, ...] = (advice,)
         if start is not None and start > position:
-            advice = f"The switch takes effect once the log reaches position {start}. {advice}"
+            steps = Step(f"The switch takes effect once the log reaches position {start}."), advice
         frame = log.find(
             position,
             lambda frame: frame.kind == FrameKind.OUTPUT_END and start in (None, frame.cause),
             "The end of the previous epoch",
             wait_s=wait_s,
-            advice=advice,
+            advice=steps,
         )
         end = EpochEnd(position=frame.at, epoch=frame.epoch, outputs=frame.source_sequence - 1)
         on_progress(change := replace(change, end=end))
     if (why := log.admin.log.probe(log.id, timeout_s=wait_s)) is not None:
-        raise UnavailableError(
+        text = (
             f"The switch is in the log, but {log.name} does not answer after {wait_s:g} s: "
-            f"{with_service_name(why, log.id, log.name)}. `sequencer service status` names the next step.",
-            retry_after_s=1.0,
+            f"{with_service_name(why, log.id, log.name)}."
+        )
+        step = Step("{command} names the next step.", "service status")
+        raise Problem("silent_after_switch", text, {"service": log.name}, (step,)).error(
+            UnavailableError, retry_after_s=1.0
         )
     on_progress(change := replace(change, is_answering=True))
     return change
 
 
-def advice_for_previous_replicas(name: str) -> str:
+def advice_for_previous_replicas(name: str) -> Step:
     """Return the next step if the replicas of the previous version do not end their epoch."""
-    return (
+    return Step(
         "The switch is in the log, but the previous version has not sent its last output yet. Check that its replicas "
-        "are running. If they are gone or have halted, and other replicas follow them, run `sequencer service "
-        f"take-over {name}`."
+        "are running. If they are gone or have halted, and other replicas follow them",
+        "service take-over",
+        (name,),
     )

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
+from sequencer._problems import Problem, Step
 from sequencer._records._switch_records import SwitchKind, VoidReason
 from sequencer.admin._service_health import describe_void, judge_service
 from sequencer.admin._service_log import ServiceLog
@@ -17,7 +18,7 @@ from sequencer.admin._waiting import wait_for
 from sequencer.errors import FailedError, UnavailableError
 from sequencer.node.service_view import ServiceView, SwitchEntry, SwitchOutcome
 from sequencer.types import Position, with_service_name
-from sequencer.verdict.service_facts import command, halt_of
+from sequencer.verdict.service_facts import halt_of, step
 
 _PROBE_S: Final = 1.0
 """Time after which a query is given up, to look whether the new version has halted."""
@@ -55,7 +56,7 @@ def follow_switch(
         return switch
     view, entry = _wait_for_decision(log, routes, switch, wait_s)
     if entry.outcome is SwitchOutcome.VOID:
-        raise SwitchVoidError(_explain_void(view, entry), epoch=entry.epoch, reason=str(entry.reason))
+        raise _explain_void(view, entry).error(SwitchVoidError, epoch=entry.epoch, reason=str(entry.reason))
     on_progress(switch := replace(switch, start=Position(entry.start or entry.at), is_converted=True))
     _wait_for_answer(log, routes, switch, wait_s)
     on_progress(switch := replace(switch, is_answering=True))
@@ -82,18 +83,20 @@ def _wait_for_decision(
         return view, entry
     what = f"The switch of {log.name} to version {switch.version} is in the log"
     if view is None or view.switch is None:
-        text = (
-            f"{what}, but no leader says how it has ended. Repeat this command once the cluster has a leader."
-        )
+        text = f"{what}, but no leader says how it has ended."
+        advice = Step("Repeat this command once the cluster has a leader.")
     else:
-        step = "exported its state" if view.switch.exported_at is None else "converted the state"
+        stage = "exported its state" if view.switch.exported_at is None else "converted the state"
         who = view.version if view.switch.exported_at is None else switch.version
         left_s = max(0.0, (view.switch.deadline_ns - view.time_ns) / 1e9)
         text = (
-            f"{what}, but version {who} has not {step} after {wait_s:g} s. The switch is void in {left_s:.0f} s unless "
-            f"it succeeds. Repeat this command to wait for it, or cancel it with {command(view, 'cancel NAME')}."
+            f"{what}, but version {who} has not {stage} after {wait_s:g} s. The switch is void in {left_s:.0f} s "
+            "unless it succeeds."
         )
-    raise UnavailableError(text, retry_after_s=1.0)
+        advice = step(view, "Repeat this command to wait for it, or cancel it with {command}.", "cancel NAME")
+    raise Problem("change_unconfirmed", text, {"service": log.name}, (advice,)).error(
+        UnavailableError, retry_after_s=1.0
+    )
 
 
 def _wait_for_answer(log: ServiceLog, routes: ServiceRoutes, switch: Switch, wait_s: float) -> None:
@@ -107,22 +110,34 @@ def _wait_for_answer(log: ServiceLog, routes: ServiceRoutes, switch: Switch, wai
             raise UnavailableError(f"{what}. {error}", retry_after_s=1.0) from error
         if halt_of(view) is not None or clock.monotonic() >= deadline_s:
             why = judge_service(view).why or f"{with_service_name(why, log.id, log.name)}."
-            advice = f"{command(view, 'status NAME')} names the next step."
-            raise UnavailableError(f"{what}: {why} {advice}", retry_after_s=1.0)
+            text = f"{what}: {why}"
+            advice = Step("{command} names the next step.", "service status", (view.name,))
+            raise Problem("silent_after_switch", text, {"service": log.name}, (advice,)).error(
+                UnavailableError, retry_after_s=1.0
+            )
         clock.sleep(0.02)
 
 
-def _explain_void(view: ServiceView, entry: SwitchEntry) -> str:
-    words = "rollback NAME --to-version" if entry.kind is SwitchKind.ROLLBACK else "promote NAME --version"
-    again = command(view, f"canary {words} {entry.version}")
+def _explain_void(view: ServiceView, entry: SwitchEntry) -> Problem:
     advice = {
-        VoidReason.FAILED: f"Run {again} again: it rehearses the switch on the current state, and names the next step.",
-        VoidReason.DEADLINE: f"Check that the replicas of both versions run, and run {again} again. --timeout allows "
-        "a longer pause.",
-        VoidReason.DIFFERS: f"Make the conversion deterministic, restart the replicas with that code, and run {again}.",
+        VoidReason.FAILED: "Run {command} again: it rehearses the switch on the current state, and names the next "
+        "step.",
+        VoidReason.DEADLINE: "Check that the replicas of both versions run, and run {command} again. --timeout "
+        "allows a longer pause.",
+        VoidReason.DIFFERS: "Make the conversion deterministic, restart the replicas with that code, and run "
+        "{command}.",
     }.get(entry.reason or VoidReason.CANCELLED, "")
     stays = "stays halted" if halt_of(view) is not None else "goes on"
-    return (
+    text = (
         f"The switch of {view.name} to version {entry.version} did not happen, because {describe_void(entry)}. "
-        f"Version {entry.continues} {stays}, with its state. {advice}"
-    ).strip()
+        f"Version {entry.continues} {stays}, with its state."
+    )
+    again = step(
+        view,
+        advice,
+        f"canary rollback NAME --to-version {entry.version}"
+        if entry.kind is SwitchKind.ROLLBACK
+        else f"canary promote NAME --version {entry.version}",
+    )
+    facts = {"service": view.name, "epoch": entry.epoch, "reason": entry.reason}
+    return Problem("switch_void", text, facts, (again,) if advice else ())

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from sequencer._problems import Problem
 from sequencer.admin._switch import Switch
 from sequencer.canary import Gates
 from sequencer.errors import FailedError
@@ -36,5 +37,9 @@ class UnmetConditionsError(FailedError):
     """
 
     def __init__(self, what: str, unmet: list[str], advice: str = "") -> None:
-        super().__init__(f"{what}: {'; '.join(unmet)}. {advice}".strip())
+        problem = Problem("conditions_unmet", f"{what}: {'; '.join(unmet)}.", {"unmet": unmet}).within(
+            "", advice
+        )
+        super().__init__(problem.render())
         self.unmet = unmet
+        problem.attach(self)

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
+from sequencer._problems import Step, as_sentences, in_shell, problem_of, steps_of
 from sequencer._records._bodies import RECOMPUTED, UNANSWERED
 from sequencer._records._switch_records import SwitchKind, SwitchMethod
 from sequencer._wordings import Wording
@@ -124,17 +125,21 @@ class VerdictSwitch:
 
     def _check_request(self, verdict: Verdict, request: SwitchRequest) -> None:
         """Refuse a request that is about another switch than the verdict."""
-        name, unmet, advice = self._log.name, "", ""
+        name, unmet, advice = self._log.name, "", Step("")
         if request.terms.rollback and self._version not in (None, verdict.continues, verdict.run_by):
             unmet = f"version {self._version} is not active, but version {verdict.continues}"
         elif not request.terms.rollback and verdict.kind is SwitchKind.ROLLBACK:
             unmet = f"it is not above the active version {verdict.continues}"
-            advice = f"Return to it with `sequencer service canary rollback {name} --to-version {verdict.version}`."
+            advice = Step(
+                "Return to it with {command}.",
+                "service canary rollback",
+                (name, "--to-version", str(verdict.version)),
+            )
         elif request.code and verdict.code and request.code != verdict.code:
             unmet = f"its replicas have the code {verdict.code}, and not {request.code}"
-            advice = f"See what they have found with `sequencer service canary status {name}`."
+            advice = Step("See what they have found with {command}.", "service canary status", (name,))
         elif request.at and verdict.method is SwitchMethod.TRANSFER:
-            unmet, advice = "a transfer of the state cannot be planned for a position", "Omit --at."
+            unmet, advice = "a transfer of the state cannot be planned for a position", Step("Omit --at.")
         elif (request.terms.rollback and verdict.run_by is None and not request.other_code) and (
             before := had_other_code(self._routes.view(), verdict)
         ):
@@ -142,12 +147,12 @@ class VerdictSwitch:
                 f"version {verdict.version} had the code {before[:8]}, but its replicas now have other code or "
                 f"packages ({verdict.code[:8]})"
             )
-            advice = (
+            advice = Step(
                 "Start them with the right release. If you have rebuilt it on purpose, pass --other-code."
             )
         if unmet:
             raise self._unmet(
-                msgspec.structs.replace(verdict, unmet=(unmet,), advice=(advice,)), request.terms
+                msgspec.structs.replace(verdict, unmet=(unmet,), advice=()), request.terms, advice
             )
 
     def _rows_s(self) -> float:
@@ -221,7 +226,7 @@ class VerdictSwitch:
 
         return follow_frame(self._log, switch, to, refresh, request.wait_s, request.on_progress)
 
-    def _unmet(self, verdict: Verdict, terms: Terms) -> UnmetConditionsError:
+    def _unmet(self, verdict: Verdict, terms: Terms, *first: Step) -> UnmetConditionsError:
         name = self._log.name
         if not terms.rollback:
             what = (
@@ -238,7 +243,9 @@ class VerdictSwitch:
             advice.append(
                 "With --discard-state, the replicas compute a state of their own from the log instead."
             )
-        return UnmetConditionsError(what, list(verdict.unmet), " ".join(advice))
+        steps = (*first, *(step for one in advice for step in steps_of(one)))
+        error = UnmetConditionsError(what, list(verdict.unmet), as_sentences(steps, in_shell()))
+        return msgspec.structs.replace(problem_of(error), steps=steps).attach(error)
 
 
 def _awaits_round(verdict: Verdict) -> bool:

@@ -18,6 +18,7 @@ from typing import Final, Literal, NamedTuple
 
 import msgspec
 
+from sequencer._problems import Problem, Step
 from sequencer.backup._manifests import decode_manifest, encode_manifest
 from sequencer.errors import ConfigError, CorruptionError, UnsupportedError
 from sequencer.object_store import ObjectStore
@@ -199,5 +200,12 @@ def _decode(data: bytes, store: ObjectStore, cluster: str) -> Origin:
     try:
         return decode_manifest(data, Origin, what, newest_format=_FORMAT)
     except CorruptionError as error:
-        advice = "Copy it from another store with `sequencer backup verify --repair`, or put an older version back."
-        raise CorruptionError(f"{error} {advice}", position=Position(0)) from error
+        text = str(error)
+        step = Step(
+            "Copy it from another store with {command}, or put an older version back.",
+            "backup verify",
+            ("--repair",),
+        )
+        raise Problem("backup_damaged", text, {"cluster": cluster}, (step,)).error(
+            CorruptionError, position=Position(0)
+        ) from error

@@ -29,6 +29,7 @@ from typing import Final
 import msgspec
 
 from sequencer._native import CoreState
+from sequencer._problems import Problem, Step
 from sequencer.backup._manifests import decode_manifest, encode_manifest
 from sequencer.backup._origin import WITHDRAWN, successor_of, supersede
 from sequencer.errors import ConfigError, CorruptionError, NotAuthorizedError
@@ -96,10 +97,16 @@ def _take_over(cluster: str, holder: str, by: str, next_of: Callable[[str], str 
         seen.add(holder)
         successor = next_of(holder)
         if successor is None or successor in seen:
-            raise ConfigError(
-                f"Cluster {holder} has already replaced cluster {cluster}. Restore that one. If it has never run, "
-                "restore a copy instead, and turn on its gateways with `sequencer backup activate`.",
-                path="replace",
+            text = f"Cluster {holder} has already replaced cluster {cluster}."
+            steps = (
+                Step("Restore that one."),
+                Step(
+                    "If it has never run, restore a copy instead, and turn on its gateways with {command}.",
+                    "backup activate",
+                ),
+            )
+            raise Problem("not_replaceable", text, {"cluster": cluster}, steps).error(
+                ConfigError, path="replace"
             )
         holder = successor
 
@@ -195,8 +202,9 @@ def _decode(data: bytes, store: ObjectStore, cluster: str) -> _Replacement:
 
 
 def _damaged(error: CorruptionError) -> CorruptionError:
-    return CorruptionError(
-        f"{error} So it is unknown which cluster replaces this one, and no other one can. If none runs, open this "
-        "cluster again with `sequencer backup activate`, or restore a copy and activate that.",
-        position=Position(0),
+    text = f"{error} So it is unknown which cluster replaces this one, and no other one can."
+    step = Step(
+        "If none runs, open this cluster again with {command}, or restore a copy and activate that.",
+        "backup activate",
     )
+    return Problem("backup_damaged", text, {}, (step,)).error(CorruptionError, position=Position(0))

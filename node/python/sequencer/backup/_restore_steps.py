@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
 from sequencer._native import CoreState
+from sequencer._problems import Problem, Step
 from sequencer.backup._branches import may_be_lost
 from sequencer.backup._checkpoint import Checkpoint
 from sequencer.backup._core_log import OnProgress, newest_state
@@ -99,7 +100,7 @@ class Restore:
             if existing_origin(self.stores, self.cluster) or is_closed or (is_late and assume_dead):
                 break
             if is_late:
-                raise TimedOutError(self._unfinished(wait_s), retry_after_s=_LOOK_EVERY_S)
+                raise self._unfinished(wait_s).error(TimedOutError, retry_after_s=_LOOK_EVERY_S)
             clock.sleep(_LOOK_EVERY_S)
         stored, state = self._list(), found.state
         if other_folders(self.stores, self.cluster) != found.folders:
@@ -179,10 +180,13 @@ class Restore:
     def _check_positions(self, found: Found) -> None:
         origins = [one for store in self.stores if (one := read_origin(store, self.source)) is not None]
         if self.is_replacement and (branch := next((one for one in origins if one.is_branch), None)):
-            raise ConfigError(
+            text = (
                 f"{self.source} is a lost tail of cluster {branch.cluster}, so a replacement would not close that "
-                "cluster. Restore a copy, stop that cluster yourself, and run `sequencer backup activate`.",
-                path="replace",
+                "cluster."
+            )
+            step = Step("Restore a copy, stop that cluster yourself, and run {command}.", "backup activate")
+            raise Problem("not_replaceable", text, {"cluster": self.source}, (step,)).error(
+                ConfigError, path="replace"
             )
         if "drill" in [one.mode for one in origins] + [one["mode"] for one in found.last.restores()]:
             raise ConfigError(
@@ -196,13 +200,21 @@ class Restore:
                 path="drill",
             )
 
-    def _unfinished(self, wait_s: float) -> str:
-        return (
+    def _unfinished(self, wait_s: float) -> Problem:
+        text = (
             f"The restore is not finished: cluster {self.source} has not closed within {wait_s:g} s, so it may still "
-            "acknowledge messages. If it runs, make sure that its archiver runs too, and repeat the command. If it is "
-            "dead, repeat the command with --assume-dead. To keep that cluster instead, run `sequencer backup "
-            "activate` on it; otherwise it closes as soon as its archiver reads the stores."
+            "acknowledge messages."
         )
+        steps = (
+            Step("If it runs, make sure that its archiver runs too, and repeat the command."),
+            Step("If it is dead, repeat the command with --assume-dead."),
+            Step(
+                "To keep that cluster instead, run {command} on it; otherwise it closes as soon as its archiver reads "
+                "the stores.",
+                "backup activate",
+            ),
+        )
+        return Problem("restore_unfinished", text, {"cluster": self.source}, steps)
 
 
 def other_folders(stores: Sequence[ObjectStore], cluster: str) -> frozenset[str]:

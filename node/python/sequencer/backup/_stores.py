@@ -7,6 +7,7 @@ from pathlib import Path
 
 import msgspec
 
+from sequencer._problems import Problem, Step
 from sequencer._system import _paths
 from sequencer.backup._core_log import OnProgress, no_progress
 from sequencer.backup._encryption import Encrypted, encrypt_store
@@ -225,10 +226,13 @@ class BackupStores:
         """
         for store in self.stores:
             if not store.sealing.is_on:
-                raise ConfigError(
-                    "SEQUENCER_STORE_KEY has no key. Set it to the new key, followed by all keys that the store has "
-                    "used. `sequencer backup new-key` creates a key.",
-                    path="SEQUENCER_STORE_KEY",
+                text = "SEQUENCER_STORE_KEY has no key."
+                steps = (
+                    Step("Set it to the new key, followed by all keys that the store has used."),
+                    Step("{command} creates a key.", "backup new-key"),
+                )
+                raise Problem("wrong_store_key", text, {}, steps).error(
+                    ConfigError, path="SEQUENCER_STORE_KEY"
                 )
             if not store.folders("clusters"):
                 raise ConfigError(f"There is no backup in {store.location}. Check the URL.", path="store")
@@ -266,9 +270,10 @@ class BackupStores:
         deleted = tuple(str(one.store.location) for one in doomed if one.delete_at(at))
         if not deleted:
             where = "" if cluster is None else f" in cluster {cluster}; --cluster selects another stored one"
-            raise FailedError(
-                f"No store has a snapshot of {service} at {position}{where}. See `sequencer backup list {service}`."
-            )
+            text = f"No store has a snapshot of {service} at {position}{where}."
+            step = Step("See {command}.", "backup list", (service,))
+            facts = {"service": service, "position": position}
+            raise Problem("no_snapshot", text, facts, (step,)).error(FailedError)
         kept = tuple(str(one.store.location) for one in copies if one not in doomed)
         return DeletedSnapshot(name=service, position=position, stores=deleted, kept=kept)
 

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from sequencer import _native
+from sequencer._problems import Problem, Step
 from sequencer._records._bodies import OwnerKind, schema_body
 from sequencer._system._http import TUNNEL_VARIABLE
 from sequencer._system._platform import host_cpu_s
@@ -35,11 +36,13 @@ _SAMPLES_S_MAX: Final = 3.0
 def check_no_tunnel() -> None:
     """Raise `ConfigError` if a tunnel would carry the connections of this process to another cluster."""
     if os.environ.get(TUNNEL_VARIABLE):
-        raise ConfigError(
-            "A sweep starts a cluster on this host, which it cannot reach from inside `kubectl sequencer`. Run "
-            "`sequencer bench --sweep` directly; it reads the stores of a cluster with --stored and --store.",
-            path=TUNNEL_VARIABLE,
+        text = "A sweep starts a cluster on this host, which it cannot reach from inside `kubectl sequencer`."
+        step = Step(
+            "Run {command} directly; it reads the stores of a cluster with --stored and --store.",
+            "bench",
+            ("--sweep",),
         )
+        raise Problem("sweep_in_tunnel", text, {}, (step,)).error(ConfigError, path=TUNNEL_VARIABLE)
 
 
 class ScratchService:

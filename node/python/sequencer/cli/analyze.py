@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from sequencer._problems import as_sentences
+from sequencer._problems import Step, as_sentences
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.log_options import (
     FromOption,
@@ -20,6 +20,7 @@ from sequencer.cli.log_options import (
 from sequencer.cli.output import (
     Output,
     OutputOption,
+    as_advice,
     make_table,
     print_json,
     print_table,
@@ -124,6 +125,7 @@ def _print_summary(analysis: "Analysis", file: Path, options: ConnectionOptions)
     if analysis.unanswered:
         verdicts += f", and unanswered inputs of {count_text(len(analysis.unanswered), 'service')}"
     print_text(
-        "Unknown from a log: handlers, single replicas, state, disks, a stall at its end. See `sequencer status`.",
+        "Unknown from a log: handlers, single replicas, state, disks, a stall at its end. "
+        + as_advice(Step("See {command}.", "status")),
         f"Wrote {file}, with {verdicts}.",
     )

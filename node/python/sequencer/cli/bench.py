@@ -7,10 +7,12 @@ from typing import Annotated
 
 import typer
 
+from sequencer._problems import Problem, Step
 from sequencer.admin import Profile
 from sequencer.cli.bench_sweep import SweepOptions, run_sweep
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import ExitCode
+from sequencer.cli.failures import usage_error
 from sequencer.cli.old_spellings import OldFlag, old_option
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table
 from sequencer.local import BenchmarkResult, Echo, Load, benchmark_cluster, benchmark_new_cluster
@@ -171,9 +173,8 @@ def bench(
             if is_given:
                 raise typer.BadParameter(f"{flag} cannot be used with --sweep.")
         if existing:
-            raise typer.BadParameter(
-                "a sweep loads no running cluster. Run `sequencer bench --sweep` without --existing."
-            )
+            step = Step("Run {command} without --existing.", "bench", ("--sweep",))
+            raise usage_error(Problem("usage", "a sweep loads no running cluster.", steps=(step,)))
         settings = {"window": window, "seconds": seconds, "nodes": nodes, "durability": durability}
         run_sweep(sweep, options, settings | {"replicas": replicas, "parent": parent}, output)
         return

@@ -13,7 +13,7 @@ import typer
 from msgspec.structs import replace
 
 from sequencer._cluster_file import CLUSTER_FILE, DEFAULT_DIRECTORY, default_stores
-from sequencer._problems import Problem, Step, as_sentences, in_shell, problem_of, respell
+from sequencer._problems import Problem, Step, in_shell, problem_of, respell
 from sequencer._text._text_files import marked_encoding
 from sequencer.admin import Admin, Connection, Profile, Profiles
 from sequencer.admin._selection import (
@@ -25,7 +25,7 @@ from sequencer.admin._selection import (
     split_addresses,
 )
 from sequencer.cli.old_spellings import without_variable
-from sequencer.cli.output import current_platform, print_note
+from sequencer.cli.output import as_advice, current_platform, print_note
 from sequencer.errors import ConfigError, NotAuthorizedError, RejectedError, SequencerError
 
 if TYPE_CHECKING:
@@ -203,22 +203,23 @@ class ConnectionOptions:
 
     def with_flags(self, text: str) -> str:
         """Return a text in which each command that is meant to be run selects the same cluster as this one."""
-        return respell(text, self._spell)
+        return respell(text, lambda step: in_shell(self._missing_flags(step))(step))
 
-    def _spell(self, step: Step) -> str:
+    def _missing_flags(self, step: Step) -> str:
         is_whole = bool(step.arguments) or step.command in _WHOLE_COMMANDS
         is_open = is_whole and not step.is_local and _PLACES.isdisjoint(step.arguments)
+        return self._flags_for(step) if is_open else ""
+
+    def _flags_for(self, step: Step) -> str:
         # The plugin for kubectl adds its own flags when it prints the text.
-        flags = self.flags() if is_open and current_platform() is None else ""
-        return in_shell("" if flags in step.words else flags)(step)
+        flags = self.flags() if current_platform() is None else ""
+        return "" if flags in step.words else flags
 
     def _render(self, problem: Problem) -> str:
         # The prose may quote another process.
         steps = [replace(one, purpose=self.with_flags(one.purpose)) for one in problem.steps]
-        advice = as_sentences(
-            steps, self._spell if (platform := current_platform()) is None else platform.spell
-        )
-        return " ".join(filter(None, (self.with_flags(problem.text), advice)))
+        advice = (as_advice(one, self._missing_flags(one)) for one in steps)
+        return " ".join((self.with_flags(problem.text), *advice))
 
     def with_advice(self, error: SequencerError) -> str:
         """Return the message of an error, with the flags in its commands, and a sentence on unused settings."""

@@ -8,9 +8,11 @@ from typing import Annotated
 import typer
 
 from sequencer._cluster_file import DEFAULT_DIRECTORY
+from sequencer._problems import Problem, Step
 from sequencer._project import read_project
 from sequencer._system._stop_requests import stop_event
 from sequencer.cli.dev_events import EventPrinter
+from sequencer.cli.failures import usage_error
 from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.output import LinesOption, Output, print_note
 from sequencer.local import ClusterSettings, DevGateway, DevProject, DevService, run_dev
@@ -141,9 +143,11 @@ def dev(
             f"name either an example or {'state machines' if machines else 'a gateway'}."
         )
     if config is not None and gateway is None:
-        raise typer.BadParameter("--config needs a gateway: `sequencer dev --gateway MODULE:CLASS`.")
+        step = Step("{command}.", "dev", ("--gateway", "MODULE:CLASS"))
+        raise usage_error(Problem("usage", "--config needs a gateway:", steps=(step,)))
     if client_schemas and not machines:
-        raise typer.BadParameter("--client-schema needs state machines: `sequencer dev MODULE:CLASS`.")
+        step = Step("{command}.", "dev", ("MODULE:CLASS",))
+        raise usage_error(Problem("usage", "--client-schema needs state machines:", steps=(step,)))
     if example is not None and example in PROJECTS:
         directory = directory if directory == DEFAULT_DIRECTORY else directory.absolute()
         print_note(example_project(example))

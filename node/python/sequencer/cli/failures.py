@@ -34,7 +34,7 @@ def problem_of_failure(error: Exception) -> Problem | None:
         case SequencerError():
             return problem_of(error)
         case typer.BadParameter():
-            return msgspec.structs.replace(problem_of(error), code="usage")
+            return msgspec.structs.replace(problem_of(error), code="usage", facts={})
         case typer.Exit(exit_code=ExitCode.DIFFERENT):
             return Problem("replay_differs", "The replay has found a difference.")
         case typer.Exit(exit_code=ExitCode.FAILED):

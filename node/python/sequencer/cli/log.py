@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 
 from sequencer._native import Frame
+from sequencer._problems import Step
 from sequencer.admin._selection import check_stores
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import EPILOG
@@ -24,7 +25,15 @@ from sequencer.cli.log_options import (
 )
 from sequencer.cli.old_spellings import old_help
 from sequencer.cli.option_groups import Commands
-from sequencer.cli.output import LinesOption, Output, OutputOption, print_json, print_note, print_text
+from sequencer.cli.output import (
+    LinesOption,
+    Output,
+    OutputOption,
+    as_advice,
+    print_json,
+    print_note,
+    print_text,
+)
 from sequencer.cli.progress import byte_progress
 from sequencer.cli.streams import end_with_reader
 from sequencer.cli.typed_messages import TypesOption, load_types, with_catalogue
@@ -68,10 +77,8 @@ def tail(
         print_headline(output)
         print_frames(frames, output, known)
         if len(frames) < count and (from_position or 0) < source.start:
-            print_note(
-                f"This {'disk' if disk else 'log'} begins at {source.start}. `sequencer log dump` reads earlier frames "
-                "from the stores."
-            )
+            step = Step("{command} reads earlier frames from the stores.", "log dump")
+            print_note(f"This {'disk' if disk else 'log'} begins at {source.start}. {as_advice(step)}")
 
 
 @app.command(epilog=EPILOG)

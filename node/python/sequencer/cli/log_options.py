@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from sequencer._problems import Problem, Step
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.errors import ConfigError, StorageError
 from sequencer.monitoring.frame_filter import HEARTBEAT, FrameFilter, Kind
@@ -100,10 +101,13 @@ def disk_of(log: Path | None, options: ConnectionOptions) -> Path | None:
         if not (directory := options.selection.settings.directory):
             return None
         if not (nodes := sorted(Path(directory).glob("node-*/"))):
-            raise StorageError(
-                f"{directory} contains no log. Start a cluster with `sequencer dev`, select one with --node, or name "
-                "the data directory of a node as --help describes."
+            text = f"{directory} contains no log."
+            step = Step(
+                "Start a cluster with {command}, select one with --node, or name the data directory of a node as "
+                "--help describes.",
+                "dev",
             )
+            raise Problem("no_local_cluster", text, {"path": directory}, (step,)).error(StorageError)
         log = most_committed(nodes)
     if options.cluster is not None:
         found = cluster_of(LogDirectory(log).segments)

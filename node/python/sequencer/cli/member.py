@@ -6,10 +6,11 @@ from uuid import UUID
 
 import typer
 
+from sequencer._problems import Step
 from sequencer.cli.connection import ConnectionOptions, LeaseOption
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
-from sequencer.cli.output import Output, OutputOption, print_json, print_text
+from sequencer.cli.output import Output, OutputOption, as_advice, print_json, print_text
 from sequencer.node.config import NODE_ID_MAX
 
 app = Commands(help="Add, promote and remove members, one at a time.", no_args_is_help=True)
@@ -39,9 +40,10 @@ def add(
     if output is Output.JSON:
         print_json({"ok": True, **asdict(added)})
         return
+    step = Step("After it has caught up, make it a voter with {command}.", "member promote", (str(member),))
     print_text(
-        f'Node {member} is now a learner. Start it with `node = {member}` and `data = "{added.data}"`. After it has '
-        f"caught up, make it a voter with `sequencer member promote {member}{options.flags()}`."
+        f'Node {member} is now a learner. Start it with `node = {member}` and `data = "{added.data}"`. '
+        + as_advice(step, options.flags())
     )
 
 

@@ -5,13 +5,22 @@ from typing import Annotated
 import msgspec
 import typer
 
+from sequencer._problems import Step
 from sequencer._system import _paths
 from sequencer.admin import Profile, Profiles
 from sequencer.admin._selection import check_stores
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
-from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
+from sequencer.cli.output import (
+    Output,
+    OutputOption,
+    as_advice,
+    make_table,
+    print_json,
+    print_table,
+    print_text,
+)
 from sequencer.errors import ConfigError, FailedError, UnavailableError
 
 app = Commands(help="Save how to reach a cluster, and select it by name.", no_args_is_help=True)
@@ -53,9 +62,12 @@ def save(
     profiles.save(name, settings)
     _print_profile(profiles, name, output)
     if output is Output.TEXT:
-        print_text(
-            f"Select it with --profile {name}, or make it the default with `sequencer profile use {name}`."
+        step = Step(
+            f"Select it with --profile {name}, or make it the default with {{command}}.",
+            "profile use",
+            (name,),
         )
+        print_text(as_advice(step))
 
 
 @app.command("list", epilog=EPILOG)
@@ -73,7 +85,8 @@ def list_profiles(output: OutputOption = Output.TEXT) -> None:
         rows = [(name, "yes" if name == default else "", *_summary(one)) for name, one in found.items()]
         print_table(make_table(("profile", "default", "cluster", "reached at"), rows))
     else:
-        print_text("There is no profile. Save one with `sequencer profile save NAME --node HOST:PORT`.")
+        step = Step("Save one with {command}.", "profile save", ("NAME", "--node", "HOST:PORT"))
+        print_text(f"There is no profile. {as_advice(step)}")
 
 
 @app.command(epilog=EPILOG)

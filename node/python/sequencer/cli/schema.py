@@ -7,6 +7,7 @@ from typing import Annotated
 import msgspec
 import typer
 
+from sequencer._problems import Problem, Step
 from sequencer._text._text_files import read_text_file
 from sequencer.catalogue.changes import field_text
 from sequencer.catalogue.check import Finding, without_accepted
@@ -221,7 +222,9 @@ def forget(
         known = ", ".join(sorted(one.name for one in parts)) or "none"
         raise FailedError(f"The catalogue has no gateway, reader or service {name!r}. It has: {known}.")
     if not (ended := [one for one in named if one.kind != "service" or not one.is_current]):
-        raise FailedError(f"Service {name} is not deleted. Run `sequencer service delete {name}` first.")
+        text = f"Service {name} is not deleted."
+        step = Step("Run {command} first.", "service delete", (name,))
+        raise Problem("not_deleted", text, {"service": name}, (step,)).error(FailedError)
     for part in ended:
         schemas.forget(part.kind, name)
     if output is Output.JSON:
@@ -235,9 +238,9 @@ def read_saved_catalogue(file: Path, *, needs_all: bool = False) -> Catalogue:
     try:
         return read_listing(read_text_file(file), needs_all=needs_all)
     except (FileNotFoundError, ValueError, RecursionError) as error:
-        raise FailedError(
-            f"{file} is no catalogue: {error}. Write it with `sequencer schema list -o json`."
-        ) from error
+        text = f"{file} is no catalogue: {error}."
+        step = Step("Write it with {command}.", "schema list", ("-o", "json"))
+        raise Problem("wrong_file", text, {"path": str(file)}, (step,)).error(FailedError) from error
 
 
 def _print_listing(value: Listing | dict[str, object]) -> None:

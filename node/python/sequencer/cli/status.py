@@ -1,12 +1,20 @@
 """`sequencer status`: prints the status of all nodes of a cluster."""
 
-import shlex
 from collections.abc import Iterator
 
+from sequencer._problems import Step
 from sequencer.admin import ClusterStatus, ServiceHealth
 from sequencer.admin._service_views import read_health
 from sequencer.cli.connection import ConnectionOptions
-from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
+from sequencer.cli.output import (
+    Output,
+    OutputOption,
+    as_advice,
+    make_table,
+    print_json,
+    print_table,
+    print_text,
+)
 from sequencer.cli.reader.status import reader_table, unknown_reader_lines
 from sequencer.cli.service.status import advice_flags, print_health
 from sequencer.cli.verdict_text import gateway_lines, unknown_lines, verdict_lines
@@ -122,8 +130,10 @@ def headlines(cluster: ClusterStatus, options: str = "") -> list[str]:
     if leader is not None and leader.retention.holder is not None:
         lines.append(describe_holder(leader.retention.holder))
     lines += [
-        f"Service {one.name} is announced at position {one.position}, and has not registered. Start it, or release its "
-        f"log with `sequencer service delete {shlex.quote(one.name)}{options}`."
+        f"Service {one.name} is announced at position {one.position}, and has not registered. "
+        + as_advice(
+            Step("Start it, or release its log with {command}.", "service delete", (one.name,)), options
+        )
         for one in (leader.expected if leader else ())
     ]
     lines += [
@@ -156,7 +166,7 @@ def _describe_copy(retention: Retention, options: str) -> str:
     origin = f" of cluster {retention.restores[-1].ancestor}" if retention.restores else ""
     if any(one.mode == "drill" for one in retention.restores):
         return f"This cluster is a drill of the backup{origin}. Its gateways and readers never become active."
-    activate = f"`sequencer backup activate{options}`"
+    activate = as_advice(Step("{command}", "backup activate"), options)
     return f"This cluster is a restored copy{origin}. Its gateways and readers wait for {activate}."
 
 

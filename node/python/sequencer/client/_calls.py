@@ -17,6 +17,7 @@ from weakref import WeakKeyDictionary
 import msgspec
 
 from sequencer._native import Client as NativeClient
+from sequencer._problems import Problem, Step
 from sequencer.client import _call_problems as problems
 from sequencer.client.halts import Halt
 from sequencer.client.messages import (
@@ -187,11 +188,14 @@ class Route:
             )
             return TimedOutError(text, retry_after_s=1.0)
         fate = "may still enter the log" if position is None else f"is in the log at {position}"
-        text = (
-            f"{self._what} within {timeout_s} s. The message {fate}. See `sequencer service status`. If the service "
-            "is running, it may have sent nothing for this message."
+        text = f"{self._what} within {timeout_s} s. The message {fate}."
+        step = Step(
+            "See {command}. If the service is running, it may have sent nothing for this message.",
+            "service status",
         )
-        return NoAnswerError(text, position=position)
+        return Problem("call_timed_out", text, {"position": position}, (step,)).error(
+            NoAnswerError, position=position
+        )
 
     def chain_ended(
         self, reason: str, timeout_s: float | None, position: Position, newest: "Link | None", behind: int
@@ -206,11 +210,15 @@ class Route:
             )
         if reason == "timed_out":
             late = dict.fromkeys(str(one) for index, one in enumerate(self.services) if behind >> index & 1)
-            text = (
-                f"{self._what} within {timeout_s} s. {end} so far, and waits for {', '.join(late)}. See `sequencer "
-                "service status`. If all services are up to date, check that this identity may read their outputs."
+            text = f"{self._what} within {timeout_s} s. {end} so far, and waits for {', '.join(late)}."
+            step = Step(
+                "See {command}. If all services are up to date, check that this identity may read their outputs.",
+                "service status",
             )
-            return NoAnswerError(text, position=position)
+            return Problem("call_timed_out", text, {"position": position}, (step,)).error(
+                NoAnswerError, position=position
+            )
+        steps: tuple[Step, ...] = ()
         if reason == "too_long":
             text = f"{end} so far, and is too long to follow. Check whether services answer each other in a loop."
         else:
@@ -218,9 +226,12 @@ class Route:
                 f"{end}. If another service handles that, add it to `through`. Otherwise, request the class of the "
                 "last output too, as in `Accepted | Refused`."
             )
-            text += "" if newest is None else f" `sequencer schema show {newest[2]}` prints it."
-        kind = "unknown_query" if newest is None else "unexpected_answer"
-        return self.unanswered(RejectedError(text, kind=kind), position)
+            steps = (
+                () if newest is None else (Step("{command} prints it.", "schema show", (str(newest[2]),)),)
+            )
+        code = "unknown_query" if newest is None else "unexpected_answer"
+        problem = Problem(code, text, {"position": position}, steps)
+        return self.unanswered(problem.error(RejectedError, kind=code), position)
 
     def position_unknown(self) -> SequencerError:
         """Return the error for a message that was acknowledged without a position, and that the search has missed."""
@@ -409,12 +420,17 @@ def _error_of(
             )
             return RejectedError(text, kind="unknown_query")
         case "passed" if not is_query:
-            text = (
-                f"The service answered the input at {position} with schema {last_schema}. Request the class of that "
-                "schema, or a union that contains it, such as `Has | NotFound`. If another service continues from "
-                f"there, name it in `through`. `sequencer schema show {last_schema}` prints the class."
+            text = f"The service answered the input at {position} with schema {last_schema}."
+            step = Step(
+                "Request the class of that schema, or a union that contains it, such as `Has | NotFound`. If another "
+                "service continues from there, name it in `through`. {command} prints the class.",
+                "schema show",
+                (str(last_schema),),
             )
-            return RejectedError(text, kind="unexpected_answer")
+            facts = {"position": position, "schema_id": last_schema}
+            return Problem("unexpected_answer", text, facts, (step,)).error(
+                RejectedError, kind="unexpected_answer"
+            )
         case "passed":
             text = (
                 f"The service answered the input at {position} with schema {last_schema}. Request the class of that "

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import msgspec
 
+from sequencer._problems import Problem, Step
 from sequencer.client._facts import lookup_request
 from sequencer.client.messages import DECODING_ERRORS, encoding_of
 from sequencer.errors import RejectedError, SequencerError
@@ -93,10 +94,14 @@ class ClassCheck:
             return
         await self._ask_again(state)
         if (why := self.doubt(state, kind, payload)) is not None:
-            raise RejectedError(
-                f"{kind.__qualname__} was not sent, because {why}. `sequencer schema show {encoding_of(kind)[0]}` "
-                "prints the class that the service has.",
-                kind="invalid_message",
+            text = f"{kind.__qualname__} was not sent, because {why}."
+            step = Step(
+                "{command} prints the class that the service has.",
+                "schema show",
+                (str(encoding_of(kind)[0]),),
+            )
+            raise Problem("invalid_message", text, {"class": kind.__qualname__}, (step,)).error(
+                RejectedError, kind="invalid_message"
             )
 
     async def check_handlers(self, state: "SessionState", kind: type, services: Collection[int]) -> None:

@@ -12,6 +12,7 @@ import msgspec
 from msgspec import Struct
 
 from sequencer import _native
+from sequencer._problems import Problem, Step
 from sequencer._records._reader_records import READERS_CLUSTER_VERSION, reader_group
 from sequencer._records._switch_records import fitting_text
 from sequencer.client._driver import Driver
@@ -148,10 +149,10 @@ class Facts:
             RejectedError: The leader is of an earlier release (`not_finalized`), or another reader has the same group.
         """
         if (found := await self.lookup("reader", name)) is None:
-            raise RejectedError(
-                f"Readers need cluster version {READERS_CLUSTER_VERSION}, but the leader runs an earlier release. "
-                "Upgrade all members, and run `sequencer finalize`.",
-                kind="not_finalized",
+            text = f"Readers need cluster version {READERS_CLUSTER_VERSION}, but the leader runs an earlier release."
+            step = Step("Upgrade all members, and run {command}.", "finalize")
+            raise Problem("leader_too_old", text, {"reader": name}, (step,)).error(
+                RejectedError, kind="not_finalized"
             )
         return msgspec.convert(found | {"data": bytes.fromhex(found["data"])}, ReaderFacts)
 

@@ -125,8 +125,13 @@ def refusal_error(why: "Why") -> SequencerError:
             elif facts.get("version") == 0 and facts.get("newest"):
                 hint = f"pass the schema version of the payload: schema_version={facts['newest']}, or an older one"
             elif facts.get("newest"):
-                hint = (
-                    f"first deploy each of its handlers with that version (`sequencer schema show {schema}`)"
+                step = Step(
+                    "first deploy each of its handlers with that version ({command})",
+                    "schema show",
+                    (str(schema),),
+                )
+                return Problem("schema_too_new", f"{text};", facts, (step,)).error(
+                    RejectedError, kind=kind, facts=facts
                 )
             return RejectedError(f"{text}; {hint}", kind=kind, facts=facts)
         case "unknown_service":

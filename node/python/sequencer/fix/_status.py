@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING, Final, Literal
 
 import msgspec
 
+from sequencer._problems import Problem, Step
 from sequencer.errors import RefusedError
 from sequencer.fix._facts import SessionState
 
@@ -77,14 +78,14 @@ class SessionStatus(msgspec.Struct, frozen=True, kw_only=True):
             RefusedError: It is connected.
         """
         if self.address:
-            advice = (
-                "It is being logged out; repeat the command."
+            text = f"The FIX session {self.name} is connected from {self.address}."
+            step = (
+                Step("It is being logged out; repeat the command.")
                 if self.held_by or not self.is_configured
-                else f"Run `sequencer fix hold {self.name}` first, which logs it out."
+                else Step("Run {command} first, which logs it out.", "fix hold", (self.name,))
             )
-            raise refusal(
-                "connected", f"The FIX session {self.name} is connected from {self.address}. {advice}"
-            )
+            problem = Problem("session_connected", text, {"session": self.name}, (step,))
+            raise problem.attach(refusal("connected", problem.render()))
 
 
 class GatewayStatus(msgspec.Struct, frozen=True, kw_only=True):

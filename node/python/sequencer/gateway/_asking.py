@@ -6,6 +6,7 @@ import secrets
 from collections.abc import AsyncIterator, Callable
 from typing import Final
 
+from sequencer._problems import Problem, Step
 from sequencer.client import Client, Session
 from sequencer.client.refusals import timeout_bounds_s
 from sequencer.client.session_names import unique_session_name
@@ -62,7 +63,7 @@ class Asker:
                 while not any(group in ("", one.group) for one in self._replies):
                     await self._survey(kind, group)
         except TimeoutError:
-            raise UnavailableError(self._why_none(kind, group), retry_after_s=1.0) from None
+            raise self._why_none(kind, group).error(UnavailableError, retry_after_s=1.0) from None
         await self._close_session()
         if not group and len(groups := sorted({one.group for one in self._replies})) > 1:
             raise ConfigError(
@@ -197,21 +198,24 @@ class Asker:
                 self._news.set()
                 await asyncio.sleep(0)
 
-    def _why_none(self, kind: str, group: str) -> str:
+    def _why_none(self, kind: str, group: str) -> Problem:
         if self._reading is None:
-            return (
-                f"The cluster has admitted no message within {self._timeout_s:g} s. Run `sequencer doctor`."
-            )
+            text = f"The cluster has admitted no message within {self._timeout_s:g} s."
+            step = Step("Run {command}.", "doctor")
+            return Problem("not_admitted", text, {}, (step,))
         others = ", ".join(sorted({one.group for one in self._replies}))
-        return (
+        text = (
             f"No {kind} gateway{f' of the group {group}' if group else ''} is active: none has replied within "
-            f"{self._timeout_s:g} s. "
-            + (
-                f"These groups have one: {others}."
-                if others
-                else "Start one, or read the log of those that run; `sequencer status` names any that has halted."
+            f"{self._timeout_s:g} s."
+        )
+        step = (
+            Step(f"These groups have one: {others}.")
+            if others
+            else Step(
+                "Start one, or read the log of those that run; {command} names any that has halted.", "status"
             )
         )
+        return Problem("no_active_gateway", text, {"group": group}, (step,))
 
 
 @contextlib.asynccontextmanager

@@ -26,6 +26,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
+from sequencer._problems import Problem, Step
 from sequencer._records._switch_records import (
     LOG_EXPORT_BYTES_MAX,
     Exported,
@@ -290,11 +291,16 @@ def _gather(parts: Iterable[bytes], exported: Exported, where: str) -> bytes | m
 
 def _verify(size: int, found: int, exported: Exported, where: str) -> None:
     if (size, found) != (exported.size, exported.hash):
-        raise CorruptionError(
+        text = (
             f"The state that was exported at {exported.position} is incomplete or damaged in {where} "
-            f"({exported.request:020d}-{exported.hash:016x}.data). If a replica still has the state, run `sequencer "
-            "service snapshot`; otherwise try `sequencer backup verify --repair`.",
-            position=Position(exported.position),
+            f"({exported.request:020d}-{exported.hash:016x}.data)."
+        )
+        steps = (
+            Step("If a replica still has the state, run {command};", "service snapshot"),
+            Step("otherwise try {command}.", "backup verify", ("--repair",)),
+        )
+        raise Problem("backup_damaged", text, {"position": exported.position}, steps).error(
+            CorruptionError, position=Position(exported.position)
         )
 
 

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from sequencer._problems import Problem, Step
 from sequencer.backup import SnapshotStore
 from sequencer.errors import ConfigError, FailedError
 from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead, list_snapshots, read_head
@@ -52,12 +53,13 @@ def _newest(directory: Path, *, is_gateway: bool) -> tuple[Path, SnapshotHead]:
         head = read_head(path)
         if head is not None and (is_gateway or _is_pending(directory, head)):
             return path, head
-    raise FailedError(
-        f"{directory} has no snapshot of a gateway. Try another gateway of the group."
-        if is_gateway
-        else f"{directory} has no snapshot that a replica is trying to store. Request one with `sequencer service "
-        "snapshot NAME --wait 0`, and repeat this command. For a gateway, add --of-gateway."
-    )
+    if is_gateway:
+        text, step = f"{directory} has no snapshot of a gateway.", Step("Try another gateway of the group.")
+    else:
+        text = f"{directory} has no snapshot that a replica is trying to store."
+        how = "Request one with {command}, and repeat this command. For a gateway, add --of-gateway."
+        step = Step(how, "service snapshot", ("NAME", "--wait", "0"))
+    raise Problem("no_snapshot", text, {"path": str(directory)}, (step,)).error(FailedError)
 
 
 def _is_pending(directory: Path, head: SnapshotHead) -> bool:

@@ -8,8 +8,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from sequencer._problems import Problem
 from sequencer.errors import FailedError
-from sequencer.kubernetes._calls import Kubectl
+from sequencer.kubernetes._calls import Kubectl, kubectl_step
 from sequencer.kubernetes._resources import (
     PREFIX,
     Cluster,
@@ -116,9 +117,9 @@ def open_access(
         FailedError: As for `connect`.
     """
     if with_members and not cluster.status.addresses:
-        raise FailedError(
-            f"Cluster {cluster.name} has no members yet. See `kubectl sequencer status {cluster.name}{kubectl.suffix}`."
-        )
+        text = f"Cluster {cluster.name} has no members yet."
+        step = kubectl_step(kubectl, "See {command}.", f"kubectl sequencer status {cluster.name}")
+        raise Problem("no_member_runs", text, {"cluster": cluster.name}, (step,)).error(FailedError)
     if with_stores and not with_members and cluster.spec.backup is None:
         raise FailedError(f"Cluster {cluster.name} has no spec.backup. Name an object store with --store.")
     # Each call of `kubectl` takes a round trip and a process, so they run together.
@@ -178,9 +179,9 @@ def _read_credentials(kubectl: Kubectl, cluster: Cluster) -> dict[str, bytes]:
     )
     found = read_secret(kubectl, name)
     if lacking := [key for key in keys if key not in found]:
-        raise FailedError(
-            f"The Secret {name} has no key {lacking[0]}. See `kubectl describe seq {cluster.name}{kubectl.suffix}`."
-        )
+        text = f"The Secret {name} has no key {lacking[0]}."
+        step = kubectl_step(kubectl, "See {command}.", f"kubectl describe seq {cluster.name}")
+        raise Problem("secret_incomplete", text, {"secret": name}, (step,)).error(FailedError)
     return {key: found[key] for key in keys}
 
 

@@ -11,6 +11,7 @@ from typing import TypeVar
 
 import msgspec
 
+from sequencer._problems import Step
 from sequencer.errors import FailedError, RefusedError
 
 _TIMEOUT_S = 30.0
@@ -183,3 +184,10 @@ def watch_until(read: Callable[[], T], has_ended: Callable[[T], bool], wait_s: f
 def missing(error: OSError) -> FailedError:
     """Return the exception for a `kubectl` that cannot be run."""
     return FailedError(f"kubectl cannot be run: {error.strerror}. Install it, or add its directory to PATH.")
+
+
+def kubectl_step(kubectl: Kubectl, purpose: str, command: str) -> Step:
+    """Return the step for a command of `kubectl`, in the same namespace. Names in Kubernetes have no spaces."""
+    program, *words = command.split() + kubectl.command()[1:]
+    count = 2 if words[0] == "sequencer" else 1
+    return Step(purpose, " ".join(words[:count]), tuple(words[count:]), program=program)

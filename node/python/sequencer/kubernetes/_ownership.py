@@ -9,8 +9,9 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import NoReturn
 
+from sequencer._problems import Problem, Step
 from sequencer.errors import FailedError
-from sequencer.kubernetes._calls import Kubectl
+from sequencer.kubernetes._calls import Kubectl, kubectl_step
 from sequencer.kubernetes._resources import Cluster, Service
 from sequencer.types import service_id
 
@@ -27,18 +28,24 @@ class Ownership:
 
     def refuse_lease(self) -> NoReturn:
         """Refuse to take the operator's lease."""
-        raise FailedError(
-            f"The operator holds the lease of cluster {self.cluster.name}, and would take it back. Repeat the command "
-            "without --take-lease."
-        )
+        text = f"The operator holds the lease of cluster {self.cluster.name}, and would take it back."
+        raise self._refusal(text, Step("Repeat the command without --take-lease."))
 
     def refuse_member_change(self) -> NoReturn:
         """Refuse to add, promote or remove a member."""
         name = self.cluster.name
-        raise FailedError(
-            f"The operator manages the members of cluster {name}. Change their number with "
-            f"{self._command(f'scale seq/{name} --replicas NUMBER')}, or replace a lost one with "
-            f"{self._command(f'sequencer replace {name} MEMBER')}."
+        raise self._refusal(
+            f"The operator manages the members of cluster {name}.",
+            kubectl_step(
+                self.kubectl,
+                "Change their number with {command},",
+                f"kubectl scale seq/{name} --replicas NUMBER",
+            ),
+            kubectl_step(
+                self.kubectl,
+                "or replace a lost one with {command}.",
+                f"kubectl sequencer replace {name} MEMBER",
+            ),
         )
 
     def check_transfer(self, to: int | None) -> None:
@@ -57,25 +64,37 @@ class Ownership:
     def check_finalization(self) -> None:
         """Check that the operator will not need the previous release any more."""
         if self.cluster.status.operation is not None:
-            raise FailedError(
+            raise self._refusal(
                 f"The members of cluster {self.cluster.name} are being changed, and may have to return to their "
-                f"previous image. Wait until {self._command(f'sequencer status {self.cluster.name}')} shows no "
-                "operation."
+                "previous image.",
+                kubectl_step(
+                    self.kubectl,
+                    "Wait until {command} shows no operation.",
+                    f"kubectl sequencer status {self.cluster.name}",
+                ),
             )
         if self.cluster.status.observed_generation < self.cluster.metadata.generation:
-            raise FailedError(
+            raise self._refusal(
                 f"The operator has not seen the last change of cluster {self.cluster.name}, which may ask for the "
-                f"previous image. Wait until {self._command(f'sequencer status {self.cluster.name}')} no longer calls "
-                "the status old."
+                "previous image.",
+                kubectl_step(
+                    self.kubectl,
+                    "Wait until {command} no longer calls the status old.",
+                    f"kubectl sequencer status {self.cluster.name}",
+                ),
             )
 
     def check_archive_change(self) -> None:
         """Check that the operator runs no archiver, whose hold on the log a command would move or release."""
         name = self.cluster.name
         if self.cluster.spec.backup is not None:
-            raise FailedError(
-                f"Pod {name}-backup-0 archives the log of cluster {name}. Change or remove spec.backup first, with "
-                f"{self._command(f'edit seq {name}')}."
+            raise self._refusal(
+                f"Pod {name}-backup-0 archives the log of cluster {name}.",
+                kubectl_step(
+                    self.kubectl,
+                    "Change or remove spec.backup first, with {command}.",
+                    f"kubectl edit seq {name}",
+                ),
             )
 
     # Services. Each method takes the result of `service`, and allows everything for a service without a resource.
@@ -106,34 +125,46 @@ class Ownership:
     def check_reader_deletion(self, reader: Service | None) -> None:
         """Check that no pod would create a deleted reader again, with a new cursor."""
         if reader is not None:
-            raise FailedError(
-                f"The operator runs the reader {reader.name}. Delete its resource, with "
-                f"{self._command(f'delete sms {reader.name}')}."
+            raise self._refusal(
+                f"The operator runs the reader {reader.name}.",
+                kubectl_step(
+                    self.kubectl, "Delete its resource, with {command}.", f"kubectl delete sms {reader.name}"
+                ),
             )
 
     def check_replica(self, service: Service | None) -> None:
         """Check that a replica or gateway on this host would not take the place of one in a pod."""
         if service is not None:
-            raise FailedError(
-                f"The operator runs the replicas of {service.name}. Add one with "
-                f"{self._command(f'scale sms/{service.name} --replicas NUMBER')}, or deploy other code with "
-                f"{self._command(f'edit sms {service.name}')}."
+            raise self._refusal(
+                f"The operator runs the replicas of {service.name}.",
+                kubectl_step(
+                    self.kubectl,
+                    "Add one with {command},",
+                    f"kubectl scale sms/{service.name} --replicas NUMBER",
+                ),
+                kubectl_step(
+                    self.kubectl, "or deploy other code with {command}.", f"kubectl edit sms {service.name}"
+                ),
             )
 
     def check_switch(self, service: Service | None, instead: str) -> None:
         """Check that a switch of versions is not one that the operator makes, on the plugin's command `instead`."""
         if service is not None:
-            raise FailedError(
-                f"The operator switches the versions of {service.name}. Use "
-                f"{self._command(f'sequencer {instead} {service.name}')}."
+            raise self._refusal(
+                f"The operator switches the versions of {service.name}.",
+                kubectl_step(self.kubectl, "Use {command}.", f"kubectl sequencer {instead} {service.name}"),
             )
 
     def check_forced_promotion(self, service: Service | None, version: int) -> None:
         """Check that the resource asks for the version that is promoted without checks."""
         if service is not None and version != service.spec.version:
-            raise FailedError(
-                f"The resource of {service.name} asks for version {service.spec.version}, not {version}. Set "
-                f"spec.version and spec.image first, with {self._command(f'edit sms {service.name}')}."
+            raise self._refusal(
+                f"The resource of {service.name} asks for version {service.spec.version}, not {version}.",
+                kubectl_step(
+                    self.kubectl,
+                    "Set spec.version and spec.image first, with {command}.",
+                    f"kubectl edit sms {service.name}",
+                ),
             )
 
     def check_rewind(self, service: Service | None) -> None:
@@ -142,32 +173,44 @@ class Ownership:
             return
         trial = service.status.canary
         if trial is None or not trial.is_rollback or trial.phase == "Withdrawn":
-            raise FailedError(
-                f"No replicas of an older version of {service.name} run. Let the older code continue the present state "
-                f"with {self._command(f'sequencer rollback {service.name}')}. To discard that state, apply the older "
-                "manifest first."
+            raise self._refusal(
+                f"No replicas of an older version of {service.name} run.",
+                kubectl_step(
+                    self.kubectl,
+                    "Let the older code continue the present state with {command}. To discard that state, apply the "
+                    "older manifest first.",
+                    f"kubectl sequencer rollback {service.name}",
+                ),
             )
 
     def check_cancellation(self, service: Service | None) -> None:
         """Check that the operator would not plan the cancelled switch again."""
         active = None if service is None else service.status.active
         if service is not None and active is not None and service.spec.version != active.runner:
-            raise FailedError(
+            raise self._refusal(
                 f"The resource of {service.name} asks for version {service.spec.version}, so the operator may switch "
-                f"to it again. Set spec.version and spec.image back to version {active.runner} first, with "
-                f"{self._command(f'edit sms {service.name}')}."
+                "to it again.",
+                kubectl_step(
+                    self.kubectl,
+                    f"Set spec.version and spec.image back to version {active.runner} first, with {{command}}.",
+                    f"kubectl edit sms {service.name}",
+                ),
             )
 
     def check_deletion(self, service: Service | None) -> None:
         """Check that the operator runs no replica that would register the service again."""
         if service is not None:
-            raise FailedError(
-                f"The operator runs the replicas of {service.name}, which need its log. Delete the resource with "
-                f"{self._command(f'delete sms {service.name}')}, and then repeat this command."
+            raise self._refusal(
+                f"The operator runs the replicas of {service.name}, which need its log.",
+                kubectl_step(
+                    self.kubectl,
+                    "Delete the resource with {command}, and then repeat this command.",
+                    f"kubectl delete sms {service.name}",
+                ),
             )
 
-    def _command(self, words: str) -> str:
-        return f"`kubectl {words}{self.kubectl.suffix}`"
+    def _refusal(self, text: str, *steps: Step) -> FailedError:
+        return Problem("operator_manages", text, {"cluster": self.cluster.name}, steps).error(FailedError)
 
 
 def _option(service: Service, flag: str) -> str:

@@ -2,9 +2,10 @@
 
 from collections.abc import Callable
 
+from sequencer._problems import Problem
 from sequencer._wordings import Wording
 from sequencer.errors import FailedError
-from sequencer.kubernetes._calls import NO_REACTION, Kubectl, watch_until
+from sequencer.kubernetes._calls import NO_REACTION, Kubectl, kubectl_step, watch_until
 from sequencer.kubernetes._resources import CLUSTERS, PREFIX, Cluster, Member, read_cluster
 
 
@@ -28,7 +29,7 @@ def replace_member(
         FailedError: The replacement is not needed or not safe, or it has not begun. No request remains then.
     """
     member = cluster.member(number)
-    _check(cluster, member, kubectl.suffix)
+    _check(cluster, member, kubectl)
     confirm(member)
     _request(kubectl, cluster, str(member.id))
     if not wait_s:
@@ -68,7 +69,7 @@ def _obstacle(cluster: Cluster, member: int) -> str:
     return next((text for text in blocked if Wording.BLOCKED_MEMBER.read(text) == str(member)), "")
 
 
-def _check(cluster: Cluster, member: Member, suffix: str) -> None:
+def _check(cluster: Cluster, member: Member, kubectl: Kubectl) -> None:
     """Refuse a replacement that is not needed, or that could lose messages.
 
     Raises:
@@ -78,9 +79,11 @@ def _check(cluster: Cluster, member: Member, suffix: str) -> None:
     if member.healthy:
         raise FailedError(f"Member {member.id} of {cluster.name} is healthy, so it cannot be replaced.")
     if cluster.spec.paused:
-        raise FailedError(
-            f"{cluster.name} is paused. Use `kubectl sequencer resume {cluster.name}{suffix}` before the replacement."
+        text = f"{cluster.name} is paused."
+        step = kubectl_step(
+            kubectl, "Use {command} before the replacement.", f"kubectl sequencer resume {cluster.name}"
         )
+        raise Problem("paused", text, {"paused": [cluster.name]}, (step,)).error(FailedError)
     if operation is not None and operation.type == "Replace":
         # The operation names the member that joins, so it does not tell whether this one is leaving.
         raise FailedError(f"A member of {cluster.name} is being replaced. Wait until that has ended.")

@@ -9,6 +9,7 @@ from typing import Literal
 
 import msgspec
 
+from sequencer._problems import Problem, Step
 from sequencer.errors import FailedError
 from sequencer.kubernetes._calls import Kubectl, NotFoundError
 
@@ -438,9 +439,9 @@ def read_pods(kubectl: Kubectl, *options: str) -> list[Pod]:
 def _choose(kubectl: Kubectl, clusters: Sequence[Cluster], name: str | None) -> Cluster:
     names = ", ".join(one.name for one in clusters)
     if not clusters:
-        raise NotFoundError(
-            f"There is no SequencerCluster in {kubectl.place}. `kubectl sequencer status --all-namespaces` lists all."
-        )
+        text = f"There is no SequencerCluster in {kubectl.place}."
+        step = Step("{command} lists all.", "sequencer status", ("--all-namespaces",), program="kubectl")
+        raise Problem("no_resource", text, {}, (step,)).error(NotFoundError)
     if name is None and len(clusters) > 1:
         raise FailedError(f"There are several clusters in {kubectl.place}. Name one of them: {names}.")
     for one in clusters:

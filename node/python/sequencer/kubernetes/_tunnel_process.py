@@ -24,10 +24,11 @@ from pathlib import Path
 
 import msgspec
 
+from sequencer._problems import Problem
 from sequencer._system._platform import MEMORY_DIRECTORY
 from sequencer.errors import FailedError
 from sequencer.kubernetes import _relay
-from sequencer.kubernetes._calls import ForbiddenError, missing
+from sequencer.kubernetes._calls import ForbiddenError, kubectl_step, missing
 from sequencer.kubernetes._resources import PREFIX, Pod, read_pods
 from sequencer.kubernetes._tunnel import SOCKET, Reply, Request
 
@@ -70,11 +71,11 @@ class RelayPods:
             else:
                 return
         name = self._cluster.name
-        raise FailedError(
-            errors[0]
-            if errors
-            else f"No pod of cluster {name} runs. See `kubectl sequencer status {name}{self._kubectl.suffix}`."
-        )
+        if errors:
+            raise FailedError(errors[0])
+        text = f"No pod of cluster {name} runs."
+        step = kubectl_step(self._kubectl, "See {command}.", f"kubectl sequencer status {name}")
+        raise Problem("no_member_runs", text, {"cluster": name}, (step,)).error(FailedError)
 
     def keep_open(self) -> None:
         """Run the relay, and open another one whenever it ends."""

@@ -11,8 +11,9 @@
 import time
 from collections.abc import Callable
 
+from sequencer._problems import Problem
 from sequencer.errors import FailedError
-from sequencer.kubernetes._calls import NO_REACTION, Kubectl, NotFoundError
+from sequencer.kubernetes._calls import NO_REACTION, Kubectl, NotFoundError, kubectl_step
 from sequencer.kubernetes._freshness import read_operator_absence
 from sequencer.kubernetes._operations import describe_operation, describe_past, newest, went_back
 from sequencer.kubernetes._resources import CLUSTERS, Cluster, PastOperation, read_cluster
@@ -63,21 +64,20 @@ def upgrade(
         cluster, past = _follow(
             kubectl, cluster, image, {_key(one) for one in before.status.history}, on_progress
         )
-    advice = (
-        f"Fix the cause, and set a working image with `kubectl sequencer upgrade {cluster.name} --image IMAGE"
-        f"{kubectl.suffix}`."
-    )
+    how = "Fix the cause, and set a working image with {command}."
+    steps = (kubectl_step(kubectl, how, f"kubectl sequencer upgrade {cluster.name} --image IMAGE"),)
     if image not in (None, cluster.image):
         raise FailedError(
             f"Somebody has changed spec.image of {cluster.name} meanwhile, so it is not {image}. If a tool applies the "
             "manifest, change the image there."
         )
     if past is not None and went_back(past, image):
-        raise FailedError(f"{describe_past(past)} {advice}")
-    if (rejected := cluster.status.rejected) is not None:
-        raise FailedError(
-            f"A member has failed with {cluster.image}, so all run {rejected.running}. {advice}"
+        raise Problem("operation_undone", describe_past(past), {"image": cluster.image}, steps).error(
+            FailedError
         )
+    if (rejected := cluster.status.rejected) is not None:
+        text = f"A member has failed with {cluster.image}, so all run {rejected.running}."
+        raise Problem("operation_undone", text, {"image": cluster.image}, steps).error(FailedError)
     return past
 
 
@@ -141,20 +141,22 @@ def _result_of(cluster: Cluster, image: str | None, known: set[tuple[str, str]])
 def _check_running(kubectl: Kubectl, cluster: Cluster) -> None:
     """Refuse a paused cluster, whose status does not say which image the members run."""
     if cluster.spec.paused:
-        raise FailedError(
-            f"{cluster.name} is paused, so no member restarts. Use `kubectl sequencer resume {cluster.name}"
-            f"{kubectl.suffix}` first."
-        )
+        text = f"{cluster.name} is paused, so no member restarts."
+        step = kubectl_step(kubectl, "Use {command} first.", f"kubectl sequencer resume {cluster.name}")
+        raise Problem("paused", text, {"paused": [cluster.name]}, (step,)).error(FailedError)
 
 
 def _check_image(kubectl: Kubectl, cluster: Cluster) -> None:
     is_current = cluster.status.observed_generation >= cluster.metadata.generation
     for one in cluster.status.conditions:
         if is_current and (one.type, one.reason) == ("UpgradeBlocked", "ImageFailed"):
-            raise FailedError(
-                f"{one.message} The upgrade goes on as soon as that image runs. Or set another one with `kubectl "
-                f"sequencer upgrade {cluster.name} --image IMAGE{kubectl.suffix}`."
+            text = f"{one.message} The upgrade goes on as soon as that image runs."
+            step = kubectl_step(
+                kubectl,
+                "Or set another one with {command}.",
+                f"kubectl sequencer upgrade {cluster.name} --image IMAGE",
             )
+            raise Problem("image_failed", text, {"image": cluster.image}, (step,)).error(FailedError)
 
 
 def _check_operator(kubectl: Kubectl, cluster: Cluster) -> None:

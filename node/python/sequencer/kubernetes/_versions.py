@@ -11,9 +11,10 @@ from typing import Any
 
 import msgspec
 
+from sequencer._problems import Problem
 from sequencer._wordings import Wording
 from sequencer.errors import FailedError
-from sequencer.kubernetes._calls import NO_REACTION, Kubectl, watch_until
+from sequencer.kubernetes._calls import NO_REACTION, Kubectl, kubectl_step, watch_until
 from sequencer.kubernetes._resources import PREFIX, SERVICES, CanarySpec, Rollback, Service, read_service
 
 WAIT_S = 90.0
@@ -91,12 +92,14 @@ def abort(kubectl: Kubectl, name: str, *, wait_s: float = WAIT_S) -> CanaryDecis
     """
     found, trial = _with_canary(kubectl, name, wait_s)
     active = _runner(found)
-    too_late = (
-        f"Version {trial.version} of {name} is promoted, or being promoted, so its replicas stay. Once it answers, "
-        f"`kubectl sequencer rollback {name}{kubectl.suffix}` returns from it."
+    text = f"Version {trial.version} of {name} is promoted, or being promoted, so its replicas stay."
+    step = kubectl_step(
+        kubectl, "Once it answers, {command} returns from it.", f"kubectl sequencer rollback {name}"
     )
+    facts = {"service": name, "version": trial.version}
+    too_late = Problem("already_active", text, facts, (step,))
     if _is_switching(found):
-        raise FailedError(too_late)
+        raise too_late.error(FailedError)
     spec, epoch = found.spec, 0 if found.status.active is None else found.status.active.epoch
     aborted = {"version": spec.version, "image": spec.image, "entrypoints": spec.entrypoints, "epoch": epoch}
     annotations = {_APPROVE: None, _ABORT: json.dumps(aborted)}
@@ -110,7 +113,7 @@ def abort(kubectl: Kubectl, name: str, *, wait_s: float = WAIT_S) -> CanaryDecis
             f"{NO_REACTION}"
         )
     if _is_switching(found) or _runner(found) != active:
-        raise FailedError(f"{too_late} The resource names version {active} again.")
+        raise too_late.within("", f"The resource names version {active} again.").error(FailedError)
     return CanaryDecision(trial, found)
 
 
@@ -176,10 +179,9 @@ def roll_back(
     if last.phase == "Refused":
         raise FailedError(f"{name} was not rolled back. {last.message}")
     if last.phase == "Returning":
-        raise FailedError(
-            f"The rollback has begun, but has not ended within {wait_s:g} s. {last.message} See `kubectl sequencer "
-            f"canary {name}{kubectl.suffix}`."
-        )
+        text = f"The rollback has begun, but has not ended within {wait_s:g} s. {last.message}"
+        step = kubectl_step(kubectl, "See {command}.", f"kubectl sequencer canary {name}")
+        raise Problem("change_unconfirmed", text, {"service": name}, (step,)).error(FailedError)
     raise FailedError(
         f"{name} was not rolled back within {wait_s:g} s, so the request is withdrawn. {last.message}"
     )
@@ -215,10 +217,11 @@ def _with_canary(kubectl: Kubectl, name: str, wait_s: float) -> tuple[Service, C
         why = verdict.message if verdict.status == "False" else "Change spec.version, and usually spec.image."
         raise FailedError(f"{name} has no new version on trial. {why}")
     if found.spec.paused:
-        raise FailedError(
-            f"{name} is paused. Use `kubectl sequencer resume {found.spec.cluster_ref} --services{kubectl.suffix}` "
-            "first."
+        text = f"{name} is paused."
+        step = kubectl_step(
+            kubectl, "Use {command} first.", f"kubectl sequencer resume {found.spec.cluster_ref} --services"
         )
+        raise Problem("paused", text, {"paused": [name]}, (step,)).error(FailedError)
     return found, found.status.canary
 
 
@@ -240,11 +243,14 @@ def _started(kubectl: Kubectl, service: Service, trial: CanarySpec, wait_s: floa
         _patch(kubectl, name, annotations={_APPROVE: trial.id})
     found = watch_until(lambda: read_service(kubectl, name), lambda one: not is_starting(one), wait_s)
     if is_starting(found):
-        raise FailedError(
+        text = (
             f"The pods of version {trial.version} of {name} have not started within {wait_s:g} s, and an approval "
-            "names the digest of their image. Repeat the command once "
-            f"`kubectl sequencer canary {name}{kubectl.suffix}` shows it."
+            "names the digest of their image."
         )
+        step = kubectl_step(
+            kubectl, "Repeat the command once {command} shows it.", f"kubectl sequencer canary {name}"
+        )
+        raise Problem("no_replica", text, {"service": name}, (step,)).error(FailedError)
     if found.metadata.generation != service.metadata.generation:
         raise FailedError(f"The resource of {name} has changed meanwhile, so nothing was approved.")
     _check_promotable(found)

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from sequencer._cluster_file import CLUSTER_FILE
+from sequencer._problems import Problem, Step
 from sequencer._system import _paths
 from sequencer.counters import COUNTERS_FILE, Counters, read_counters
 from sequencer.errors import FailedError
@@ -51,10 +52,12 @@ def _data_directories(directory: Path) -> list[Path]:
     if _paths.exists(directory / COUNTERS_FILE):
         return [directory]
     if not _paths.exists(directory / CLUSTER_FILE):
-        raise FailedError(
-            f"{directory} contains neither counters nor a cluster. Pass the data directory of a node that has run, or "
-            "a directory of `sequencer dev`. For nodes on other hosts, use `sequencer top`, or their /metrics."
+        text = f"{directory} contains neither counters nor a cluster."
+        steps = (
+            Step("Pass the data directory of a node that has run, or a directory of {command}.", "dev"),
+            Step("For nodes on other hosts, use {command}, or their /metrics.", "top"),
         )
+        raise Problem("no_local_cluster", text, {"path": str(directory)}, steps).error(FailedError)
     places = sorted(directory.glob(f"node-*/{COUNTERS_FILE}"), key=lambda one: (len(str(one)), one))
     if not places:
         raise FailedError(f"No node in {directory} has run yet.")

@@ -5,6 +5,7 @@ from enum import StrEnum
 from typing import TYPE_CHECKING
 
 from sequencer._native import Frame
+from sequencer._problems import Problem, Step
 from sequencer._records._bodies import read_record
 from sequencer._records._switch_records import RECORD_NAMES
 from sequencer.errors import ConfigError
@@ -80,10 +81,10 @@ def _schemas_of(name: str, types: "MessageTypes | None") -> list[int]:
         return [int(name)]
     known = {} if types is None else {schema: one.__name__ for schema, one in types.classes.items()}
     if name not in known.values():
-        raise ConfigError(
-            f"{name!r} is neither a schema id nor a known class. See `sequencer schema list`, or name its "
-            "module with --types. Known classes: "
-            f"{', '.join(sorted(known.values())) or 'none'}.",
-            path="class",
+        text = f"{name!r} is neither a schema id nor a known class."
+        steps = (
+            Step("See {command}, or name its module with --types.", "schema list"),
+            Step(f"Known classes: {', '.join(sorted(known.values())) or 'none'}."),
         )
+        raise Problem("unknown_class", text, {"class": name}, steps).error(ConfigError, path="class")
     return [schema for schema, one in known.items() if one == name]

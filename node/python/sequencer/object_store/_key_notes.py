@@ -15,6 +15,7 @@ from collections.abc import Callable, Collection, Iterable
 from enum import Enum
 from typing import Final
 
+from sequencer._problems import Problem, Step
 from sequencer.environment import Environment
 from sequencer.errors import ConfigError
 from sequencer.object_store._sealing import PLAIN, VARIABLE
@@ -134,18 +135,18 @@ class KeyNotes:
             return
         used = " or ".join(key for key, state in states.items() if state is KeyState.USED)
         if self._own == PLAIN:
-            text = (
-                f"{self._store} is encrypted, and takes no plain text. Give this process the key {used} in {VARIABLE}. "
-                "To end the encryption on purpose, run `sequencer backup encrypt --off`."
-            )
+            text = f"{self._store} is encrypted, and takes no plain text."
+            how = f"Give this process the key {used} in {VARIABLE}. To end the encryption on purpose"
+            step = Step(how, "backup encrypt", ("--off",))
         elif used == PLAIN:
-            text = (
-                f"The encryption of {self._store} was turned off. Start this process without {VARIABLE}, or turn it on "
-                "again with `sequencer backup encrypt`."
+            text = f"The encryption of {self._store} was turned off."
+            step = Step(
+                f"Start this process without {VARIABLE}, or turn it on again with {{command}}.",
+                "backup encrypt",
             )
         else:
-            text = (
-                f"The key {self._own} was retired in {self._store}. Start this process with the key {used} in the "
-                f"first place of {VARIABLE}."
-            )
-        raise ConfigError(text, path=VARIABLE)
+            text = f"The key {self._own} was retired in {self._store}."
+            step = Step(f"Start this process with the key {used} in the first place of {VARIABLE}.")
+        raise Problem("wrong_store_key", text, {"store": str(self._store)}, (step,)).error(
+            ConfigError, path=VARIABLE
+        )

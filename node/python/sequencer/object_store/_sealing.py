@@ -17,6 +17,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final, Self
 
 from sequencer import _native
+from sequencer._problems import Problem, Step
 from sequencer.errors import ConfigError
 
 PART_BYTES: Final = 8 << 20
@@ -71,10 +72,11 @@ class Sealing:
             except Base64Error:
                 key = b""
             if len(key) != _KEY_BYTES:
-                raise ConfigError(
-                    f"{VARIABLE} contains a word that is no key. `sequencer backup new-key` creates one.",
-                    path=VARIABLE,
+                step = Step("{command} creates one.", "backup new-key")
+                problem = Problem(
+                    "wrong_store_key", f"{VARIABLE} contains a word that is no key.", {}, (step,)
                 )
+                raise problem.error(ConfigError, path=VARIABLE)
             keys.append(key)
         return cls(keys)
 

@@ -11,6 +11,7 @@ from contextlib import suppress
 from itertools import chain
 
 from sequencer._native import Frame
+from sequencer._problems import Problem, Step
 from sequencer._records._anchors import Anchor
 from sequencer._records._log_piece import LogPiece
 from sequencer.admin import Admin, Connection
@@ -136,9 +137,10 @@ class ClusterLog(LogHistory):
         except SubscriptionEndedError as error:
             if error.reason != "no_such_position":
                 raise
-            raise ConfigError(
-                f"No frame begins at {begin}. `sequencer log dump` prints the positions of all frames.",
-                path="from",
+            text = f"No frame begins at {begin}."
+            step = Step("{command} prints the positions of all frames.", "log dump")
+            raise Problem("no_frame", text, {"position": begin}, (step,)).error(
+                ConfigError, path="from"
             ) from error
 
     def _subscribe(self, begin: Position, *, stores: Sequence[str]) -> Iterator[tuple[LogPiece, Position]]:
@@ -154,8 +156,10 @@ class ClusterLog(LogHistory):
             yield from feed.read(begin, self._newest, timeout_s=self._timeout_s)
         finally:
             self._newest = max(filter(None, (self._newest, feed.subscription.newest)), default=None)
-        raise UnavailableError(
-            f"The leader {self.place} has sent no log for {self._timeout_s:g} s: {feed.errors.describe()}. `sequencer "
-            "doctor` looks for the reason; --log reads the disk of a node, and needs no leader.",
-            retry_after_s=1.0,
+        text = f"The leader {self.place} has sent no log for {self._timeout_s:g} s: {feed.errors.describe()}."
+        step = Step(
+            "{command} looks for the reason; --log reads the disk of a node, and needs no leader.", "doctor"
+        )
+        raise Problem("log_not_sent", text, {"position": begin}, (step,)).error(
+            UnavailableError, retry_after_s=1.0
         )

@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from sequencer._problems import Problem, Step
 from sequencer._system import _paths
 from sequencer.errors import ConfigError, FailedError
 from sequencer.replay._service_replay import ServiceReplay, replay_service
@@ -74,13 +75,16 @@ def run_drill(
         log = StoredLog(stores.urls, cluster=cluster, environment=places[0].environment)
         first = log.earlier.first()
         if begin is None and number not in core.bases() and first > 0:
-            why = (
-                f"but --all-epochs needs it from 0 on. Omit that option, to begin at a snapshot of {service}"
-                if all_epochs
-                else f"and the drill has no snapshot of version {tested} of {service} after that. Take one with "
-                "`sequencer service snapshot`"
+            if all_epochs:
+                why = "but --all-epochs needs it from 0 on"
+                advice = Step(f"Omit that option, to begin at a snapshot of {service}.")
+            else:
+                why = f"and the drill has no snapshot of version {tested} of {service} after that"
+                advice = Step("Take one with {command}.", "service snapshot")
+            text = f"The stored log begins at {first}, {why}."
+            raise Problem("log_not_stored", text, {"first": first}, (advice,)).error(
+                ConfigError, path="service"
             )
-            raise ConfigError(f"The stored log begins at {first}, {why}.", path="service")
         start = begin or since or first
         jumps = [(end, restart) for end, restart in _jumps(places, cluster) if start <= end]
 

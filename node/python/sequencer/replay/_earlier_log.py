@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from sequencer._native import Frame, decode_frames
+from sequencer._problems import Problem, Step
 from sequencer._records._log_piece import LogPiece
 from sequencer._system import _paths
 from sequencer.environment import SYSTEM, Environment
@@ -215,10 +216,9 @@ def split_part(part: EarlierPart, position: Position, option: str) -> tuple[Earl
         return part._replace(frames=b""), part
     before = next((frame for frame in part.decode() if frame.end == position), None)
     if before is None:
-        raise ConfigError(
-            f"No frame begins at {position}. `sequencer log dump` prints the positions of all frames.",
-            path=option,
-        )
+        text = f"No frame begins at {position}."
+        step = Step("{command} prints the positions of all frames.", "log dump")
+        raise Problem("no_frame", text, {"position": position}, (step,)).error(ConfigError, path=option)
     size = position - part.at
     return part._replace(frames=part.frames[:size]), EarlierPart(position, before.term, part.frames[size:])
 

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from sequencer._native import read_log, scan_log
+from sequencer._problems import Problem, Step
 from sequencer._system import _paths
 from sequencer.errors import ConfigError, CorruptionError, StorageError
 from sequencer.replay._earlier_log import EarlierLog, EarlierPart
@@ -144,11 +145,11 @@ class RecordedLog(LogHistory):
     def _check_boundary(self, wanted: Position, found: Position, what: str) -> None:
         if found > wanted:
             path = "from" if what == "begins" else "to"
-            raise ConfigError(
-                f"No frame {what} at {wanted}. `sequencer log dump --log {self.path}` prints the positions of "
-                "all frames.",
-                path=path,
+            text = f"No frame {what} at {wanted}."
+            step = Step(
+                "{command} prints the positions of all frames.", "log dump", ("--log", str(self.path))
             )
+            raise Problem("no_frame", text, {"position": wanted}, (step,)).error(ConfigError, path=path)
 
     def _check_end(self, position: Position, why: str) -> None:
         """Raise an error if the invalid frame was acknowledged. Otherwise the log ends there."""

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
+from sequencer._problems import Problem, Step
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import ConfigError
 from sequencer.replay._earlier_log import EarlierLog, EarlierPart
@@ -35,10 +36,10 @@ class StoredLog(LogHistory):
         self.place = f"in {opened}"
         end = max(LogArchive(store, cluster=self.cluster).end() for store in opened.stores)
         if end == 0:
-            raise ConfigError(
-                f"There is no log of cluster {self.cluster} {self.place}. `sequencer backup status` lists the stored "
-                "clusters.",
-                path="cluster",
+            text = f"There is no log of cluster {self.cluster} {self.place}."
+            step = Step("{command} lists the stored clusters.", "backup status")
+            raise Problem("log_not_stored", text, {"cluster": self.cluster}, (step,)).error(
+                ConfigError, path="cluster"
             )
         self.start = self.synced = self.committed = end
         self.earlier = EarlierLog(

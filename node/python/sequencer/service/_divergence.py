@@ -14,6 +14,7 @@
 from collections.abc import Mapping
 from typing import Final
 
+from sequencer._problems import Problem, Step
 from sequencer._records._bodies import read_divergence
 from sequencer._records._switch_records import Converted
 from sequencer.errors import SequencerError
@@ -67,9 +68,12 @@ def taken_over_error(divergence: Divergence) -> DivergenceError:
     """Return the error for a replica whose epoch the next version has ended with other outputs."""
     return _error(
         f"The next version has taken over epoch {divergence.epoch}, and has answered the input at {divergence.cause} "
-        f"by its own rules. So the state of this replica ({divergence.replica}) is of no use any more. Leave it "
-        "stopped, or start it with `sequencer service canary start` and an empty state directory, as a standby.",
+        f"by its own rules. So the state of this replica ({divergence.replica}) is of no use any more.",
         divergence,
+        Step(
+            "Leave it stopped, or start it with {command} and an empty state directory, as a standby.",
+            "service canary start",
+        ),
     )
 
 
@@ -110,10 +114,11 @@ def halt_error(
     names = ", ".join(map(str, sorted(reported)))
     return _error(
         f"The service halts: {len(reported)} of its {replicas} replicas diverged from the log in epoch {first.epoch} "
-        f"(replica numbers: {names}), first at {first.cause}. Replay the log up to there to find out "
-        "which side is correct. `sequencer service status` names the ways to continue; if the log is correct, that is "
-        "`sequencer service force-promote` of the current version.",
+        f"(replica numbers: {names}), first at {first.cause}.",
         first,
+        Step("Replay the log up to there to find out which side is correct."),
+        Step("{command} names the ways to continue;", "service status"),
+        Step("if the log is correct, that is {command} of the current version.", "service force-promote"),
     )
 
 
@@ -138,9 +143,10 @@ def read_report(item: Input) -> Divergence:
     )
 
 
-def _error(text: str, divergence: Divergence) -> DivergenceError:
-    return DivergenceError(
-        text,
+def _error(text: str, divergence: Divergence, *steps: Step) -> DivergenceError:
+    facts = {"position": divergence.cause, "replica": divergence.replica}
+    return Problem("service_diverged", text, facts, steps).error(
+        DivergenceError,
         position=Position(divergence.cause),
         replica=divergence.replica,
         expected=divergence.expected,

@@ -1,5 +1,6 @@
 """Errors of a replica that needs a part of the log that the nodes do not have."""
 
+from sequencer._problems import Problem, Step
 from sequencer._records._anchors import OTHER_HISTORY
 from sequencer.errors import SubscriptionEndedError
 from sequencer.service._settings import ServiceSettings
@@ -14,20 +15,26 @@ def lost_beginning_error(
     Args:
         recomputes: Whether it computes its own state while another version answers.
     """
-    advice = (
-        "Name an object store with that log (--store), or start this version without --recompute, so that it "
-        "continues the present state."
+    step = (
+        Step(
+            "Name an object store with that log (--store), or start this version without --recompute, so that it "
+            "continues the present state."
+        )
         if recomputes
-        else "Name an object store with that log or with a snapshot (--store), copy a snapshot of another replica "
-        f"into {settings.state}, or give the service a new name. If another version has answered before, "
-        f"`sequencer service status {settings.name}` names the way back to it."
+        else Step(
+            "Name an object store with that log or with a snapshot (--store), copy a snapshot of another replica "
+            f"into {settings.state}, or give the service a new name. If another version has answered before, "
+            "{command} names the way back to it.",
+            "service status",
+            (settings.name,),
+        )
     )
-    return SubscriptionEndedError(
+    text = (
         f"The log begins at {start}, after the start of {settings.name!r} at {registered_at}, so "
-        f"the state can no longer be computed from it. {advice}",
-        reason="trimmed",
-        position=start,
+        "the state can no longer be computed from it."
     )
+    problem = Problem("log_is_gone", text, {"service": settings.name}, (step,))
+    return problem.error(SubscriptionEndedError, reason="trimmed", position=start)
 
 
 def lost_base_error(settings: ServiceSettings, start: Position, base: Position) -> SubscriptionEndedError:

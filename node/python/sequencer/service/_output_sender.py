@@ -13,6 +13,7 @@ import msgspec
 
 from sequencer._backoff import Backoff
 from sequencer._native import Client as NativeClient
+from sequencer._problems import Problem, Step
 from sequencer.client.refusals import refusal_error
 from sequencer.errors import RejectedError, RetryableError, SequencerError
 from sequencer.service._native_kernel import NativeKernel
@@ -137,18 +138,15 @@ def _foreign_schema(facts: dict[str, object]) -> RejectedError:
         case {"service": number}:
             # Leaders of earlier releases send no name.
             name = facts.get("owner_name", number)
-            owner, step = (
-                f"service {name}",
-                f"If this code replaces that service, deploy it as a new version of {name}",
+            owner = f"service {name}"
+            step = Step(
+                f"If this code replaces that service, deploy it as a new version of {name}; otherwise {own_id}."
             )
-            step += f"; otherwise {own_id}"
         case _:
-            owner, step = (
-                "clients",
-                f"If no client sends it, run `sequencer schema release {facts.get('schema')}`; otherwise {own_id}",
-            )
-    text = f"This service cannot emit schema {facts.get('schema')}, which belongs to {owner} (not_owner). {step}."
-    return RejectedError(text, kind="not_owner", facts=facts)
+            owner, how = "clients", f"If no client sends it, run {{command}}; otherwise {own_id}."
+            step = Step(how, "schema release", (str(facts.get("schema")),))
+    text = f"This service cannot emit schema {facts.get('schema')}, which belongs to {owner} (not_owner)."
+    return Problem("foreign_schema", text, facts, (step,)).error(RejectedError, kind="not_owner", facts=facts)
 
 
 def facts_of(why: "Why") -> dict[str, object]:

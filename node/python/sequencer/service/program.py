@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Self
 
+from sequencer._problems import Problem, Step
 from sequencer._system._stop_requests import Stopping
 from sequencer.canary import Expectation, OutsideGate
 from sequencer.errors import ConfigError
@@ -42,11 +43,12 @@ class ReplicaCode:
     def __post_init__(self) -> None:
         is_native = native_of(self.machines) is not None
         if self.previous and is_native:
-            raise ConfigError(
-                "A state machine in Rust cannot run the code of another version. Start it with `sequencer service "
-                "canary start`, without --previous: it then gets the state by a transfer.",
-                path="previous",
+            text = "A state machine in Rust cannot run the code of another version."
+            step = Step(
+                "Start it with {command}, without --previous: it then gets the state by a transfer.",
+                "service canary start",
             )
+            raise Problem("previous_in_rust", text, {}, (step,)).error(ConfigError, path="previous")
         if self.recomputes and (self.previous or is_native or self.is_standby):
             raise ConfigError(
                 "--recompute is for state machines in Python, and without --previous or --standby: a new version "

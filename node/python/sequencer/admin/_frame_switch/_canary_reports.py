@@ -21,6 +21,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from sequencer._problems import Problem, Step
 from sequencer._system import _paths
 from sequencer.admin._admin import LEADER_WAIT_S
 from sequencer.admin._service_log import ServiceLog
@@ -103,17 +104,17 @@ class Reports:
             return found
         what = "a new version" if version is None else f"version {version}"
         causes = "".join(f"{why} " for why in self.errors(version))
-        if unseen := [one for one in self.connected or () if not one.is_active]:
-            raise FailedError(
-                f"No replica of {what} of {self.name} was found. {causes}These replicas are connected and not active: "
-                f"{', '.join(str(one.replica) for one in unseen)}. If one is the canary, pass the address of its "
-                "--metrics with --replica-address, or its directory with --state. Otherwise start one with "
-                "`sequencer service canary start`."
+        text = f"No replica of {what} of {self.name} was found. {causes}".removesuffix(" ")
+        how = "Start one with {command}, on another host with --metrics. Or name it with --replica-address or --state."
+        if unseen := [one.replica for one in self.connected or () if not one.is_active]:
+            text += f" These replicas are connected and not active: {', '.join(map(str, unseen))}."
+            how = (
+                "If one is the canary, pass the address of its --metrics with --replica-address, or its directory with "
+                "--state. Otherwise start one with {command}."
             )
-        raise FailedError(
-            f"No replica of {what} of {self.name} was found. {causes}Start one with "
-            "`sequencer service canary start`, on another host with --metrics. Or name it with --replica-address or "
-            "--state."
+        step = Step(how, "service canary start")
+        raise Problem("no_replica", text, {"service": self.name, "unseen": unseen}, (step,)).error(
+            FailedError
         )
 
     def errors(self, version: int | None) -> list[str]:

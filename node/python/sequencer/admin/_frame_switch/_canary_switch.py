@@ -4,6 +4,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
+from sequencer._problems import Problem, Step
 from sequencer._records._bodies import UNANSWERED, continue_body, promote_body
 from sequencer.admin._log import Appended
 from sequencer.admin._service_log import ServiceLog
@@ -60,7 +61,7 @@ def follow_frame(
     _wait_for_replicas(log, refresh, to, switch.epoch, wait_s)
     advice = advice_for_previous_replicas(log.name)
     if to.version != to.runner:
-        advice = (
+        advice = Step(
             f"The switch is in the log, but the replicas of version {to.runner} have not sent its last output. Check "
             "that enough of them run."
         )
@@ -81,26 +82,36 @@ def _wait_for_replicas(
         return all(one.state is CanaryState.FAILED for one in waiting)
 
     if not wait_for(is_decided, clock=log.admin.environment.clock, timeout_s=wait_s):
-        raise UnavailableError(
+        text = (
             f"The switch is in the log, but these replicas of version {to.runner} have not reached it yet: "
-            f"{', '.join(str(one.replica) for one in waiting)}. Start them if they do not run, and watch "
-            f"`sequencer service canary status {log.name}`.",
-            retry_after_s=1.0,
+            f"{', '.join(str(one.replica) for one in waiting)}."
+        )
+        step = Step(
+            "Start them if they do not run, and watch {command}.", "service canary status", (log.name,)
+        )
+        raise Problem("change_unconfirmed", text, {"service": log.name}, (step,)).error(
+            UnavailableError, retry_after_s=1.0
         )
     if not waiting:
         return
     if len(waiting) < len(found):
-        advice = "The other replicas have switched."
+        steps = [Step("The other replicas have switched.")]
     elif to.version != to.runner:
-        advice = (
-            f"Nothing answers. Correct the code as this says, in version {to.runner} or in its copy of version "
-            f"{to.version}, and restart the replicas of version {to.runner}."
-        )
+        steps = [
+            Step(
+                f"Nothing answers. Correct the code as this says, in version {to.runner} or in its copy of version "
+                f"{to.version}, and restart the replicas of version {to.runner}."
+            )
+        ]
     else:
-        advice = (
-            f"Return to the previous version's replicas: run `sequencer service rewind {log.name} --wait 0`, and "
-            f"then `sequencer service take-over {log.name}`."
-        )
-    raise FailedError(
-        f"The switch is in the log, but replica {waiting[0].replica} has stopped: {waiting[0].problem}. {advice}"
-    )
+        steps = [
+            Step(
+                "Return to the previous version's replicas: run {command},",
+                "service rewind",
+                (log.name, "--wait", "0"),
+            ),
+            Step("and then {command}.", "service take-over", (log.name,)),
+        ]
+    text = f"The switch is in the log, but replica {waiting[0].replica} has stopped: {waiting[0].problem}."
+    facts = {"service": log.name, "replica": waiting[0].replica}
+    raise Problem("stopped_at_switch", text, facts, tuple(steps)).error(FailedError)

@@ -27,7 +27,6 @@ from sequencer.types import FrameKind, Position
 from sequencer.verdict.service_facts import (
     RECORD_METHODS,
     begun_switches,
-    command,
     continued_version,
     read_replicas,
     runner_before,
@@ -90,39 +89,41 @@ def read_history(
     return History(name, epochs, is_trimmed, read_reports)
 
 
-def find_rewind_harm(history: History) -> str | None:
+def find_rewind_harm(history: History) -> Problem | None:
     """Return why a rewind is refused, and what to do instead; None if it is harmless."""
     if len(history.epochs) == 1 and history.is_trimmed:
-        return (
+        text = (
             "The log was trimmed, and does not show whether the active version continues the state of the previous "
-            f"one. If it does, use `sequencer service canary rollback {history.name}`."
+            "one."
         )
+        advice = Step("If it does, use {command}.", "service canary rollback", (history.name,))
+        return Problem("may_lose_state", text, {"service": history.name}, (advice,))
     if len(history.epochs) == 1:
         return None
     before, newest = history.epochs[-2:]
     code, runner = newest.version
     if code != runner and newest.version != before.version:
-        return (
+        text = (
             f"The service has already rolled back to version {code}. A rewind would bring back the withdrawn version "
-            f"{runner}. If you want that, run `sequencer service force-promote {history.name} --version {runner}`."
+            f"{runner}."
         )
+        advice = Step("If you want that", "service force-promote", (history.name, "--version", str(runner)))
+        return Problem("already_returned", text, {"service": history.name}, (advice,))
     if runner == before.version.runner:
         # The same replicas continue, with their state.
         return None
     if before.is_continued and runner < before.version.runner:
-        return (
-            f"The service was already rewound from {before.version}, whose replicas have no state behind that. "
-            "Promote a new version instead."
-        )
+        text = f"The service was already rewound from {before.version}, whose replicas have no state behind that."
+        advice = Step("Promote a new version instead.")
+        return Problem("already_returned", text, {"service": history.name}, (advice,))
     if newest.is_rewind:
-        return (
-            "The service was rewound already, and another rewind would undo that. If you want the other version back, "
-            "name it with `sequencer service force-promote`."
-        )
+        text = "The service was rewound already, and another rewind would undo that."
+        advice = Step("If you want the other version back, name it with {command}.", "service force-promote")
+        return Problem("already_returned", text, {"service": history.name}, (advice,))
     return _find_loss(history, before, newest)
 
 
-def find_promotion_harm(history: History, runner: int) -> str | None:
+def find_promotion_harm(history: History, runner: int) -> Problem | None:
     """Return why the replicas of version `runner` must not be promoted; None if there is no reason.
 
     They have no part in the state of the epochs that higher versions have run since their last one.
@@ -135,43 +136,55 @@ def find_promotion_harm(history: History, runner: int) -> str | None:
     return None
 
 
-def find_rewind_obstacle(view: ServiceView, own: OwnState, *, discard_state: bool) -> Problem | str | None:
+def find_rewind_obstacle(view: ServiceView, own: OwnState, *, discard_state: bool) -> Problem | None:
     """Return why the history, or a lack of log, rules out a rewind, and what to do instead; None if nothing does."""
     if view.switch is not None:
         # The checks below would be of another epoch than the one that the rewind ends.
-        return (
-            f"A switch to version {view.switch.version} is pending. Wait for its end, or cancel it with "
-            f"{command(view, 'cancel NAME')}."
-        )
+        text = f"A switch to version {view.switch.version} is pending."
+        advice = step(view, "Wait for its end, or cancel it with {command}.", "cancel NAME")
+        return Problem("switch_unfinished", text, {"service": view.name}, (advice,))
     if view.until is not None and not discard_state:
         # A take-over would give this epoch to replicas that stop at the rewind, so that nobody could end it.
-        return (
-            f"Version {view.version} has not ended its epoch for the switch at position {view.until} yet. Wait for "
-            f"that, or cancel a switch that is still ahead with {command(view, 'cancel NAME')}. If that version does "
-            f"not run, {command(view, 'status NAME')} names the next step."
+        text = f"Version {view.version} has not ended its epoch for the switch at position {view.until} yet."
+        steps = (
+            step(
+                view, "Wait for that, or cancel a switch that is still ahead with {command}.", "cancel NAME"
+            ),
+            Step(
+                "If that version does not run, {command} names the next step.", "service status", (view.name,)
+            ),
         )
-    begun = begun_switches(view)
+        return Problem("switch_unfinished", text, {"service": view.name}, steps)
+    begun, discard = begun_switches(view), " --discard-state" if discard_state else ""
     if begun and begun[-1].version == begun[-1].continues and begun[-1].outcome is SwitchOutcome.CONVERTED:
         text = f"The previous epoch belongs to version {view.version} too."
-        if not (before := continued_version(view)):
-            return f"{text} Name another version with `sequencer service force-promote`."
-        words = f"force-promote NAME --version {before}{' --discard-state' if discard_state else ''}"
-        return f"{text} Return to version {before}, and to its own state, with {command(view, words)}."
+        advice = Step("Name another version with {command}.", "service force-promote")
+        if before := continued_version(view):
+            how = f"Return to version {before}, and to its own state, with {{command}}."
+            advice = step(view, how, f"force-promote NAME --version {before}{discard}")
+        return Problem("same_version", text, {"service": view.name}, (advice,))
     if begun and begun[-1].kind is SwitchKind.REWIND:
         # Without this, a repeated command would bring back the version that the first one has left.
         left = begun[-1].continues
-        again = command(
-            view, f"force-promote NAME --version {left}{' --discard-state' if discard_state else ''}"
+        text = f"It was rewound to version {begun[-1].version} already."
+        advice = step(
+            view, f"If you want version {left} back", f"force-promote NAME --version {left}{discard}"
         )
-        return f"It was rewound to version {begun[-1].version} already. If you want version {left} back, run {again}."
+        return Problem("already_returned", text, {"service": view.name}, (advice,))
     if begun and begun[-1].method is SwitchMethod.FRAME_CONTINUED and view.k == 0 and not discard_state:
         able = [one for one in view.connected or () if one.is_active and not one.needs_other_code]
         if able and begun[-1].version > begun[-1].continues:
-            return (
+            text = (
                 f"Version {view.version} continues the state of the previous version, and replica {able[0].replica} "
-                "may answer with it at any moment. Return to older code, and keep the state, with "
-                f"{command(view, 'canary rollback NAME')}, or stop the replicas of version {view.version} first."
+                "may answer with it at any moment."
             )
+            advice = step(
+                view,
+                "Return to older code, and keep the state, with {command}, or stop the replicas of version "
+                f"{view.version} first.",
+                "canary rollback NAME",
+            )
+            return Problem("may_lose_state", text, {"service": view.name}, (advice,))
     if not begun:
         return None
     last, runner = begun[-1], runner_before(begun)
@@ -184,44 +197,61 @@ def find_rewind_obstacle(view: ServiceView, own: OwnState, *, discard_state: boo
         regardless = Step(f"--discard-state rewinds regardless, while a replica of version {runner} runs.")
         return own.find_lack(runner, rollback, regardless, is_new=True)
     if not discard_state and last.kind is SwitchKind.ROLLBACK:
-        again = command(view, f"force-promote NAME --version {last.continues}")
-        way = f" Bring that version back, and keep the state, with {again}." if last.run_by is None else ""
-        return (
-            f"It was rolled back from version {last.continues}, whose own state lacks the changes since then.{way} "
+        text = (
+            f"It was rolled back from version {last.continues}, whose own state lacks the changes since then."
+        )
+        how = "Bring that version back, and keep the state, with {command}."
+        again = step(view, how, f"force-promote NAME --version {last.continues}")
+        advice = Step(
             "You can also deploy corrected code as a higher version. --discard-state rewinds regardless."
         )
-    if not discard_state:
-        return (
-            f"Version {last.version} continues the state of version {last.continues}, whose own state lacks the "
-            "changes since then. Return to older code, and keep the state, with "
-            f"{command(view, 'canary rollback NAME')}. --discard-state rewinds regardless."
+        return Problem(
+            "loses_state", text, {"service": view.name}, (again, advice) if last.run_by is None else (advice,)
         )
+    if not discard_state:
+        text = (
+            f"Version {last.version} continues the state of version {last.continues}, whose own state lacks the "
+            "changes since then."
+        )
+        steps = (
+            step(view, "Return to older code, and keep the state, with {command}.", "canary rollback NAME"),
+            Step("--discard-state rewinds regardless."),
+        )
+        return Problem("loses_state", text, {"service": view.name}, steps)
     if last.kind is SwitchKind.ROLLBACK:
         rollback = Step("Deploy corrected code as a higher version instead.")
     if (lack := own.find_lack(runner, rollback)) is not None:
         return lack
     if is_running:
         return None
-    start = command(view, start_words(view, runner))
-    return f"No replica of version {runner} runs, so nothing would answer. Start one first: {start}."
+    text = f"No replica of version {runner} runs, so nothing would answer."
+    advice = step(view, "Start one first: {command}.", start_words(view, runner))
+    return Problem("no_replica", text, {"service": view.name}, (advice,))
 
 
-def find_promotion_obstacle(view: ServiceView, runner: int) -> str | None:
+def find_promotion_obstacle(view: ServiceView, runner: int) -> Problem | None:
     """Return why no frame may promote the replicas of a version, given their state; None if one may."""
     if runner > runner_of(view) and (why := _why_without_state(view, runner)):
-        return f"None of its replicas has a state to answer with: {why}."
+        return Problem(
+            "no_replica", f"None of its replicas has a state to answer with: {why}.", {"service": view.name}
+        )
     conversions = [one for one in view.history if _has_converted(one)]
     if runner == runner_of(view) or not conversions:
         return None
     if runner < runner_of(view) and any((one.run_by or one.version) > runner for one in conversions):
-        rollback = command(view, f"canary rollback NAME --to-version {runner}")
-        return (
-            "A higher version continues the state, and the replicas of this one lack the changes since then. Return to "
-            f"its code, and keep the state, with {rollback}."
+        text = (
+            "A higher version continues the state, and the replicas of this one lack the changes since then."
         )
+        advice = step(
+            view,
+            "Return to its code, and keep the state, with {command}.",
+            f"canary rollback NAME --to-version {runner}",
+        )
+        return Problem("loses_state", text, {"service": view.name}, (advice,))
     if not any(one.version == runner for one in read_replicas(view)):
-        start = command(view, start_words(view, runner))
-        return f"None of its replicas runs, so nothing would answer. Start one first: {start}."
+        text = "None of its replicas runs, so nothing would answer."
+        advice = step(view, "Start one first: {command}.", start_words(view, runner))
+        return Problem("no_replica", text, {"service": view.name}, (advice,))
     return None
 
 
@@ -237,7 +267,7 @@ def _has_converted(entry: SwitchEntry) -> bool:
     return entry.method in RECORD_METHODS and entry.outcome is SwitchOutcome.CONVERTED
 
 
-def _find_loss(history: History, before: _Epoch, newest: _Epoch) -> str | None:
+def _find_loss(history: History, before: _Epoch, newest: _Epoch) -> Problem | None:
     """Return why a return to the previous epoch would lose state; None if its replicas still have the right state."""
     # A take-over puts outputs of the newest version into the epoch before.
     if not (newest.has_run or before.is_taken_over):
@@ -248,22 +278,24 @@ def _find_loss(history: History, before: _Epoch, newest: _Epoch) -> str | None:
     if newest.is_continued or any(
         one.report.epoch == newest.number and one.report.continues for one in reports.found
     ):
-        return (
-            f"{who} continues the state of the previous version, whose own replicas lack the changes since "
-            f"then. Return to the previous code, and keep the state, with `sequencer service canary rollback "
-            f"{history.name}`, or promote a corrected version."
+        text = f"{who} continues the state of the previous version, whose own replicas lack the changes since then."
+        advice = Step(
+            "Return to the previous code, and keep the state, with {command}, or promote a corrected version.",
+            "service canary rollback",
+            (history.name,),
         )
+        return Problem("loses_state", text, {"service": history.name}, (advice,))
     if before.is_taken_over:
-        return (
-            f"{who} has taken over from the previous version, whose own state may contradict the outputs "
-            "since then. Promote a corrected version instead."
-        )
+        text = f"{who} has taken over from the previous version, whose own state may contradict the outputs since then."
+        advice = Step("Promote a corrected version instead.")
+        return Problem("may_lose_state", text, {"service": history.name}, (advice,))
     errors = reports.errors(runner or None) + [
         f"The address of replica {number} is unknown: restart it with --metrics, or name all with --replica-address."
         for number in reports.unasked(runner)
     ]
     if errors:
-        return f"{who} may continue the state of the previous version, and its replicas cannot be asked. {errors[0]}"
+        text = f"{who} may continue the state of the previous version, and its replicas cannot be asked. {errors[0]}"
+        return Problem("may_lose_state", text, {"service": history.name})
     return None
 
 

@@ -6,12 +6,13 @@ from typing import Annotated
 
 import typer
 
+from sequencer._problems import Step
 from sequencer._system._stop_requests import Stopping
 from sequencer.cli.backup.restore_options import SkipStoreOption
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.option_groups import StdinOption
-from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
+from sequencer.cli.output import Output, OutputOption, as_advice, print_json, print_note, print_text
 from sequencer.cli.status import describe_holder
 from sequencer.errors import ConfigError, SequencerError
 from sequencer.node.logs import LogLevel, start_logging
@@ -140,10 +141,13 @@ def release_hold(
     if holder is not None:
         print_text(describe_holder(holder))
         if holder.kind == "service":
-            print_text(
-                "To free that space, run `sequencer backup archiver --store URL` with a store that works, and give the "
-                "replicas that --store too. A directory on another disk is enough."
+            step = Step(
+                "To free that space, run {command} with a store that works, and give the replicas that --store too. A "
+                "directory on another disk is enough.",
+                "backup archiver",
+                ("--store", "URL"),
             )
+            print_text(as_advice(step))
 
 
 def activate(

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from sequencer._problems import Problem, Step
 from sequencer.cli.backup.stores import open_stores
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
@@ -43,10 +44,13 @@ def encrypt(
         for one in found:
             _print_result(one)
     if left := sum(sum(one.left.values()) for one in found):
-        raise FailedError(
-            f"Objects that could not be read, and are unchanged: {left}. Keep the old keys. Add missing keys to "
-            "SEQUENCER_STORE_KEY, repair damage as `sequencer backup verify` advises, and repeat this command."
+        text = f"Objects that could not be read, and are unchanged: {left}."
+        step = Step(
+            "Keep the old keys. Add missing keys to SEQUENCER_STORE_KEY, repair damage as {command} advises, and "
+            "repeat this command.",
+            "backup verify",
         )
+        raise Problem("objects_unread", text, {"objects": left}, (step,)).error(FailedError)
 
 
 def _print_result(one: "Encrypted") -> None:

@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from sequencer._problems import Step
 from sequencer.cli.backup.restore_options import (
     AssumeDeadOption,
     DrillOption,
@@ -17,7 +18,7 @@ from sequencer.cli.backup.stores import IgnoreOption, OldClusterOption, open_sto
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.old_spellings import OldFlag
-from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
+from sequencer.cli.output import Output, OutputOption, as_advice, print_json, print_note, print_text
 from sequencer.cli.progress import byte_progress
 from sequencer.node.config import VOTERS_MAX
 from sequencer.node.logs import LogLevel, start_logging
@@ -94,18 +95,16 @@ def restore(
         return
     print_text(
         f"Restored {made.ancestor} up to position {made.position}, written at {write_time(time_of(made.time_ns))}.",
-        f"The new cluster {made.cluster} continues at position {made.start}. Start it with `sequencer dev --dir "
-        f"{into}`.",
+        f"The new cluster {made.cluster} continues at position {made.start}. "
+        + as_advice(Step("Start it with {command}.", "dev", ("--dir", str(into)))),
         *made.losses,
     )
     if made.mode == "replacement":
         closed = ", which has closed and refuses all messages" if made.is_ancestor_closed else ""
         print_text(f"It replaces {made.ancestor}{closed}.")
     elif replace:
-        print_text(
-            f"It replaces {made.ancestor}, and is a copy like that cluster: its gateways stay inactive until "
-            "`sequencer backup activate`."
-        )
+        step = Step("its gateways stay inactive until {command}.", "backup activate")
+        print_text(f"It replaces {made.ancestor}, and is a copy like that cluster: {as_advice(step)}")
 
 
 def fetch(

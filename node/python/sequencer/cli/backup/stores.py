@@ -10,8 +10,10 @@ from uuid import UUID
 import typer
 
 from sequencer._cluster_file import CLUSTER_FILE, read_local_cluster
+from sequencer._problems import Problem, Step
 from sequencer._system import _paths
 from sequencer.cli.connection import ConnectionOptions
+from sequencer.cli.failures import usage_error
 from sequencer.cli.old_spellings import old_option
 from sequencer.cli.output import print_note, print_text
 from sequencer.errors import FailedError, UnavailableError
@@ -36,9 +38,8 @@ def cluster_uuid(text: str) -> str:
     try:
         return str(UUID(text))
     except ValueError:
-        raise typer.BadParameter(
-            f"{text!r} is no UUID. `sequencer backup status` lists the stored clusters."
-        ) from None
+        step = Step("{command} lists the stored clusters.", "backup status")
+        raise usage_error(Problem("usage", f"{text!r} is no UUID.", steps=(step,))) from None
 
 
 def given_cluster(options: ConnectionOptions, old: str | None = None) -> str | None:

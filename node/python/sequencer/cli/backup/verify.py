@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import msgspec
 import typer
 
+from sequencer._problems import Problem, Step
 from sequencer.cli.backup.snapshots import ServiceNameArgument, snapshot_record
 from sequencer.cli.backup.stores import (
     IgnoreOption,
@@ -23,6 +24,7 @@ from sequencer.cli.output import (
     LinesOption,
     Output,
     OutputOption,
+    as_advice,
     make_table,
     print_json,
     print_note,
@@ -75,7 +77,7 @@ def _print_summaries(found: "list[Summary]") -> None:
                 f"  stored log: {', '.join(f'{start} to {end}' for start, end in one.stored) or 'none'}"
             )
         if not one.ranges or one.end < one.log_end:
-            why = one.obstacle or "`sequencer backup verify` says why"
+            why = one.obstacle or as_advice(Step("{command} says why", "backup verify"))
             print_text(f"  cannot be restored to its end at {one.log_end}: {why}")
         _print_window("  ", one.ranges)
         for service in one.services:
@@ -157,7 +159,8 @@ def verify(
     else:
         _print_checks(found)
     if not found.is_intact:
-        raise FailedError(_failures(found, name, cluster) + _repair_advice(found, has_tried=repairs))
+        advice = _repair_advice(found, has_tried=repairs)
+        raise _failures(found, name, cluster).within("", advice).error(FailedError)
     if name is None:
         require_log(stores, selected, ((one.store, one.cluster) for one in found.logs))
     if output is Output.TEXT:
@@ -195,7 +198,7 @@ def _repair(options: ConnectionOptions, stores: "BackupStores", cluster: str | N
 def _repair_advice(found: "Verification", *, has_tried: bool) -> str:
     if has_tried or not any([one.error for one in found.snapshots] + [one.error for one in found.logs]):
         return ""
-    return " Before you delete anything, try --repair, with a --store for each store."
+    return "Before you delete anything, try --repair, with a --store for each store."
 
 
 def _print_checks(found: "Verification") -> None:
@@ -211,13 +214,18 @@ def _print_checks(found: "Verification") -> None:
         if log.gaps:
             print_note(
                 f"{log.store} lacks the log of {log.cluster} {' and '.join(f'from {a} to {b}' for a, b in log.gaps)}. "
-                "`sequencer backup status` shows which points this costs, and --repair looks for that log."
+                + as_advice(
+                    Step(
+                        "{command} shows which points this costs, and --repair looks for that log.",
+                        "backup status",
+                    )
+                )
             )
     for key in found.keys:
         if key.key == "plain":
             print_note(
                 f"{key.store} is encrypted, but has objects in plain text: {key.objects}, such as {key.example}. "
-                "`sequencer backup encrypt` encrypts them."
+                + as_advice(Step("{command} encrypts them.", "backup encrypt"))
             )
         else:
             state = (
@@ -230,24 +238,28 @@ def _print_checks(found: "Verification") -> None:
             )
 
 
-def _failures(found: "Verification", name: str | None, cluster: str | None) -> str:
+def _failures(found: "Verification", name: str | None, cluster: str | None) -> Problem:
     failures = []
     if damaged := sum(one.error is not None for one in found.snapshots):
         failures.append(
-            f"{damaged} of {len(found.snapshots)} snapshots cannot be used. Replicas start from the next older one. "
-            "Delete a damaged one with `sequencer backup delete NAME POSITION`; the id of the service works as NAME."
+            Step(
+                f"{damaged} of {len(found.snapshots)} snapshots cannot be used. Replicas start from the next older one."
+            )
         )
+        how = "Delete a damaged one with {command}; the id of the service works as NAME."
+        failures.append(Step(how, "backup delete", ("NAME", "POSITION")))
     if damaged := sum(one.error is not None for one in found.logs):
-        failures.append(f"{damaged} of {len(found.logs)} logs are damaged or cannot be restored.")
+        failures.append(Step(f"{damaged} of {len(found.logs)} logs are damaged or cannot be restored."))
     if missing := sorted({one.key for one in found.keys if not one.is_present}):
         failures.append(
-            f"Add the missing keys to SEQUENCER_STORE_KEY, behind the first one: {', '.join(missing)}."
+            Step(f"Add the missing keys to SEQUENCER_STORE_KEY, behind the first one: {', '.join(missing)}.")
         )
     if found.empty_stores:
         what = "no backup" if name is None else f"no snapshot of {name}"
         whose = "" if cluster is None else f" of {cluster}"
-        failures.append(f"There is {what}{whose} in {', '.join(found.empty_stores)}.")
-    return " ".join(failures)
+        failures.append(Step(f"There is {what}{whose} in {', '.join(found.empty_stores)}."))
+    first, *others = failures
+    return Problem("backup_not_intact", first.purpose, {"cluster": cluster}, tuple(others))
 
 
 def show(

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from sequencer._problems import Problem, Step
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.fix.options import GroupOptions, NameArgument
 from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
@@ -114,7 +115,7 @@ def reset(
         raise typer.BadParameter(f"the day of {name} began at position {seen.day}.", param_hint=["--day"])
     if day is None:
         seen.check_absent()
-        _confirm_reset(seen, gateways.flags(options))
+        _confirm_reset(seen, ("--group", gateways.group) if gateways.group else ())
     done = admin.reset(seen) if day in (None, seen.day) else SessionChange((), status)
     _print(done, output, "is reset", "was reset already")
 
@@ -147,7 +148,7 @@ def _selected(names: list[str] | None, *, is_all: bool) -> list[str] | None:
     return names or None
 
 
-def _confirm_reset(seen: "SessionStatus", flags: str) -> None:
+def _confirm_reset(seen: "SessionStatus", group: tuple[str, ...]) -> None:
     print_note(
         f"The next numbers of {seen.name} are {seen.next_in} in and {seen.next_out} out. After a reset, no message "
         "with a lower number is resent. "
@@ -164,9 +165,11 @@ def _confirm_reset(seen: "SessionStatus", flags: str) -> None:
         print_note("")
         is_confirmed = False
     if not is_confirmed:
-        raise FailedError(
-            f"Nothing was changed. Answer with y, or run `sequencer fix reset {seen.name} --day {seen.day}{flags}`."
+        text = "Nothing was changed."
+        step = Step(
+            "Answer with y, or run {command}.", "fix reset", (seen.name, "--day", str(seen.day), *group)
         )
+        raise Problem("not_confirmed", text, {"session": seen.name}, (step,)).error(FailedError)
 
 
 def _print(done: "SessionChange", output: Output, changed: str, unchanged: str) -> None:

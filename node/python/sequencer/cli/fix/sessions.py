@@ -6,11 +6,13 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from sequencer._problems import Step
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.fix.options import GroupOptions
 from sequencer.cli.output import (
     Output,
     OutputOption,
+    as_advice,
     make_table,
     print_json,
     print_table,
@@ -74,7 +76,7 @@ def _remarks(status: "GatewayStatus", flags: str) -> Iterator[str]:
     for name, why in status.ignored.items():
         yield f"{name}: The terms in the file are not in force: {why}."
     for one in status.sessions:
-        name, release = one.name, f"`sequencer fix release {one.name}{flags}`"
+        name, release = one.name, as_advice(Step("{command}", "fix release", (one.name,)), flags)
         if one.doubt:
             yield f"{name}: This gateway cannot serve the session: {one.doubt}."
         if one.held_by == "restore":
@@ -88,12 +90,11 @@ def _remarks(status: "GatewayStatus", flags: str) -> Iterator[str]:
         elif one.held_by:
             yield f"{name}: An administrator holds it. To let it log on, run {release}."
         if one.discarded:
-            yield (
-                f"{name}: Up to {one.discarded} old reports were never sent. "
-                f"`sequencer fix log {name} --previous-day{flags}` shows those of the day before."
-            )
+            step = Step("{command} shows those of the day before.", "fix log", (name, "--previous-day"))
+            yield (f"{name}: Up to {one.discarded} old reports were never sent. {as_advice(step, flags)}")
         if not one.is_configured:
-            yield f"{name}: This gateway's file lacks it. Add it there, or run `sequencer fix remove {name}{flags}`."
+            step = Step("Add it there, or run {command}.", "fix remove", (name,))
+            yield (f"{name}: This gateway's file lacks it. {as_advice(step, flags)}")
         if one.unavailable:
             yield f"{name}: A resend can fail: {one.unavailable}. See docs/guides/fix-operate.md#a-lost-disk."
         elif one.resends_from > 1:

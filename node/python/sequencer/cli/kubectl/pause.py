@@ -5,8 +5,9 @@ from typing import Annotated
 import typer
 
 from sequencer.cli.kubectl.options import ClusterArgument, KubectlOptions, WaitOption
-from sequencer.cli.output import print_text
+from sequencer.cli.output import as_advice, print_text
 from sequencer.kubernetes import read_cluster, set_paused
+from sequencer.kubernetes._calls import kubectl_step
 from sequencer.kubernetes._pause import WAIT_S
 
 ServicesOption = Annotated[bool, typer.Option("--services", help="Also its services and gateways.")]
@@ -26,8 +27,10 @@ def pause(
     kubectl = place.kubectl()
     cluster, found = read_cluster(kubectl, name)
     names = set_paused(kubectl, cluster, found if services else (), paused=True, wait_s=wait)
-    option = " --services" if services else ""
-    listed, undo = ", ".join(names), f"`kubectl sequencer resume {cluster.name}{option}{kubectl.suffix}`"
+    step = kubectl_step(
+        kubectl, "{command}", f"kubectl sequencer resume {cluster.name}{' --services' * services}"
+    )
+    listed, undo = ", ".join(names), as_advice(step)
     print_text(
         f"The operator changes nothing of {listed} until {undo}."
         if wait

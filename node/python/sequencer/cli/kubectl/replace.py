@@ -5,9 +5,10 @@ from typing import Annotated
 import typer
 
 from sequencer.cli.kubectl.options import KubectlOptions, WaitOption
-from sequencer.cli.output import print_text
+from sequencer.cli.output import as_advice, print_text
 from sequencer.errors import FailedError
 from sequencer.kubernetes import Cluster, Member, read_cluster, replace_member
+from sequencer.kubernetes._calls import kubectl_step
 from sequencer.kubernetes._operations import sentence
 
 
@@ -40,8 +41,12 @@ def replace(
         confirm=lambda member: None if yes else _confirm(cluster, member),
     )
     print_text(
-        f"The replacement of member {int(number)} of {cluster.name} {'has begun' if wait else 'is requested'}. Watch "
-        f"it with `kubectl sequencer status {cluster.name} --watch{kubectl.suffix}`."
+        f"The replacement of member {int(number)} of {cluster.name} {'has begun' if wait else 'is requested'}. "
+        + as_advice(
+            kubectl_step(
+                kubectl, "Watch it with {command}.", f"kubectl sequencer status {cluster.name} --watch"
+            )
+        )
     )
 
 

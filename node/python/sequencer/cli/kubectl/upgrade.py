@@ -7,7 +7,8 @@ import typer
 from sequencer import kubernetes
 from sequencer.cli.kubectl.options import ClusterArgument, KubectlOptions
 from sequencer.cli.old_spellings import OldFlag
-from sequencer.cli.output import print_text
+from sequencer.cli.output import as_advice, print_text
+from sequencer.kubernetes._calls import kubectl_step
 
 INTERRUPTED = 130
 """Exit code after Ctrl-C, as in shells."""
@@ -45,10 +46,10 @@ def upgrade(
     try:
         past = kubernetes.upgrade(kubectl, cluster, image, wait=wait, on_progress=print_text)
     except KeyboardInterrupt:
-        print_text(
-            "No longer following. The operation continues; follow it again with `kubectl sequencer upgrade "
-            f"{cluster.name}{kubectl.suffix}`."
+        step = kubectl_step(
+            kubectl, "follow it again with {command}.", f"kubectl sequencer upgrade {cluster.name}"
         )
+        print_text(f"No longer following. The operation continues; {as_advice(step)}")
         raise typer.Exit(INTERRUPTED) from None
     if past is not None:
         print_text(kubernetes.describe_past(past))

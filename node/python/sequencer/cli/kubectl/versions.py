@@ -7,8 +7,9 @@ import typer
 
 from sequencer import kubernetes
 from sequencer.cli.kubectl.options import KubectlOptions, WaitOption
-from sequencer.cli.output import make_table, print_table, print_text
+from sequencer.cli.output import as_advice, make_table, print_table, print_text
 from sequencer.kubernetes import Kubectl, Service
+from sequencer.kubernetes._calls import kubectl_step
 from sequencer.kubernetes._freshness import read_operator_absence, why_old
 from sequencer.kubernetes._versions import ROLLBACK_WAIT_S, WAIT_S
 
@@ -52,8 +53,8 @@ def approve(
     if done.is_promoted:
         print_text(f"{approved}. {_answering(done.service)}")
     else:
-        watch = f"kubectl sequencer canary {name} --watch{kubectl.suffix}"
-        print_text(f"{approved}, and not promoted yet. Watch it with `{watch}`.")
+        step = kubectl_step(kubectl, "Watch it with {command}.", f"kubectl sequencer canary {name} --watch")
+        print_text(f"{approved}, and not promoted yet. {as_advice(step)}")
         _show_unmet(done.service)
     if done.canary.warning:
         print_text(done.canary.warning)
@@ -108,11 +109,8 @@ def rollback(
     """
     kubectl = place.kubectl()
     found = kubernetes.roll_back(kubectl, name, may_lose=may_lose, unchecked_to=unchecked_to, wait_s=wait)
-    print_text(
-        _answering(found)
-        if wait
-        else f"The rollback is requested. `kubectl sequencer canary {name}{kubectl.suffix}` shows its result."
-    )
+    step = kubectl_step(kubectl, "{command} shows its result.", f"kubectl sequencer canary {name}")
+    print_text(_answering(found) if wait else f"The rollback is requested. {as_advice(step)}")
     active = found.status.active
     if wait and active is not None and active.run_by is None and found.spec.version != active.version:
         print_text(
@@ -173,7 +171,7 @@ def _show(kubectl: Kubectl, service: Service) -> None:
         print_text(f"The switch drops {', '.join(trial.lost)}. spec.canary.mayLose must list these names.")
     if trial.phase == "AwaitingApproval":
         why = f" It needs an approval, because {trial.needs_approval}." if trial.needs_approval else ""
-        approve = f"`kubectl sequencer approve {service.name}{kubectl.suffix}`"
+        approve = as_advice(kubectl_step(kubectl, "{command}", f"kubectl sequencer approve {service.name}"))
         print_text(
             f"It meets all conditions.{why} {'Roll back to' if trial.is_rollback else 'Promote'} it with {approve}."
         )

@@ -1,17 +1,17 @@
 """`sequencer reader skip`, `retry`, `rebuild` and `delete`: give a reader an order, and print its reaction."""
 
-import shlex
 import sys
 from dataclasses import asdict
 from typing import Annotated
 
 import typer
 
+from sequencer._problems import Step
 from sequencer.admin import Reaction, ReaderAdmin
 from sequencer.admin._reader import REACTION_WAIT_S
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
+from sequencer.cli.output import Output, OutputOption, as_advice, print_json, print_note, print_text
 from sequencer.cli.reader.status import NameArgument, print_problems
 from sequencer.errors import FailedError
 from sequencer.node.admin_bodies import EXACT_MAX
@@ -174,8 +174,10 @@ def _print(
     elif outcome == "inactive":
         print_text(f"{placed}. Reader {name} has no active instance; the next one carries it out.")
     elif outcome == "pending":
-        command = f"sequencer reader status {shlex.quote(name)}{options.flags()}"
-        print_text(f"{placed}, but reader {name} has not carried it out yet. Follow it with `{command}`.")
+        step = Step("Follow it with {command}.", "reader status", (name,))
+        print_text(
+            f"{placed}, but reader {name} has not carried it out yet. {as_advice(step, options.flags())}"
+        )
     elif is_skipped:
         print_text(
             f"{placed}. Reader {name} skips the message at position {skipped}, but has another problem."

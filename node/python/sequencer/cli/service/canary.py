@@ -10,12 +10,14 @@ from typing import TYPE_CHECKING, Annotated, Any
 import msgspec
 import typer
 
+from sequencer._problems import Step
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
 from sequencer.cli.output import (
     LinesOption,
     Output,
     OutputOption,
+    as_advice,
     print_json,
     print_text,
 )
@@ -203,13 +205,17 @@ def status(
     flags += "".join(f" --accept-conflict {shlex.quote(one)}" for one in conflicts or ())
     if verdict is not None and verdict.kind == "rollback":
         flags += replace(options, version=None).replica_flags()
-        print_text(
-            f"Ready: return to it with `sequencer service canary rollback {name} --to-version {found.version}{flags}`."
+        step = Step(
+            "Ready: return to it with {command}.",
+            "service canary rollback",
+            (name, "--to-version", str(found.version)),
         )
+        print_text(as_advice(step, flags))
         return
     flags += options.replica_flags() + conditions.flags()
     flags += f" --code {verdict.code}" if verdict is not None and verdict.code else ""
-    print_text(f"Ready: promote it with `sequencer service canary promote {name}{flags}`.")
+    step = Step("Ready: promote it with {command}.", "service canary promote", (name,))
+    print_text(as_advice(step, flags))
 
 
 @app.command(epilog=EPILOG)
@@ -377,7 +383,7 @@ def _printing_switch(name: str, output: Output, *, is_waiting: bool) -> Iterator
             return []
         return [
             f"{name}: a switch to version {switch.version} is in the log, for epoch {switch.epoch}. The command has "
-            "not waited for its result; `sequencer service history` shows it."
+            "not waited for its result; " + as_advice(Step("{command} shows it.", "service history"))
         ]
 
     try:

@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from sequencer._problems import Problem, Step
+from sequencer.cli.failures import usage_error
 from sequencer.cli.old_spellings import old_option
 from sequencer.cli.output import Output, OutputOption, print_json, print_text
 from sequencer.cli.service.options import (
@@ -170,9 +172,8 @@ def skip(
     """
     *names, last = words
     if not last.isdecimal() or int(last) >= 2**64 or len(names) + (name is not None) > 1:
-        raise typer.BadParameter(
-            "name the service once, and then the position: `sequencer service skip ledger 1136`."
-        )
+        step = Step("{command}.", "service skip", ("ledger", "1136"))
+        raise usage_error(Problem("usage", "name the service once, and then the position:", steps=(step,)))
     service = options.service(names[0] if names else name)
     done = service.skip(int(last), timer=timer)
     _print(done, _describe_skip(options, service, int(last), timer), output)
