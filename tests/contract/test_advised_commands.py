@@ -1,0 +1,155 @@
+"""A message advises a command through a `Step`, and not inside a sentence.
+
+Input: the source of both distributions, without docstrings and help texts. The tables have the number of texts with a
+command that each module still has. Lower a number when you convert a text; write new advice as a step.
+"""
+
+import ast
+import re
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[2]
+FOR_OTHER_PROCESSES = {
+    "archiving/_restore_check.py": 1,
+    "canary/_report.py": 1,
+    "catalogue/contract.py": 1,
+    "client/declaring.py": 1,
+    "connectors/kafka/_obstacles.py": 1,
+    "connectors/kafka/_publisher.py": 1,
+    "connectors/kafka/_transactions.py": 1,
+    "connectors/sql/_postgres.py": 3,
+    "connectors/sql/_projection.py": 3,
+    "connectors/sql/_sqlite.py": 1,
+    "fix/_changes.py": 3,
+    "fix/_duties.py": 1,
+    "fix/_halts.py": 1,
+    "fix/_handshake.py": 1,
+    "fix/_reset_guard.py": 1,
+    "fix/_state.py": 1,
+    "node/health_log.py": 1,
+    "reader/_checkpoint.py": 1,
+    "reading/_delivering.py": 2,
+    "reading/_host.py": 2,
+    "reading/_resume.py": 2,
+    "service/_stops.py": 1,
+    "service/_switching/_epoch_takeover.py": 1,
+    "service/_trial/_way_back_checks.py": 1,
+    "service/diverged_state.py": 1,
+    "state_machine/_running_context.py": 1,
+    "verdict/_case.py": 6,
+    "verdict/_contract.py": 1,
+    "verdict/_findings.py": 3,
+    "verdict/_replicas.py": 1,
+    "verdict/service_facts.py": 1,
+    "plan/advice.py": 2,
+    "plan/cluster/backup.py": 2,
+    "plan/cluster/restore.py": 1,
+    "plan/cluster/status.py": 4,
+    "plan/service/announcement.py": 1,
+    "plan/service/canary.py": 2,
+    "plan/service/halts.py": 4,
+    "plan/service/replica_advice.py": 2,
+    "plan/service/rollback.py": 7,
+}
+"""Their texts leave the process: in a log record, a report, a refusal, a verdict, or a condition of a resource."""
+SPELLINGS = {
+    "cli/kubectl/advice.py": 10,
+    "kubernetes/_attention.py": 16,
+    "kubernetes/_overview.py": 1,
+    "plan/performance.py": 3,
+}
+"""They have whole commands for Kubernetes, which become steps or replace them."""
+NO_ADVICE = {
+    "cli/option_groups.py": 1,
+    "cli/service/app.py": 1,
+    "cli/service/run.py": 1,
+    "cli/wait.py": 1,
+    "kubernetes/_access.py": 1,
+    "local/_running.py": 1,
+    "local/manifests.py": 1,
+    "local/setup.py": 1,
+    "monitoring/replica_metrics.py": 1,
+    "plan/cluster/preparation.py": 1,
+}
+"""They name a program, in a message, a help text or a generated file."""
+IN_TEXT_FIELDS = {
+    "admin/_readiness.py": 1,
+    "admin/_service_health.py": 2,
+    "admin/_service_routes.py": 1,
+    "analysis/_page.py": 1,
+    "analysis/_verdicts.py": 7,
+    "backup/_restorable.py": 2,
+    "catalogue/check.py": 1,
+    "catalogue/values.py": 1,
+    "cli/new.py": 1,
+    "cli/replay_report.py": 2,
+    "local/_devloop/_dev_project.py": 1,
+    "local/_devloop/_dev_schemas.py": 1,
+    "local/_devloop/_dev_service.py": 1,
+    "monitoring/doctor/_connection.py": 1,
+    "monitoring/doctor/_disks.py": 3,
+    "monitoring/doctor/_stores.py": 1,
+    "testing/_incident.py": 1,
+}
+"""Their advice is a part of a longer text or of a field that is text, or does not have the form of a step."""
+
+_COMMAND = re.compile(r"(`|: |\b[Rr]un |^)(kubectl )?sequencer [a-z{]")
+_HELP = {"Option", "Argument", "_option", "Meta", "old_command", "old_group"}
+
+
+def texts_with_commands(node):
+    """Yield the line of each text that has a command."""
+    children = list(ast.iter_child_nodes(node))
+    match node:
+        case ast.Expr(value=ast.Constant()) | ast.keyword(arg="help" | "epilog"):
+            return
+        case ast.Call(func=ast.Name(id=name) | ast.Attribute(attr=name)) if name in _HELP:
+            return
+        case (
+            ast.Call(func=ast.Name(id="Step"), args=[_, command, *_])
+            | ast.Call(func=ast.Name(id="kubectl_step"), args=[_, _, command, *_])
+        ):
+            children.remove(command)
+        case ast.Call(func=ast.Name(id="command"), args=[_, _]):
+            # This function of `verdict/service_facts.py` returns a command in backticks.
+            yield node.lineno
+        case ast.Constant(value=str(text)) if _COMMAND.search(text):
+            yield node.lineno
+        case ast.JoinedStr(values=parts):
+            children = [one for one in parts if isinstance(one, ast.FormattedValue)]
+            if _COMMAND.search("".join("{}" if one in children else one.value for one in parts)):
+                yield node.lineno
+    for child in children:
+        yield from texts_with_commands(child)
+
+
+@pytest.mark.parametrize(
+    ("source", "count"),
+    [
+        ('raise FailedError("Run `sequencer " "status`.")', 1),
+        ('text = f"Use `kubectl sequencer {verb}`."', 1),
+        ('text = f"To delete it: sequencer service delete {name}"', 1),
+        ('words = f"sequencer reader status {name}"', 1),
+        ('text = f"See {command(view, words)}."', 1),
+        ('Step("After `sequencer status`", "doctor")', 1),
+        ('kubectl_step(kubectl, "See {command}.", "kubectl sequencer status")', 0),
+        ('"""As `sequencer status` prints it."""', 0),
+        ('typer.Option(help="As for `sequencer status`.")', 0),
+    ],
+)
+def test_the_search_finds_a_command_in_a_sentence(source, count):
+    assert len(list(texts_with_commands(ast.parse(source)))) == count
+
+
+def test_no_further_sentence_has_a_command():
+    found = {
+        path.relative_to(package).as_posix(): list(texts_with_commands(ast.parse(path.read_text("utf-8"))))
+        for package in (ROOT / "node/python/sequencer", ROOT / "operator/sequencer_operator")
+        for path in package.rglob("*.py")
+    }
+    known = FOR_OTHER_PROCESSES | SPELLINGS | NO_ADVICE | IN_TEXT_FIELDS
+    wrong = {name: lines for name, lines in found.items() if len(lines) != known.get(name, 0)}
+    assert not wrong, f"advise a command with a Step; these lines have one in a text: {wrong}"
+    assert known.keys() <= found.keys()
