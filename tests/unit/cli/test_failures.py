@@ -11,7 +11,7 @@ from sequencer._problems import Problem, Step, problem_of
 from sequencer.cli.app import run, run_app
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.option_groups import Commands
-from sequencer.cli.output import LinesOption, Output, OutputOption, print_json
+from sequencer.cli.output import ItemsOption, Output, OutputOption, print_json
 from sequencer.cli.service.options import ServiceOptions
 from sequencer.errors import ConfigError, FailedError, RefusedError, SequencerError, UnavailableError
 from sequencer.kubernetes._calls import ForbiddenError
@@ -67,7 +67,7 @@ def test_a_result_and_a_refusal_stay_one_object(fail):
 
 
 @pytest.mark.parametrize(
-    ("option", "values"), [(OutputOption, [[1]]), (LinesOption, []), (LinesOption, [{}, {}])]
+    ("option", "values"), [(OutputOption, [[1]]), (ItemsOption, []), (ItemsOption, [{}, {}])]
 )
 def test_a_list_and_a_stream_get_no_further_line(fail, option, values):
     _, printed, (line, sentence) = fail(FailedError("No."), *values, option=option)
@@ -110,8 +110,10 @@ def test_a_reworded_error_keeps_its_code_and_its_new_words():
     assert problem_of(error) == Problem(DOWN.code, "Other words.", DOWN.facts)
 
 
-@pytest.mark.parametrize(("command", "stream"), [("status", "out"), ("subscribe", "err")])
+@pytest.mark.parametrize(
+    ("command", "stream"), [("status", "out"), ("subscribe", "err"), ("service status", "err")]
+)
 def test_a_command_without_a_cluster_advises_to_start_one(tmp_path, capsys, command, stream):
-    assert run([command, "--dir", str(tmp_path), "-o", "json"]) == 1
+    assert run([*command.split(), "--dir", str(tmp_path), "-o", "json"]) == 1
     problem = json.loads(getattr(capsys.readouterr(), stream).splitlines()[0])["problem"]
     assert (problem["code"], problem["steps"][0]["command"]) == ("no_local_cluster", "dev")

@@ -377,7 +377,7 @@ def test_the_same_version_without_a_handler_does_not_start_with_an_empty_directo
     with pytest.raises(ProgramFailedError) if cluster_version == 5 else nullcontext() as raised:
         bank.start(ForgetfulTill, 10)
         bank.cluster.run(3)
-    assert raised is None or raised.value.__cause__.problem.code == "handler_lost"
+    assert raised is None or problem_of(raised.value.__cause__).code == "handler_lost"
 
 
 @pytest.mark.parametrize("is_used", [False, True])

@@ -14,7 +14,7 @@ from sequencer._system._stop_requests import stop_event
 from sequencer.cli.dev_events import EventPrinter
 from sequencer.cli.failures import usage_error
 from sequencer.cli.old_spellings import OldFlag
-from sequencer.cli.output import LinesOption, Output, print_note
+from sequencer.cli.output import ItemsOption, Output, print_note
 from sequencer.local import ClusterSettings, DevGateway, DevProject, DevService, run_dev
 from sequencer.local.examples import LEDGER, PROJECTS, example_project, run_example
 from sequencer.node.config import VOTERS_MAX, Durability, Idle
@@ -129,7 +129,7 @@ def dev(
             "`exchange:run` trades under crashes, audits the log and exits.",
         ),
     ] = None,
-    output: LinesOption = Output.TEXT,
+    output: ItemsOption = Output.TEXT,
 ) -> None:
     """Run a cluster on this host until Ctrl-C. The next run with the same --dir continues it.
 

@@ -16,7 +16,7 @@ import typer
 
 from sequencer._problems import Problem, problem_of
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.output import LinesOption, Output, holding_json, print_json, spelling
+from sequencer.cli.output import ItemsOption, Output, holding_json, print_json, spelling
 from sequencer.errors import RefusedError, SequencerError
 
 _CONTEXT = 60
@@ -61,15 +61,15 @@ def reporting_failure(parameters: Mapping[str, Parameter], given: Mapping[str, A
     if given.get("output") is not Output.JSON:
         yield
         return
-    is_stream = parameters["output"].annotation == LinesOption or bool(given.get("watch"))
-    with holding_json(is_stream=is_stream) as held:
+    has_items = parameters["output"].annotation == ItemsOption
+    with holding_json(is_held=not has_items) as held:
         try:
             yield
         except Exception as error:
             if (problem := problem_of_failure(error)) is None:
                 raise
             field = {"problem": _encode(problem)}
-            if is_stream or (held and not held[-1].startswith(b"{")):
+            if has_items or (held and not held[-1].startswith(b"{")):
                 print_json(field, stderr=True)
                 raise
             if isinstance(error, RefusedError):

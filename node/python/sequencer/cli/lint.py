@@ -6,7 +6,7 @@ import typer
 
 from sequencer._project import listed_services
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.output import LinesOption, Output, print_json, print_text
+from sequencer.cli.output import ItemsOption, Output, print_json, print_text
 from sequencer.service import load_machines
 from sequencer.service.machine_loader import python_machines
 from sequencer.state_machine.lint import lint_machines
@@ -23,7 +23,7 @@ def lint(
             show_default=False,
         ),
     ] = None,
-    output: LinesOption = Output.TEXT,
+    output: ItemsOption = Output.TEXT,
 ) -> None:
     """Find code that makes replicas differ: clocks, randomness, set order, ids, hashes, files, threads.
 

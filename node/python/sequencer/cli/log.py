@@ -26,7 +26,7 @@ from sequencer.cli.log_options import (
 from sequencer.cli.old_spellings import old_help
 from sequencer.cli.option_groups import Commands
 from sequencer.cli.output import (
-    LinesOption,
+    ItemsOption,
     Output,
     OutputOption,
     as_advice,
@@ -62,7 +62,7 @@ def tail(
         int, typer.Option("--count", "-n", metavar="COUNT", help="Number of frames.", min=1)
     ] = 10,
     types: TypesOption = None,
-    output: LinesOption = Output.TEXT,
+    output: ItemsOption = Output.TEXT,
 ) -> None:
     """Print the last frames of the log.
 
@@ -91,7 +91,7 @@ def dump(
     to_position: ToOption = None,
     count: CountOption = None,
     types: TypesOption = None,
-    output: LinesOption = Output.TEXT,
+    output: ItemsOption = Output.TEXT,
 ) -> None:
     """Print the log from a position, or from its start.
 

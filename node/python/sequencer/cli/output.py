@@ -64,9 +64,9 @@ class Output(StrEnum):
 OutputOption = Annotated[
     Output, typer.Option("--output", "-o", help="`text` for people, `json` for programs.", show_default=True)
 ]
-"""The option of a command whose JSON is one value, which is printed when the command ends."""
-LinesOption = Annotated[OutputOption, "lines"]
-"""The option of a command whose JSON is a stream of lines. With --watch, that holds for any command."""
+"""The option of a command whose JSON is one object, which is printed when the command ends."""
+ItemsOption = Annotated[OutputOption, "items"]
+"""The option of a command whose JSON may be a list or a stream of lines, to which a failure adds nothing."""
 
 
 def advise_for(platform: Platform) -> None:
@@ -107,10 +107,10 @@ def print_json(value: object, *, stderr: bool = False) -> None:
 
 
 @contextmanager
-def holding_json(*, is_stream: bool) -> Iterator[list[bytes]]:
-    """Hold back the lines of `print_json` until the block ends, unless they are a stream. The caller may edit them."""
+def holding_json(*, is_held: bool) -> Iterator[list[bytes]]:
+    """Hold back the lines of `print_json` until the block ends, if `is_held`. The caller may edit them."""
     held: list[bytes] = []
-    token = _held.set(None if is_stream else held)
+    token = _held.set(held if is_held else None)
     try:
         yield held
     finally:

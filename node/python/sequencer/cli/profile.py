@@ -13,6 +13,7 @@ from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
 from sequencer.cli.output import (
+    ItemsOption,
     Output,
     OutputOption,
     as_advice,
@@ -71,7 +72,7 @@ def save(
 
 
 @app.command("list", epilog=EPILOG)
-def list_profiles(output: OutputOption = Output.TEXT) -> None:
+def list_profiles(output: ItemsOption = Output.TEXT) -> None:
     """List the saved profiles.
 
     Example: sequencer profile list

@@ -13,7 +13,7 @@ from sequencer.cli.exits import ExitCode
 from sequencer.cli.frames import decoded
 from sequencer.cli.input_lines import join_objects, read_lines
 from sequencer.cli.json_messages import parse_message
-from sequencer.cli.output import LinesOption, Output, print_json, print_note
+from sequencer.cli.output import ItemsOption, Output, print_json, print_note
 from sequencer.cli.typed_messages import find_message_class
 from sequencer.client.blocking import Positions, Session
 from sequencer.client.session_names import unique_session_name
@@ -55,7 +55,7 @@ def publish(
             "object with its fields, which may span lines.",
         ),
     ] = None,
-    output: LinesOption = Output.TEXT,
+    output: ItemsOption = Output.TEXT,
 ) -> None:
     """Publish messages and print the position of each, once it is committed.
 

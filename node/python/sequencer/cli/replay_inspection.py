@@ -78,7 +78,7 @@ class Inspection:
             raise FailedError(f"The replay ends early: {kernel.stopped}.")
         if self.ask is not None:
             # The answer must not wait for the end of the debugger.
-            with holding_json(is_stream=True):
+            with holding_json(is_held=False):
                 _ask(kernel, *self.ask, output)
         if self.break_at is not None:
             debug_input(kernel, log.frame_at(kernel.position), lambda error: print_text(f"{error}."))

@@ -13,8 +13,8 @@ from rich.table import Table
 
 from sequencer._cluster_file import DEFAULT_DIRECTORY
 from sequencer.cli.output import (
+    ItemsOption,
     Output,
-    OutputOption,
     make_line,
     make_table,
     print_json,
@@ -38,7 +38,7 @@ def stat(
     every_s: Annotated[
         float, typer.Option("--every", metavar="SECONDS", help="Time between updates.", min=0.05)
     ] = 1.0,
-    output: OutputOption = Output.TEXT,
+    output: ItemsOption = Output.TEXT,
 ) -> None:
     """Print the counters of nodes on this host, including nodes that have exited.
 

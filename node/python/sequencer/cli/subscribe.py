@@ -9,7 +9,7 @@ from sequencer.admin import Connection
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.frames import print_selected
 from sequencer.cli.log_options import CountOption, FilterOptions, FromOption
-from sequencer.cli.output import LinesOption, Output, print_note
+from sequencer.cli.output import ItemsOption, Output, print_note
 from sequencer.cli.streams import end_with_reader
 from sequencer.cli.typed_messages import TypesOption, load_types, with_catalogue
 from sequencer.errors import FailedError
@@ -33,7 +33,7 @@ def subscribe(
         ),
     ] = True,
     types: TypesOption = None,
-    output: LinesOption = Output.TEXT,
+    output: ItemsOption = Output.TEXT,
 ) -> None:
     """Print the committed log, in order and without gaps, until Ctrl-C.
 

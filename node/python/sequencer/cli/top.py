@@ -8,7 +8,7 @@ import typer
 
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.old_spellings import OldFlag
-from sequencer.cli.output import LinesOption, Output, print_json, print_updates
+from sequencer.cli.output import ItemsOption, Output, print_json, print_updates
 from sequencer.cli.streams import end_with_reader
 from sequencer.cli.top_view import to_view
 from sequencer.monitoring import Monitor
@@ -52,7 +52,7 @@ def top(
         ),
         OldFlag("--listen"),
     ] = None,
-    output: LinesOption = Output.TEXT,
+    output: ItemsOption = Output.TEXT,
 ) -> None:
     """Show what is slow, the throughput, latency and lag of each service, its handlers, and the state of the nodes.
 

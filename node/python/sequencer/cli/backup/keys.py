@@ -8,7 +8,7 @@ import typer
 from sequencer._problems import Problem, Step
 from sequencer.cli.backup.stores import open_stores
 from sequencer.cli.connection import ConnectionOptions
-from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
+from sequencer.cli.output import ItemsOption, Output, print_json, print_note, print_text
 from sequencer.cli.progress import byte_progress
 from sequencer.errors import FailedError
 
@@ -23,7 +23,7 @@ def encrypt(
         bool,
         typer.Option("--off", help="Store all objects as plain text instead, and refuse writers with a key."),
     ] = False,
-    output: OutputOption = Output.TEXT,
+    output: ItemsOption = Output.TEXT,
 ) -> None:
     """Encrypt all objects of all clusters in the stores with the first key of SEQUENCER_STORE_KEY.
 

@@ -10,7 +10,15 @@ import typer
 from sequencer._text._units import size_text
 from sequencer.cli.backup.stores import directory_cluster, open_stores, stored_cluster
 from sequencer.cli.connection import ConnectionOptions
-from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
+from sequencer.cli.output import (
+    ItemsOption,
+    Output,
+    OutputOption,
+    make_table,
+    print_json,
+    print_table,
+    print_text,
+)
 
 if TYPE_CHECKING:
     from sequencer.backup import SnapshotCopy
@@ -27,7 +35,7 @@ def snapshot_record(copy: "SnapshotCopy") -> dict[str, Any]:
 
 
 def list_snapshots(
-    options: ConnectionOptions, name: ServiceNameArgument = None, output: OutputOption = Output.TEXT
+    options: ConnectionOptions, name: ServiceNameArgument = None, output: ItemsOption = Output.TEXT
 ) -> None:
     """List the stored snapshots of services and gateway groups, newest first.
 

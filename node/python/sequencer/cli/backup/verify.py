@@ -21,9 +21,8 @@ from sequencer.cli.backup.stores import (
 )
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.output import (
-    LinesOption,
+    ItemsOption,
     Output,
-    OutputOption,
     as_advice,
     make_table,
     print_json,
@@ -38,7 +37,7 @@ if TYPE_CHECKING:
     from sequencer.backup import BackupStores, RestorableRange, ServiceWindow, Summary, Verification
 
 
-def status(options: ConnectionOptions, output: OutputOption = Output.TEXT) -> None:
+def status(options: ConnectionOptions, output: ItemsOption = Output.TEXT) -> None:
     """Show the positions and times to which each stored cluster, and each of its services, can be restored.
 
     This reads the listing of each store and its newest log, so it is fast; `verify` reads everything. --cluster selects
@@ -122,7 +121,7 @@ def verify(
             help="First store again what is damaged or missing, from the other stores and from the selected nodes.",
         ),
     ] = False,
-    output: LinesOption = Output.TEXT,
+    output: ItemsOption = Output.TEXT,
 ) -> None:
     """Read all snapshots and the whole log, and check that each cluster can be restored from each store.
 
@@ -265,7 +264,7 @@ def _failures(found: "Verification", name: str | None, cluster: str | None) -> P
 def show(
     options: ConnectionOptions,
     cluster_id: Annotated[str | None, typer.Argument(metavar="[UUID]", help="Cluster.")] = None,
-    output: OutputOption = Output.TEXT,
+    output: ItemsOption = Output.TEXT,
 ) -> None:
     """The predecessor of `status`, which took the cluster as an argument."""
     status(replace(options, cluster=given_cluster(options, cluster_id)), output)
@@ -275,7 +274,7 @@ def ranges(
     options: ConnectionOptions,
     *,
     must_verify: Annotated[bool, typer.Option("--verify", help="Also read and check the log.")] = False,
-    output: OutputOption = Output.TEXT,
+    output: ItemsOption = Output.TEXT,
 ) -> None:
     """List the stored ranges of the log. Scripts of earlier releases read this format."""
     cluster, stores = stored_cluster(options), open_stores(options)

@@ -13,7 +13,7 @@ import typer
 from sequencer._text._printable import printable
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.fix.options import GroupOptions, NameArgument
-from sequencer.cli.output import LinesOption, Output, print_json, print_note
+from sequencer.cli.output import ItemsOption, Output, print_json, print_note
 from sequencer.errors import RefusedError
 
 if TYPE_CHECKING:
@@ -91,7 +91,7 @@ def log(
     ] = None,
     gateways: GroupOptions,
     options: ConnectionOptions,
-    output: LinesOption = Output.TEXT,
+    output: ItemsOption = Output.TEXT,
 ) -> None:
     """Print the messages of a session's day in both directions, oldest first, with | for SOH and without passwords.
 

@@ -10,7 +10,14 @@ from rich.console import RenderableType
 
 from sequencer.cli.kubectl.options import ClusterArgument, KubectlOptions
 from sequencer.cli.kubectl.overview_view import to_table, to_view
-from sequencer.cli.output import Output, OutputOption, make_console, print_json, print_note, print_text
+from sequencer.cli.output import (
+    ItemsOption,
+    Output,
+    make_console,
+    print_json,
+    print_note,
+    print_text,
+)
 from sequencer.cli.streams import end_with_reader
 from sequencer.errors import FailedError
 from sequencer.kubernetes import Kubectl, Overview, read_all_overviews, read_overview
@@ -29,7 +36,7 @@ def status(
     watch: Annotated[
         bool, typer.Option("--watch", "-w", help=f"Show it again every {_EVERY_S:.0f} s, until Ctrl-C.")
     ] = False,
-    output: OutputOption = Output.TEXT,
+    output: ItemsOption = Output.TEXT,
 ) -> None:
     """Show a cluster on one screen: members, services, gateways, readers, backups, and what needs attention.
 

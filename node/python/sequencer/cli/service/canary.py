@@ -14,7 +14,7 @@ from sequencer._problems import Step
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
 from sequencer.cli.output import (
-    LinesOption,
+    ItemsOption,
     Output,
     OutputOption,
     as_advice,
@@ -229,7 +229,7 @@ def diff(
         ),
     ] = 3,
     options: CanaryOptions,
-    output: LinesOption = Output.TEXT,
+    output: ItemsOption = Output.TEXT,
 ) -> None:
     """Show inputs that the new version answers differently, with both answers, and where its state differs.
 

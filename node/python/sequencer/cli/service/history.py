@@ -3,7 +3,14 @@
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
+from sequencer.cli.output import (
+    ItemsOption,
+    Output,
+    make_table,
+    print_json,
+    print_table,
+    print_text,
+)
 from sequencer.cli.service.options import NameArgument, ServiceOptions
 
 if TYPE_CHECKING:
@@ -19,7 +26,7 @@ _STATES = {
 }
 
 
-def history(*, name: NameArgument, options: ServiceOptions, output: OutputOption = Output.TEXT) -> None:
+def history(*, name: NameArgument, options: ServiceOptions, output: ItemsOption = Output.TEXT) -> None:
     """List the last switches of a service's versions, and say why each void one did not happen.
 
     If other code has answered under the same version, a second table lists the last builds.

@@ -7,8 +7,8 @@ import typer
 from sequencer.admin import ServiceHealth
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.output import (
+    ItemsOption,
     Output,
-    OutputOption,
     make_table,
     print_json,
     print_table,
@@ -23,7 +23,7 @@ from sequencer.node.status import NodeStatus
 def status(
     options: ConnectionOptions,
     name: Annotated[str | None, typer.Argument(metavar="[NAME]", help="Service name; default: all.")] = None,
-    output: OutputOption = Output.TEXT,
+    output: ItemsOption = Output.TEXT,
 ) -> None:
     """Print which version of each service answers. For one that is down, print why, and the commands that repair it.
 
