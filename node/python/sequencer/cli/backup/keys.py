@@ -5,9 +5,10 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from sequencer._problems import Problem, Step
 from sequencer.cli.backup.stores import open_stores
 from sequencer.cli.connection import ConnectionOptions
-from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
+from sequencer.cli.output import ItemsOption, Output, print_json, print_note, print_text
 from sequencer.cli.progress import byte_progress
 from sequencer.errors import FailedError
 
@@ -22,7 +23,7 @@ def encrypt(
         bool,
         typer.Option("--off", help="Store all objects as plain text instead, and refuse writers with a key."),
     ] = False,
-    output: OutputOption = Output.TEXT,
+    output: ItemsOption = Output.TEXT,
 ) -> None:
     """Encrypt all objects of all clusters in the stores with the first key of SEQUENCER_STORE_KEY.
 
@@ -43,10 +44,13 @@ def encrypt(
         for one in found:
             _print_result(one)
     if left := sum(sum(one.left.values()) for one in found):
-        raise FailedError(
-            f"Objects that could not be read, and are unchanged: {left}. Keep the old keys. Add missing keys to "
-            "SEQUENCER_STORE_KEY, repair damage as `sequencer backup verify` advises, and repeat this command."
+        text = f"Objects that could not be read, and are unchanged: {left}."
+        step = Step(
+            "Keep the old keys. Add missing keys to SEQUENCER_STORE_KEY, repair damage as {command} advises, and "
+            "repeat this command.",
+            "backup verify",
         )
+        raise Problem("objects_unread", text, {"objects": left}, (step,)).error(FailedError)
 
 
 def _print_result(one: "Encrypted") -> None:

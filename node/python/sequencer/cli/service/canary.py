@@ -10,14 +10,16 @@ from typing import TYPE_CHECKING, Annotated, Any
 import msgspec
 import typer
 
+from sequencer._problems import Step
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
 from sequencer.cli.output import (
+    ItemsOption,
     Output,
     OutputOption,
+    as_advice,
     print_json,
     print_text,
-    printing_refusal,
 )
 from sequencer.cli.service.canary_text import describe_mismatch, print_findings
 from sequencer.cli.service.options import (
@@ -203,13 +205,17 @@ def status(
     flags += "".join(f" --accept-conflict {shlex.quote(one)}" for one in conflicts or ())
     if verdict is not None and verdict.kind == "rollback":
         flags += replace(options, version=None).replica_flags()
-        print_text(
-            f"Ready: return to it with `sequencer service canary rollback {name} --to-version {found.version}{flags}`."
+        step = Step(
+            "Ready: return to it with {command}.",
+            "service canary rollback",
+            (name, "--to-version", str(found.version)),
         )
+        print_text(as_advice(step, flags))
         return
     flags += options.replica_flags() + conditions.flags()
     flags += f" --code {verdict.code}" if verdict is not None and verdict.code else ""
-    print_text(f"Ready: promote it with `sequencer service canary promote {name}{flags}`.")
+    step = Step("Ready: promote it with {command}.", "service canary promote", (name,))
+    print_text(as_advice(step, flags))
 
 
 @app.command(epilog=EPILOG)
@@ -223,7 +229,7 @@ def diff(
         ),
     ] = 3,
     options: CanaryOptions,
-    output: OutputOption = Output.TEXT,
+    output: ItemsOption = Output.TEXT,
 ) -> None:
     """Show inputs that the new version answers differently, with both answers, and where its state differs.
 
@@ -350,8 +356,7 @@ def abort(*, name: NameArgument, options: CanaryOptions, output: OutputOption = 
 
     Example: sequencer service canary abort ledger --version 2
     """
-    with printing_refusal(output):
-        version = options.canary(name, changes=True).abort()
+    version = options.canary(name, changes=True).abort()
     if output is Output.JSON:
         print_json({"version": version, "is_withdrawn": True})
     else:
@@ -378,7 +383,7 @@ def _printing_switch(name: str, output: Output, *, is_waiting: bool) -> Iterator
             return []
         return [
             f"{name}: a switch to version {switch.version} is in the log, for epoch {switch.epoch}. The command has "
-            "not waited for its result; `sequencer service history` shows it."
+            "not waited for its result; " + as_advice(Step("{command} shows it.", "service history"))
         ]
 
     try:
