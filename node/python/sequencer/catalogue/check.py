@@ -25,7 +25,7 @@ from sequencer.catalogue.values import READS, WRITES, Catalogue, Entry, Part, Us
 _BEHIND_THEM: Final = "It takes over behind these messages. A replay of them needs the code of their time."
 
 
-class Finding(Struct, frozen=True, kw_only=True):
+class SchemaFinding(Struct, frozen=True, kw_only=True):
     """One result of a check.
 
     Attributes:
@@ -49,7 +49,7 @@ class Finding(Struct, frozen=True, kw_only=True):
 class Report(Struct, frozen=True):
     """The findings of a check, the ids of the schemas that both sides have, and the unchecked programs."""
 
-    findings: list[Finding]
+    findings: list[SchemaFinding]
     compared: list[int]
     unchecked: list[Problem]
 
@@ -68,7 +68,7 @@ def check(new: Sequence[Part], catalogue: Catalogue, *, is_project: bool = False
 
 def beyond_contract(
     new: Sequence[Part], catalogue: Catalogue, *, is_project: bool, allows_revert: bool = False
-) -> list[Finding]:
+) -> list[SchemaFinding]:
     """Return the findings of rules 2 to 4.
 
     Args:
@@ -77,7 +77,7 @@ def beyond_contract(
     replaced = {(one.kind, one.name) for one in new}
     deployed = {(one.kind, one.name): one for one in catalogue.parts}
     others = [one for one in catalogue.parts if (one.kind, one.name) not in replaced]
-    findings: list[Finding] = []
+    findings: list[SchemaFinding] = []
     for part in new:
         before = deployed.get((part.kind, part.name), Part(part.kind, part.name))
         findings += _renumbered(part, before)
@@ -116,14 +116,16 @@ def without_accepted(problems: Iterable[Problem], names: Collection[str]) -> lis
     return [one for one in problems if one.facts["program"].partition(" ")[2] not in names]
 
 
-def _ordered(findings: Iterable[Finding]) -> list[Finding]:
+def _ordered(findings: Iterable[SchemaFinding]) -> list[SchemaFinding]:
     unique = {(one.schema, one.who, one.field, one.text): one for one in findings}
     return sorted(unique.values(), key=lambda one: (not one.is_break, one.schema, one.who))
 
 
-def _by_contract(new: Sequence[Part], catalogue: Catalogue) -> Iterator[Finding]:
-    def finding(one: Conflict, advice: str, *, is_break: bool = True, is_deployed: bool = False) -> Finding:
-        return Finding(
+def _by_contract(new: Sequence[Part], catalogue: Catalogue) -> Iterator[SchemaFinding]:
+    def finding(
+        one: Conflict, advice: str, *, is_break: bool = True, is_deployed: bool = False
+    ) -> SchemaFinding:
+        return SchemaFinding(
             schema=one.schema,
             message=one.message,
             who=one.reader,
@@ -182,13 +184,13 @@ def _logged(catalogue: Catalogue) -> Iterator[Entry]:
                 yield entry
 
 
-def _renumbered(part: Part, before: Part) -> Iterator[Finding]:
+def _renumbered(part: Part, before: Part) -> Iterator[SchemaFinding]:
     """Find classes with another schema id, which all other rules would take for one dropped and one new message."""
     old, new = ({one.schema: one.form.name for one in it.current(READS | WRITES)} for it in (before, part))
     added = {name: schema for schema, name in new.items() if schema not in old}
     for schema, name in old.items():
         if schema not in new and name in added:
-            yield Finding(
+            yield SchemaFinding(
                 schema=schema,
                 message=name,
                 who=str(part),
@@ -197,7 +199,9 @@ def _renumbered(part: Part, before: Part) -> Iterator[Finding]:
             )
 
 
-def _old_frames(part: Part, before: Part, catalogue: Catalogue, *, allows_revert: bool) -> Iterator[Finding]:
+def _old_frames(
+    part: Part, before: Part, catalogue: Catalogue, *, allows_revert: bool
+) -> Iterator[SchemaFinding]:
     reads_already = {one.schema for one in before.current(READS)}
     own = [one for one in before.entries if one.uses & READS]
     for written in _logged(catalogue):
@@ -220,7 +224,7 @@ def _old_frames(part: Part, before: Part, catalogue: Catalogue, *, allows_revert
         for field, reason in unread(written, part):
             # No old frame reaches a part that begins to read a message now, unless it asks for history.
             is_outdated = Use.PAST in written.uses and written.schema not in reads_already
-            yield Finding(
+            yield SchemaFinding(
                 schema=written.schema,
                 message=written.form.name,
                 who=str(part),
@@ -232,7 +236,7 @@ def _old_frames(part: Part, before: Part, catalogue: Catalogue, *, allows_revert
             )
 
 
-def _clients(part: Part, entry: Entry, before: Part, *, allows_revert: bool) -> Iterator[Finding]:
+def _clients(part: Part, entry: Entry, before: Part, *, allows_revert: bool) -> Iterator[SchemaFinding]:
     is_revert = allows_revert and any(
         Use.PAST in one.uses
         and (one.schema, one.version, one.form) == (entry.schema, entry.version, entry.form)
@@ -243,7 +247,7 @@ def _clients(part: Part, entry: Entry, before: Part, *, allows_revert: bool) -> 
             continue
         facts = {"schema": entry.schema, "message": entry.form.name, "who": "clients"}
         if old.version != entry.version:
-            yield Finding(
+            yield SchemaFinding(
                 **facts,  # type: ignore[arg-type]  # by name
                 text=f"{part} will send version {entry.version} instead of {old.version}",
                 advice="Update the clients that decode this message first. `canary promote` then needs --readers-know.",
@@ -259,10 +263,14 @@ def _clients(part: Part, entry: Entry, before: Part, *, allows_revert: bool) -> 
         ):
             for one in differences(written, read):
                 text = f"{who}: `{one.field}` {one.text}"
-                yield Finding(**facts, field=one.field, text=text, advice=advice, is_break=not is_revert)  # type: ignore[arg-type]  # by name
+                yield SchemaFinding(
+                    **facts, field=one.field, text=text, advice=advice, is_break=not is_revert
+                )  # type: ignore[arg-type]  # by name
 
 
-def _ownership(part: Part, entry: Entry, new: Sequence[Part], catalogue: Catalogue) -> Iterator[Finding]:
+def _ownership(
+    part: Part, entry: Entry, new: Sequence[Part], catalogue: Catalogue
+) -> Iterator[SchemaFinding]:
     if Use.EMITS not in entry.uses:
         return
     owner, release = catalogue.owner_name(entry.schema), f"run `sequencer schema release {entry.schema}`"
@@ -283,12 +291,12 @@ def _ownership(part: Part, entry: Entry, new: Sequence[Part], catalogue: Catalog
         advice = f"Use another schema id. If that owner is wrong, {step}; then {release}."
     else:
         return
-    yield Finding(schema=entry.schema, message=entry.form.name, who=str(part), text=text, advice=advice)
+    yield SchemaFinding(schema=entry.schema, message=entry.form.name, who=str(part), text=text, advice=advice)
 
 
 def _lost_outputs(
     new: Sequence[Part], others: Sequence[Part], catalogue: Catalogue, *, is_project: bool
-) -> Iterator[Finding]:
+) -> Iterator[SchemaFinding]:
     """Find the parts that would wait for an output that the project no longer sends."""
     sent = {one.schema for part in new for one in part.current(WRITES) if catalogue.is_writer(part, one)}
     for writer in catalogue.parts:
@@ -304,7 +312,7 @@ def _lost_outputs(
         for reader in readers:
             for entry in reader.current(Use.HANDLES):
                 if entry.schema in lost:
-                    yield Finding(
+                    yield SchemaFinding(
                         schema=entry.schema,
                         message=catalogue.names()[entry.schema],
                         who=str(reader),
@@ -316,13 +324,13 @@ def _lost_outputs(
 
 def _dropped_inputs(
     part: Part, before: Part, parts: Sequence[Part], catalogue: Catalogue
-) -> Iterator[Finding]:
+) -> Iterator[SchemaFinding]:
     answered = {one.schema for one in part.current(Use.ANSWERS)}
     handled = {one.schema for other in parts for one in other.current(Use.HANDLES)}
     for entry in before.current(READS) if part.kind == "service" else ():
         is_query = Use.ANSWERS in entry.uses
         if entry.schema not in (answered if is_query else handled):
-            yield Finding(
+            yield SchemaFinding(
                 schema=entry.schema,
                 message=catalogue.names()[entry.schema],
                 who="clients",

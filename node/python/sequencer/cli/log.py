@@ -37,7 +37,7 @@ from sequencer.cli.output import (
 from sequencer.cli.progress import byte_progress
 from sequencer.cli.streams import end_with_reader
 from sequencer.cli.typed_messages import TypesOption, load_types, with_catalogue
-from sequencer.replay.log_directory import LogDirectory, Verdict
+from sequencer.replay.log_directory import LogCheck, LogDirectory
 from sequencer.types import Position
 
 app = Commands(
@@ -174,7 +174,7 @@ def _print_source(disk: Path | None, output: Output) -> None:
         print_note(NOTE)
 
 
-def _print_verdict(directory: Path, log: LogDirectory, verdict: Verdict, output: Output) -> None:
+def _print_verdict(directory: Path, log: LogDirectory, verdict: LogCheck, output: Output) -> None:
     known = verdict.watermark
     segments = log.segments_of(verdict)
     if output is Output.JSON:

@@ -10,7 +10,7 @@ import typer
 from sequencer._problems import Problem, Step
 from sequencer._text._text_files import read_text_file
 from sequencer.catalogue.changes import field_text
-from sequencer.catalogue.check import Finding, without_accepted
+from sequencer.catalogue.check import SchemaFinding, without_accepted
 from sequencer.catalogue.check import check as check_parts
 from sequencer.catalogue.forms import Form
 from sequencer.catalogue.listing import Listing, Message, read_listing, to_listing
@@ -270,7 +270,7 @@ def _form_lines(form: Form) -> list[str]:
     return lines + [f"  {name}: one of {', '.join(map(repr, values))}" for name, values in enums.items()]
 
 
-def _print_finding(finding: Finding) -> None:
+def _print_finding(finding: SchemaFinding) -> None:
     word, color = ("break", "red") if finding.is_break else ("note", "yellow")
     too = " The deployed code has this break too." if finding.is_deployed else ""
     print_text(f"{word}: {finding.message} (schema {finding.schema}): {finding.text}.{too}", color=color)

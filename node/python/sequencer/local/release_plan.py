@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from sequencer._problems import Problem, Step
 from sequencer.catalogue.changes import Change, message_changes
-from sequencer.catalogue.check import Finding, beyond_contract, unchecked_programs, without_accepted
+from sequencer.catalogue.check import SchemaFinding, beyond_contract, unchecked_programs, without_accepted
 from sequencer.catalogue.contract import CLIENTS, Conflict, deployed_as, unread_outputs
 from sequencer.catalogue.order import CYCLE_ADVICE, Order, Turn, after_release, release_order
 from sequencer.catalogue.values import Catalogue, Part
@@ -204,7 +204,7 @@ def _conflict(one: Conflict) -> Problem:
     return Problem("conflict", f"{one.text}.", facts, (Step(one.advice),))
 
 
-def _finding(one: Finding) -> Problem:
+def _finding(one: SchemaFinding) -> Problem:
     too = " The deployed code has this break too." if one.is_deployed else ""
     facts = {name: getattr(one, name) for name in ("schema", "message", "field", "who")}
     consent = [f"If all clients are ready for it, pass --accept {one.message}."] * (

@@ -42,7 +42,7 @@ class Health(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class LogCheck:
     """Result of a check.
 
     Attributes:
@@ -234,7 +234,7 @@ class LogDirectory:
         if not is_found and walk.position < wanted:
             raise FailedError(f"The log in {self.path} ends at {walk.position}, before {wanted}.")
 
-    def check(self, verdict: Verdict) -> None:
+    def check(self, verdict: LogCheck) -> None:
         """Raise a `FailedError` if acknowledged frames are damaged or missing."""
         if verdict.health is Health.CLEAN:
             return
@@ -269,7 +269,7 @@ class LogDirectory:
         """
         # Read backwards, one segment at a time, because the log may be large and only its end is needed.
         last: list[Frame] = []
-        verdict: Verdict | None = None
+        verdict: LogCheck | None = None
         end: Position | None = None
         for segment in reversed(self.segments):
             walk = self.walk_segment(segment)
@@ -293,7 +293,7 @@ class LogDirectory:
 
     def verify(
         self, begin: Position, on_progress: Callable[[int, int], None] = lambda _done, _whole: None
-    ) -> Verdict:
+    ) -> LogCheck:
         """Check every frame, from the segment that contains a position. Damage is a result, not an error.
 
         Args:
@@ -311,7 +311,7 @@ class LogDirectory:
             # The header of each segment must match the frames before it.
             if terms.get(walk.position, walk.term) != walk.term:
                 wrong = f"the header of the segment at {walk.position} is damaged, or does not match the previous frame"
-                verdict = Verdict(Health.DAMAGED, start, walk.position, walk.frames, self.watermark, wrong)
+                verdict = LogCheck(Health.DAMAGED, start, walk.position, walk.frames, self.watermark, wrong)
                 break
             on_progress(walk.position - start, self.watermark.intent - start)
         else:
@@ -320,11 +320,11 @@ class LogDirectory:
             raise FailedError(f"The log in {self.path} ends at {verdict.end}, before {begin}.")
         return replace(verdict, start=min(begin, start), frames=stored + verdict.frames)
 
-    def segments_of(self, verdict: Verdict) -> int:
+    def segments_of(self, verdict: LogCheck) -> int:
         """Return the number of segments that a check has covered."""
         return sum(verdict.start <= one.base < max(verdict.end, verdict.start + 1) for one in self.segments)
 
-    def judge(self, walk: Walk, start: Position) -> Verdict:
+    def judge(self, walk: Walk, start: Position) -> LogCheck:
         """Return the state of the log after a walk has ended."""
         verdict = self._judge(walk, start)
         if verdict.health is Health.CLEAN:
@@ -339,7 +339,7 @@ class LogDirectory:
         rest.frames += walk.frames
         return again._judge(rest, start)
 
-    def _judge(self, walk: Walk, start: Position) -> Verdict:
+    def _judge(self, walk: Walk, start: Position) -> LogCheck:
         end, known = walk.position, self.watermark
         missing = self._missing()
         if missing is not None and end <= missing:
@@ -350,7 +350,7 @@ class LogDirectory:
             health, reason = Health.DOUBTFUL, walk.stop or f"a segment is missing at {end}"
         else:
             health, reason = Health.CLEAN, ""
-        return Verdict(health, start, end, walk.frames, known, reason)
+        return LogCheck(health, start, end, walk.frames, known, reason)
 
     def _missing(self) -> Position | None:
         """Return the position of a missing segment. Later segments prove that it existed."""

@@ -18,7 +18,7 @@ _EXEMPTION: Final = "noqa: determinism"
 """Comment that exempts a line from the check."""
 
 
-class Finding(msgspec.Struct, frozen=True, kw_only=True):
+class LintFinding(msgspec.Struct, frozen=True, kw_only=True):
     """One place in the source that can make replicas differ.
 
     Attributes:
@@ -37,7 +37,7 @@ class LintReport(msgspec.Struct, frozen=True, kw_only=True):
     """Names of the modules that were read, and the findings in them."""
 
     modules: tuple[str, ...]
-    findings: tuple[Finding, ...]
+    findings: tuple[LintFinding, ...]
 
 
 def lint_machines(classes: Sequence[type[StateMachine]]) -> LintReport:
@@ -56,7 +56,9 @@ def lint_machines(classes: Sequence[type[StateMachine]]) -> LintReport:
             raise ConfigError(f"The source of {cls.__module__} cannot be read.", path="machines")
     shared = _find_shared_schemas(modules)
     findings = (
-        Finding(path=_shown_path(module), line=leak.line, column=leak.column, name=leak.name, why=leak.why)
+        LintFinding(
+            path=_shown_path(module), line=leak.line, column=leak.column, name=leak.name, why=leak.why
+        )
         for module, source in modules.items()
         for leak in (*_find_unexempted(source), *shared.get(module, ()))
         if leak.name not in timers

@@ -60,7 +60,7 @@ class _Options(Model):
     unchecked_to: int | None = None
 
 
-class _Verdict(NamedTuple):
+class _RollbackCheck(NamedTuple):
     phase: Literal["Checking", "Returning", "Returned", "Refused"]
     message: str
     version: int | None = None
@@ -111,7 +111,7 @@ def judge_rollback(facts: ServiceFacts) -> RollbackStatus | None:
         return known
     if verdict.phase == "Checking" and facts.now - parse_time(began_at) > timedelta(seconds=CHECK_S_MAX):
         why = f"The rollback could not be checked within {CHECK_S_MAX:.0f} s. {verdict.message}"
-        verdict = _Verdict("Refused", f"{why} Fix that, and request the rollback again.")
+        verdict = _RollbackCheck("Refused", f"{why} Fix that, and request the rollback again.")
     return RollbackStatus(
         request=_request(facts),
         phase=verdict.phase,
@@ -168,46 +168,48 @@ def _known(facts: ServiceFacts) -> RollbackStatus | None:
     return known if known.request == _request(facts) else None
 
 
-def _judge(facts: ServiceFacts) -> _Verdict:
+def _judge(facts: ServiceFacts) -> _RollbackCheck:
     log = facts.log
     if facts.spec.kind is not ServiceKind.MACHINE:
-        return _Verdict("Refused", "A gateway has no versions. Set spec.image back instead.")
+        return _RollbackCheck("Refused", "A gateway has no versions. Set spec.image back instead.")
     if log is None:
-        return _Verdict("Checking", "No leader answers that knows the service.")
+        return _RollbackCheck("Checking", "No leader answers that knows the service.")
     if result := _logged_result(facts, log):
         return result
     if log.is_switching:
-        return _Verdict("Checking", "Another switch of the version has not ended.")
+        return _RollbackCheck("Checking", "Another switch of the version has not ended.")
     if why := _why_impossible(facts, log):
-        return _Verdict("Refused", why)
+        return _RollbackCheck("Refused", why)
     active = serving(facts)
     if active is not None and returns_by_transfer(facts, active):
         older = returning(facts)
         return (
-            _Verdict("Refused", _why_no_target(facts, log)) if older is None else _judge_standby(older, log)
+            _RollbackCheck("Refused", _why_no_target(facts, log))
+            if older is None
+            else _judge_standby(older, log)
         )
     if log.halt is not None:
         # The switch would wait for ever for the last output of the halted version, and block all later switches.
-        return _Verdict("Refused", f"A rollback does not help. {describe_halt(facts, log.halt)}")
+        return _RollbackCheck("Refused", f"A rollback does not help. {describe_halt(facts, log.halt)}")
     if active is None or not active.lane.previous:
-        return _Verdict(
+        return _RollbackCheck(
             "Refused",
             f"The replicas of version {log.version} do not have the code of an earlier version. {_FORWARD}",
         )
     if facts.awaits_permissions:
-        return _Verdict("Checking", "The members do not have the permissions of this service yet.")
+        return _RollbackCheck("Checking", "The members do not have the permissions of this service yet.")
     return _judge_reports(active, log)
 
 
-def _logged_result(facts: ServiceFacts, log: LoggedService) -> _Verdict | None:
+def _logged_result(facts: ServiceFacts, log: LoggedService) -> _RollbackCheck | None:
     """Return what the log says about the request; None if it has no switch for it."""
     leaves, known = facts.owner.annotations[RETURN_ANNOTATION], _known(facts)
     if log.run_by is not None and str(log.run_by) == leaves:
         text = f"Version {log.version} answers, run by the replicas of version {log.run_by}."
-        return _Verdict("Returned", text, log.version)
+        return _RollbackCheck("Returned", text, log.version)
     last = log.last_switch
     if last is not None and last.is_rollback and str(last.continues) == leaves:
-        return _Verdict("Returned", f"Version {log.version} answers.", log.version)
+        return _RollbackCheck("Returned", f"Version {log.version} answers.", log.version)
     newest = log.history[-1] if log.history else None
     if newest is None or not newest.is_rollback or newest.outcome == "converted":
         return None
@@ -216,9 +218,9 @@ def _logged_result(facts: ServiceFacts, log: LoggedService) -> _Verdict | None:
     if not is_own or not (request or (known is not None and known.phase == "Returning")):
         return None
     if newest.outcome == "pending":
-        return _Verdict("Returning", f"Version {newest.version} converts the state.", newest.version)
+        return _RollbackCheck("Returning", f"Version {newest.version} converts the state.", newest.version)
     why = f"The switch to version {newest.version} has failed: {newest.reason.rstrip('.')}."
-    return _Verdict("Refused", f"{why} Version {log.version} still answers.")
+    return _RollbackCheck("Refused", f"{why} Version {log.version} still answers.")
 
 
 def _why_impossible(facts: ServiceFacts, log: LoggedService) -> str:
@@ -266,31 +268,31 @@ def _why_no_target(facts: ServiceFacts, log: LoggedService) -> str:
     return ""
 
 
-def _judge_standby(older: ServiceFacts, log: LoggedService) -> _Verdict:
+def _judge_standby(older: ServiceFacts, log: LoggedService) -> _RollbackCheck:
     """Judge the replicas of the older version, which the operator has started for the request."""
     target, name, verdict = older.spec.version, older.owner.name, verdict_on(older)
     logged = read_image(log.last_switch.previous_image) if log.last_switch else None
     running = image_of(older).digest
     if logged is not None and logged.digest and running not in {"", logged.digest}:
-        return _Verdict(
+        return _RollbackCheck(
             "Refused",
             f"{logged.image} is not the image any more with which version {target} has answered ({logged.digest}). "
             f"Push that image again. Or apply a manifest of version {target}, and run "
             f"`kubectl sequencer approve {name}`.",
         )
     if _options(older).unchecked_to not in {None, target}:
-        return _Verdict(
+        return _RollbackCheck(
             "Refused", f"Version {log.version} has continued version {target}. Omit --unchecked-to."
         )
     if verdict is not None and verdict.lost and not _options(older).may_lose:
-        return _Verdict("Refused", _loss(name, target, list(verdict.lost)))
+        return _RollbackCheck("Refused", _loss(name, target, list(verdict.lost)))
     unmet = unmet_by_pods(older) + unmet_by_verdict(older)
     if is_released(older) or (verdict is not None and verdict.is_blocked):
-        return _Verdict("Refused", f"There is no way back: {'; '.join(unmet)}. {_FORWARD}")
+        return _RollbackCheck("Refused", f"There is no way back: {'; '.join(unmet)}. {_FORWARD}")
     if unmet or not running:
         why = unmet[0] if unmet else "its pods do not show the digest of their image yet"
-        return _Verdict("Checking", f"Version {target} is not ready yet: {why}.", target)
-    return _Verdict("Returning", f"Version {target} answers once it has converted the state.", target)
+        return _RollbackCheck("Checking", f"Version {target} is not ready yet: {why}.", target)
+    return _RollbackCheck("Returning", f"Version {target} answers once it has converted the state.", target)
 
 
 def _loss(name: str, target: int, lost: list[str]) -> str:
@@ -300,24 +302,26 @@ def _loss(name: str, target: int, lost: list[str]) -> str:
     )
 
 
-def _judge_reports(active: ServiceFacts, log: LoggedService) -> _Verdict:
+def _judge_reports(active: ServiceFacts, log: LoggedService) -> _RollbackCheck:
     """Combine the reports of the replicas of the active version."""
     options, name = _options(active), active.owner.name
     checks: dict[str, RollbackCheck | None] = {}
     for pod, report in zip(active.pods, active.reports, strict=False):
         if report is not None and report.state == "failed":
-            return _Verdict("Refused", f"{pod.name} has stopped: {'; '.join(report.unmet)}. Fix that first.")
+            return _RollbackCheck(
+                "Refused", f"{pod.name} has stopped: {'; '.join(report.unmet)}. Fix that first."
+            )
         if report is not None and report.state == "active":
             checks[pod.name] = report.rollback
     if len(checks) < max(active.spec.replicas, len(active.pods), 1):
         silent = ", ".join(pod.name for pod in active.pods if pod.name not in checks) or "pods are missing"
-        return _Verdict("Checking", f"Not all replicas run and have read the log: {silent}.")
+        return _RollbackCheck("Checking", f"Not all replicas run and have read the log: {silent}.")
     current = {replica: one for replica, one in checks.items() if one is not None}
     for replica, check in current.items():
         if check.epoch == log.epoch and check.is_final:
-            return _Verdict("Refused", f"There is no way back: {'; '.join(check.unmet)}. {_FORWARD}")
+            return _RollbackCheck("Refused", f"There is no way back: {'; '.join(check.unmet)}. {_FORWARD}")
         if check.epoch != log.epoch or check.unmet:
-            return _Verdict(
+            return _RollbackCheck(
                 "Checking", f"{replica}: {'; '.join(check.unmet) or 'it has checked another epoch'}."
             )
     targets = {check.to for check in current.values()}
@@ -326,7 +330,7 @@ def _judge_reports(active: ServiceFacts, log: LoggedService) -> _Verdict:
         targets.add(options.unchecked_to)
     elif len(current) < len(checks):
         guess = str(carried[0]) if len(carried) == 1 else "VERSION"
-        return _Verdict(
+        return _RollbackCheck(
             "Refused",
             f"The replicas of version {log.version} are of a release that cannot check whether a rollback drops data "
             "or stops the service. Set spec.image to the same code on the current release, and request the rollback "
@@ -335,15 +339,15 @@ def _judge_reports(active: ServiceFacts, log: LoggedService) -> _Verdict:
         )
     target = min(targets)
     if len(targets) > 1 or target not in carried:
-        return _Verdict(
+        return _RollbackCheck(
             "Refused",
             f"The target is not one version whose code the replicas have: the replicas and the request name "
             f"{_listed(sorted(targets))}, and the replicas have {_listed(carried)}. {_FORWARD}",
         )
     lost = sorted({one for check in current.values() for one in check.lost})
     if lost and not options.may_lose:
-        return _Verdict("Refused", _loss(name, target, lost))
-    return _Verdict(
+        return _RollbackCheck("Refused", _loss(name, target, lost))
+    return _RollbackCheck(
         "Returning", f"Version {target} answers once version {log.version} has sent its last output.", target
     )
 
