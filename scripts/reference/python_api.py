@@ -20,7 +20,15 @@ _SOURCE = "the docstrings of the package"
 _INTRODUCTION = """\
 The public names of a package are those in its `__all__`, and these pages list all of them. Import them from the
 package, as in `from sequencer.admin import Admin`. [Compatibility](../internals/compatibility.md) says what later
-releases keep. [Errors and refusals](errors.md) explains what to do about each exception."""
+releases keep. [Errors and refusals](errors.md) explains what to do about each exception. An application needs only the
+first group."""
+_GROUPS = {
+    "Write an application": "sequencer state_machine client reader connectors gateway fix testing",
+    "Operate a cluster": "admin monitoring replay analysis capacity local kubernetes cli",
+    "Run its processes": "node service reading archiving environment",
+    "Decide on versions and performance": "canary verdict performance",
+    "Store backups": "backup object_store",
+}
 _SECTION = re.compile(
     r"^(Args|Attributes|Raises|Returns|Yields|Examples?):\n((?:(?:    .*)?(?:\n|$))+)", re.MULTILINE
 )
@@ -68,10 +76,13 @@ def public_members(owner: Definition) -> list[Definition]:
 def pages() -> dict[str, str]:
     """Render the list of packages, and the page of each."""
     found = {f"python/{module.__name__}.md": module for module in public_modules()}
-    rows = [
-        (f"[`{module.__name__}`]({path})", _summary(module.__doc__ or "")) for path, module in found.items()
-    ]
-    index = page("Python API", _SOURCE, _INTRODUCTION, table(("package", "purpose"), rows))
+    titles = {package: title for title, packages in _GROUPS.items() for package in packages.split()}
+    rows: dict[str, list[tuple[str, str]]] = {title: [] for title in _GROUPS}
+    for path, module in found.items():
+        title = titles[module.__name__.removeprefix("sequencer.").partition(".")[0]]
+        rows[title].append((f"[`{module.__name__}`]({path})", _summary(module.__doc__ or "")))
+    groups = (f"## {title}\n\n{table(('package', 'purpose'), one)}" for title, one in rows.items())
+    index = page("Python API", _SOURCE, _INTRODUCTION, *groups)
     return {"python-api.md": index} | {path: _module_page(module) for path, module in found.items()}
 
 
