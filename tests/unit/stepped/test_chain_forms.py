@@ -16,6 +16,7 @@ from sequencer.admin._verdict_switch import VerdictSwitch
 from sequencer.node import admin_switch_routes
 from sequencer.service._switching import _lowered_rows
 from sequencer.service._switching._export_delivery import ExportDelivery
+from sequencer.service._switching._exporter import Exporter
 from sequencer.state_machine import _table_conversion
 from sequencer.types import service_id
 from support.chain_scene import FIRST, play
@@ -164,5 +165,22 @@ def test_a_higher_version_gets_its_round_if_no_rollback_follows_the_rehearsal():
         scene.trade(3)
         assert exporter.rehearsed_for == 1
         assert scene.ground.run(10, lambda: exporter.rehearsed_for == 3)
+
+    play(story)
+
+
+def test_a_rollback_waits_for_converted_rows_as_long_as_its_caller_says(monkeypatch):
+    monkeypatch.setattr("sequencer.admin._verdict_switch.REHEARSAL_S", 4.0)
+
+    def story(scene):
+        def roll_back(wait_s):
+            return scene.site.run("service", "canary", "rollback", AUDIT, "--wait", wait_s)
+
+        clock = promote_tenths(scene)[0]._clock
+        ends_s = clock() + 16
+        monkeypatch.setattr(Exporter, "is_converting", property(lambda _: clock() < ends_s))
+        refused = roll_back(4)
+        assert refused.code and "raise --wait" in " ".join(refused.text.split())
+        assert roll_back(100).code == 0
 
     play(story)

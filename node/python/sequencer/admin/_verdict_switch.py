@@ -34,6 +34,7 @@ from sequencer.verdict.service_facts import RECORD_METHODS, had_other_code, read
 _AGAIN_S_MIN: Final = 2.0
 """Time after which a rehearsal is requested again. A replica that has restarted meanwhile never reads the first one."""
 _LOADING_AGAIN_S: Final = 0.5
+_STILL_LOADING: Final = "The replicas go on with that. Repeat this command, or raise --wait."
 _ROWS_BYTES_PER_S: Final = 512 << 10
 """Least rate at which all rows reach a standby, converted, on a crowded host. Waits grow by that time."""
 _DEFAULT_GATES: Final = Gates()
@@ -74,7 +75,9 @@ class VerdictSwitch:
             return self._switch_later(verdict, request)
         body = as_fields(terms) | {"gates": as_fields(request.gates), "timeout_s": request.timeout_s}
         try:
-            appended, facts = self._append(body | {"epoch": approved.epoch, "code": approved.code})
+            appended, facts = self._append(
+                body | {"epoch": approved.epoch, "code": approved.code}, request.wait_s
+            )
         except RefusedError as error:
             if error.kind == "catalogue_changed" or error.body.get("facts", {}).get("is_stale"):
                 # Another program has come first, so the replicas must check its new messages.
@@ -83,7 +86,9 @@ class VerdictSwitch:
                     return self.make(msgspec.structs.replace(judged, may_rehearse=False), request)
             if error.kind != "not_ready_to_switch":
                 raise
-            refused = msgspec.structs.replace(verdict, unmet=tuple(error.body["facts"]["unmet"]))
+            found = error.body["facts"]
+            advice = (_STILL_LOADING,) if found.get("is_loading") else verdict.advice
+            refused = msgspec.structs.replace(verdict, unmet=tuple(found["unmet"]), advice=advice)
             raise self._unmet(refused, request.terms) from error
         except UnavailableError as error:
             raise UnavailableError(
@@ -160,8 +165,8 @@ class VerdictSwitch:
         reports = [one.report for one in read_replicas(self._routes.view()) if one.is_active]
         return max((one.table_bytes for one in reports if one is not None), default=0) / _ROWS_BYTES_PER_S
 
-    def _append(self, body: dict[str, object]) -> tuple[Appended, dict[str, Any]]:
-        """Request the switch, and repeat that while a standby loads all rows."""
+    def _append(self, body: dict[str, object], wait_s: float) -> tuple[Appended, dict[str, Any]]:
+        """Request the switch, and repeat that while a replica loads or converts all rows."""
         clock = self._log.admin.environment.clock
         began_s = clock.monotonic()
         while True:
@@ -169,7 +174,7 @@ class VerdictSwitch:
                 return self._routes.post("switch", **body)
             except RefusedError as error:
                 is_loading = error.body.get("facts", {}).get("is_loading")
-                if not is_loading or clock.monotonic() - began_s > REHEARSAL_S + self._rows_s():
+                if not is_loading or clock.monotonic() - began_s > max(wait_s, REHEARSAL_S) + self._rows_s():
                     raise
             clock.sleep(_LOADING_AGAIN_S)
 
