@@ -97,3 +97,8 @@ def test_a_backup_is_ready_once_each_store_can_restore_this_cluster(tmp_path):
         assert cluster.run("backup", "verify").returncode == 0
         both = cluster.run("wait", "backup", "--store", folder / "store", "--store", empty, "--timeout", "2")
         assert (both.returncode, str(empty) in both.stderr) == (ExitCode.UNAVAILABLE, True)
+        assert cluster.run("publish", "unstored").returncode == 0
+        stale = cluster.run("wait", "backup", "--timeout", "2")
+        assert (stale.returncode, "lacks the messages" in stale.stderr) == (ExitCode.UNAVAILABLE, True)
+        with started("backup", "archiver", *place):
+            assert cluster.run("wait", "backup").returncode == 0

@@ -2,6 +2,7 @@
 
 import dataclasses
 from collections.abc import Callable
+from functools import partial
 from typing import Annotated
 
 import typer
@@ -19,9 +20,10 @@ from sequencer.cli.output import print_text
 from sequencer.environment import SYSTEM
 from sequencer.errors import ConfigError, FailedError, RetryableError, UnavailableError
 from sequencer.performance.values import OK, VerdictKind
-from sequencer.types import service_id
+from sequencer.types import FrameKind, service_id
 
 app = Commands(help="Wait until the cluster, a service, a reader or a backup is ready.", no_args_is_help=True)
+_MESSAGES = (FrameKind.MESSAGE, FrameKind.OUTPUT)
 _Timeout = Annotated[
     float, typer.Option(metavar="SECONDS", min=2, help="Time after which the command exits with 4.")
 ]
@@ -90,12 +92,12 @@ def reader(
 
 @app.command(epilog=EPILOG)
 def backup(*, options: ConnectionOptions, timeout: _Timeout = 60.0) -> None:
-    """Wait until the running cluster can be restored from each store, to the end of the log that is stored there.
+    """Wait until the running cluster can be restored from each store, with all messages up to now.
 
     Example: sequencer wait backup
     """
     # Each look lists the stores.
-    _wait("The backup", _backup_lacks, options, timeout, every_s=1.0)
+    _wait("The backup", partial(_backup_lacks, ends={}), options, timeout, every_s=1.0)
 
 
 def _wait(
@@ -124,14 +126,16 @@ def _wait(
     print_text(f"{what} is {state}.")
 
 
-def _backup_lacks(admin: Admin) -> str:
+def _backup_lacks(admin: Admin, ends: dict[str, int]) -> str:
+    """`ends` keeps the commit position of each cluster at the first look."""
     # The libraries of the stores load slowly, and the other commands do not need them.
     from sequencer.backup import log_archives, summarize
     from sequencer.object_store import ObjectStore
 
     if not admin.connection.stores:
         raise ConfigError("No object store is given: use --store.", path="store")
-    uuid = str(admin.leader(wait_s=0).cluster)
+    leader = admin.leader(wait_s=0)
+    end = ends.setdefault(uuid := str(leader.cluster), leader.positions.commit)
     # A directory need not exist yet: the archiver creates it.
     for store in map(ObjectStore, admin.connection.stores):
         archive = next((one for one in log_archives(store) if one.cluster == uuid), None)
@@ -140,6 +144,11 @@ def _backup_lacks(admin: Admin) -> str:
         summary = summarize(archive)
         if not summary.ranges or summary.end < summary.log_end:
             return f"The log in {store.location} cannot be restored to its end. {summary.obstacle}".rstrip()
+        if summary.log_end < end:
+            # The archiver lets ticks and reports wait for up to a minute.
+            first = admin.log.find(summary.log_end, lambda one: one.kind in _MESSAGES or one.end >= end)
+            if first.kind in _MESSAGES:
+                return f"{store.location} lacks the messages from position {first.at} on. Check that its archiver runs."
     return ""
 
 
