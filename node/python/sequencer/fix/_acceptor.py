@@ -117,13 +117,13 @@ class Acceptor:
                 next_out = self.state.sessions[record.name].next_out
                 connection.on_opened(1 if record.kind == "reset" else next_out - len(record.replies))
         elif isinstance(record, Agreed):
-            new, old = record.terms, connection.terms
+            new, old, now_ns = record.terms, connection.terms, self.clocks()[0]
             if (identity_of(new.counterparty), new.dictionary) != (
                 identity_of(old.counterparty),
                 old.dictionary,
             ):
                 connection.log_out("The terms of the session have changed. Please log on again.")
-            elif new.schedule is not None and not new.schedule.is_open(self.clocks()[0]):
+            elif new.schedule is not None and now_ns < record.ends_ns and not new.schedule.is_open(now_ns):
                 connection.log_out("The hours of the session have changed, and it is closed now.")
         elif isinstance(record, Hold) and record.is_held:
             connection.log_out("The operator has suspended the session.")

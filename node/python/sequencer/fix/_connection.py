@@ -115,6 +115,9 @@ class Connection(asyncio.Protocol):
             self._unproven_until_ns = 0
             self._session.feed(data)
             self.work()
+            if self._delivery.awaited and self._is_request_overdue() and not self._guard.awaits_request:
+                self._delivery.awaited = 0
+                self.send()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.close(self._session.ending or "The connection was lost.")
@@ -134,12 +137,9 @@ class Connection(asyncio.Protocol):
         if self._paused_ns is not None:
             self._session.excuse(clocks[1] - self._paused_ns, clocks)
             self._paused_ns = clocks[1]
-        if self._delivery.awaited:
-            is_held_up = self._is_full or self._paused_ns is not None or not self._guard.has_counted
-            self._delivery.wait(clocks[1], is_busy=is_held_up or self._session.is_resending)
-            if not self._delivery.awaited:
-                self._guard.on_resend(self._state.next_out)
-                self.work()
+        if self._delivery.awaited and self._is_request_overdue() and self._guard.awaits_request:
+            self._guard.on_resend(self._state.next_out)
+            self.work()
         if may_speak:
             self._silenced_ns, self._ticked_ns = None, clocks[1]
             if not self._session.tick(self._state.next_out, clocks) and self._paused_ns is None:
@@ -149,6 +149,10 @@ class Connection(asyncio.Protocol):
         elif clocks[1] - self._silenced_ns > _PAUSED_NS_MAX:
             self.close("The gateway cannot reach the log.")
         self.work()
+
+    def _is_request_overdue(self) -> bool:
+        is_held_up = self._is_full or self._paused_ns is not None or not self._guard.has_counted
+        return self._delivery.wait(self._clocks()[1], is_busy=is_held_up or self._session.is_resending)
 
     def on_opened(self, number: int) -> None:
         """The answer to its Logon is in the log, with this number."""
@@ -258,6 +262,7 @@ class Connection(asyncio.Protocol):
     def _on_step(self, step: Step) -> None:
         if step.kind == "reset":
             step = msgspec.structs.replace(step, remainder=self._acceptor.remainder(self._state))
+            self._guard.on_reset()
         elif step.kind == "refusal":
             self._guard.on_refusal(step.received)
         elif step.kind == "logon":
@@ -317,7 +322,8 @@ class Connection(asyncio.Protocol):
 
     def send(self) -> None:
         """Send what is written, and one step of what the cursor is behind."""
-        if self._is_closed or not self._acceptor.link.may_speak:
+        # A socket that was reset drops all bytes, and reports its loss only in the next turn of the loop.
+        if self._is_closed or self._transport.is_closing() or not self._acceptor.link.may_speak:
             return
         session = self._session
         if self._next_step is None and not self._is_full and (number := session.wanted(self._state.next_out)):

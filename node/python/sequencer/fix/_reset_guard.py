@@ -74,6 +74,10 @@ class ResetGuard:
         if self.awaits_request and state.unsent.entries and not shows_reset(state, number):
             self._owed = state.unsent.entries[0][0]
 
+    def on_reset(self) -> None:
+        """The counterparty resets both sides, which gives the unsent messages new numbers behind its Logon."""
+        self._owed, self.awaits_request, self._has_asked = 0, False, False
+
     def on_resend(self, first: int) -> None:
         """The counterparty lacks the messages from this number on, and no others."""
         if first > self._owed > 0:

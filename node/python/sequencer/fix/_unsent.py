@@ -76,7 +76,8 @@ class Delivery:
     """How far this gateway has sent the messages of a session's day.
 
     A connection sends all messages from its Logon on. Earlier ones count as sent when it has resent the last of them,
-    or when the counterparty has not asked for them for a while, because another gateway has sent them.
+    or when the counterparty still speaks after a while, and has not asked for them: another gateway has sent them.
+    Silence proves nothing, because a dead line never asks.
 
     Attributes:
         sent_below: All application messages below this number have left.
@@ -100,12 +101,11 @@ class Delivery:
         elif entry[0] >= self.awaited:
             self.awaited = 0
 
-    def wait(self, now_ns: int, *, is_busy: bool) -> None:
-        """Count the time in which the counterparty could have asked for the awaited message."""
+    def wait(self, now_ns: int, *, is_busy: bool) -> bool:
+        """Count the time in which the counterparty could ask for the awaited message; return whether it is over."""
         if is_busy:
             self._busy_ns = now_ns
-        elif now_ns >= self._busy_ns + _ASKS_WITHIN_NS:
-            self.awaited = 0
+        return now_ns >= self._busy_ns + _ASKS_WITHIN_NS
 
     def on_flushed(self) -> None:
         """The socket has taken all that was written."""
