@@ -143,7 +143,8 @@ class ReaderAdmin:
         readers = {one.name: one for one in reader_health(leader, self._options)}
         if self.name not in readers:
             others = f"It knows {', '.join(readers)}." if readers else "A reader appears at its first start."
-            raise FailedError(f"The cluster knows no reader {self.name}. {others}")
+            text = f"The cluster knows no reader {self.name}. {others}"
+            raise Problem("no_such_reader", text, {"reader": self.name}).error(FailedError)
         return readers[self.name]
 
     def _start(self, reader: ReaderStatus) -> int:

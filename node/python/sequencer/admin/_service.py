@@ -111,7 +111,7 @@ class Service:
             FailedError: The service is not registered.
         """
         if (found := self._log.status_in(self._admin.leader())) is None:
-            raise FailedError(self._log.unknown())
+            raise self._log.unknown().error(FailedError)
         return found
 
     def health(self, options: str = "") -> ServiceHealth:

@@ -82,7 +82,8 @@ class ServiceLog:
                 "is_retryable": False,
                 "facts": dict(error.facts),
             }
-            if isinstance(hint := (hints or {}).get(error.kind), Problem):
+            hint = {"unknown_service": self.unknown(), **(hints or {})}.get(error.kind)
+            if isinstance(hint, Problem):
                 raise hint.error(RefusedError, body=refusal) from error
             raise RefusedError(hint or self._explain(error), body=refusal) from error
 
@@ -126,16 +127,15 @@ class ServiceLog:
         """Return the service's part of the leader's status; None if it is not registered."""
         return next((one for one in leader.services if one.id == self.id), None)
 
-    def unknown(self) -> str:
-        """Return the message for a service that the cluster does not know."""
-        return (
+    def unknown(self) -> Problem:
+        """Return the problem of a service that the cluster does not know."""
+        text = (
             f"Service {self.name} (id {self.id}) is not registered. Check the name. The first replica that starts "
             "registers the service."
         )
+        return Problem("no_such_service", text, {"service": self.name})
 
     def _explain(self, error: RejectedError) -> str:
-        if error.kind == "unknown_service":
-            return self.unknown()
         if error.kind == "reserved_kind":
             return "These credentials cannot change services. Use credentials with the role `operator`."
         return with_service_name(str(error), self.id, self.name)

@@ -78,7 +78,7 @@ class ServiceRoutes:
             done = self._admin.change("POST", f"{self._path}/{action}", msgspec.to_builtins(body))
         except RefusedError as error:
             if error.kind == "unknown_service":
-                raise RefusedError(self._log.unknown(), body=error.body) from error
+                raise self._log.unknown().error(RefusedError, body=error.body) from error
             raise
         return msgspec.convert(done.facts | {"outcome": done.outcome}, Appended), done.facts
 
@@ -96,7 +96,7 @@ class ServiceRoutes:
                 return None
             except RefusedError as error:
                 if error.kind == "unknown_service":
-                    raise FailedError(self._log.unknown()) from error
+                    raise self._log.unknown().error(FailedError) from error
                 if error.kind != "not_leader" and not error.body.get("is_retryable"):
                     raise
                 failure = error

@@ -39,7 +39,9 @@ LeaseOption = Annotated[
     ),
 ]
 
-_WHOLE_COMMANDS = frozenset({"status", "doctor", "finalize", "service status", "schema list", "fix sessions"})
+_WHOLE_COMMANDS = frozenset(
+    {"status", "doctor", "finalize", "service status", "schema list", "fix sessions", "log dump", "subscribe"}
+)
 """Advised commands that are complete without arguments. A text names others only to refer to them, or means another
 cluster, as with `backup activate` after a restore."""
 _PLACES = frozenset({"--profile", "--node", "--connect", "--cluster", "--dir", "--log"})

@@ -5,6 +5,7 @@ from typing import Annotated
 
 import typer
 
+from sequencer._problems import Problem
 from sequencer.admin import Connection
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.frames import print_selected
@@ -75,5 +76,5 @@ def _check_services(wanted: FrameFilter, connection: Connection, *, follow: bool
     elif unknown := wanted.services_outside(names):
         text = f"There is no service {', '.join(unknown)}. Services: {', '.join(sorted(names.values())) or 'none'}."
         if not follow:
-            raise FailedError(text)
+            raise Problem("no_such_service", text, {"service": next(iter(unknown))}).error(FailedError)
         print_note(f"{text} Its frames appear if it starts later.")

@@ -14,6 +14,7 @@ from itertools import chain
 from pathlib import Path
 
 from sequencer._native import Frame, decode_frames, read_log, scan_log
+from sequencer._problems import Problem
 from sequencer._system import _paths
 from sequencer.errors import ConfigError, CorruptionError, FailedError, SequencerError
 from sequencer.replay._earlier_log import EarlierLog
@@ -225,10 +226,11 @@ class LogDirectory:
                 first = kept[0].at if kept else None
                 if first != wanted:
                     holder = next(frame for frame in reversed(frames) if frame.at < wanted)
-                    raise FailedError(
+                    text = (
                         f"No frame begins at {wanted}. This position is inside the frame from {holder.at} to "
                         f"{holder.end}."
                     )
+                    raise Problem("no_frame", text, {"position": wanted}).error(FailedError)
                 is_found = True
                 yield kept
         if not is_found and walk.position < wanted:

@@ -4,6 +4,7 @@ from typing import Annotated
 
 import typer
 
+from sequencer._problems import Problem
 from sequencer.admin import ServiceHealth
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.output import (
@@ -37,9 +38,8 @@ def status(
         admin.service(one.name, service_id=one.id).health(flags) for one in known if name in (None, one.name)
     ]
     if name is not None and not found:
-        raise FailedError(
-            f"There is no service {name}. Services: {', '.join(one.name for one in known) or 'none'}."
-        )
+        text = f"There is no service {name}. Services: {', '.join(one.name for one in known) or 'none'}."
+        raise Problem("no_such_service", text, {"service": name}).error(FailedError)
     if output is Output.JSON:
         print_json(found)
     elif found:
