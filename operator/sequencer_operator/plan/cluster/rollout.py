@@ -35,6 +35,7 @@ from sequencer_operator.plan.facts import ClusterFacts, Identity, Member
 from sequencer_operator.plan.names import config_name
 from sequencer_operator.plan.references import find_missing, pod_references
 from sequencer_operator.plan.times import parse_time
+from sequencer_operator.plan.wordings import Wording
 
 TRANSFER_S_MAX = 20.0
 
@@ -119,8 +120,8 @@ def lacks_identity(facts: ClusterFacts) -> bool:
 def _repair(facts: ClusterFacts, identity: Identity, member: Member) -> list[Action]:
     """Replace a pod before its turn. It gets an image on trial only if nothing else can repair it.
 
-    Invariant: a new address, a lost disk, or a pod that is deleted or not scheduled gives no member such an image,
-    which could reach a majority before any comparison.
+    Invariant: a new address, a lost disk, a missing ConfigMap or Secret, or a pod that is deleted or not scheduled
+    gives no member such an image, which could reach a majority before any comparison.
     """
     pod, held = facts.pods.get(member.id), facts.sets[member.id]
     if held.image and facts.spec.image not in (held.image, identity.image):
@@ -131,6 +132,9 @@ def _repair(facts: ClusterFacts, identity: Identity, member: Member) -> list[Act
         if is_outdated(same, identity, member):
             return _replace(same, identity, member, Reason.BROKEN)
         is_untried = not held.refused if pod is None else pod.is_deleting or not pod.kube_node
+        if pod is not None and held.image == identity.image:
+            # With an image that has never run, Kubernetes gives this reason also for a wrong user.
+            is_untried |= Wording.OBJECT_MISSING.is_in(pod.trouble)
         if is_untried or not is_broken(facts, member) or why_lost(facts, member):
             return []
     return _replace(facts, identity, member, Reason.BROKEN)
