@@ -270,6 +270,9 @@ class History:
         ):
             # The restore has lost an order that no instance has obeyed.
             self.since, self.order = checkpoint.since, checkpoint.rewind
+        if new.ledger.rewind > self.order:
+            # The restore has brought such an order back.
+            self.since, self.order = new.ledger.rewind_to, new.ledger.rewind
 
     async def advice(self, dice):
         """Do what a stopped reader asks for, if it has a reason to stop. Return whether it had stopped."""
