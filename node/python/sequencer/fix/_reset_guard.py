@@ -29,7 +29,8 @@ def logon_obstacle(session: SessionState, logon: bytes) -> str:
     """Return why a Logon is not admitted, because of a hold or a reset; empty if it is."""
     number, sent = _NUMBER.search(logon), _SENDING_TIME.search(logon)
     is_reset = shows_reset(session, int(number[1]) if number else 0)
-    if session.is_held and not (session.held_for and is_reset):
+    # Behind a restore, the counterparty may have traded under its new numbers in the lost history.
+    if session.is_held and (session.is_held_by_restore or not (session.held_for and is_reset)):
         return f"the session is held. When the books of both sides agree, run `sequencer fix release {session.name}`"
     # It has waited for a gateway, or its sender's clock is behind. The sender may reset its numbers at any moment.
     if session.reset_ns and session.next_in == 1 and sent and not (is_reset or session.is_reconciled):
