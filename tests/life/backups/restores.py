@@ -119,7 +119,7 @@ class Restores(Player):
             if self._follow_advice(order, result.text, is_waiting=is_waiting):
                 continue
             self.counts["refused restores"] += 1
-            # Retention may have cut the store since the check.
+            # Since the check, retention may have cut the store, or the archiver may have found a lost tail.
             is_cut = self._cuts(order) - cuts
             text = f"{order.claim} calls {order.point} restorable, but: {result.text}"
             require(not order.claim or is_cut, "restorable is true", text)

@@ -46,8 +46,14 @@ class Store(FaultyStore):
 
     @property
     def cuts(self):
-        """Names of the notes by which retention gives up old points."""
-        return frozenset(name for name in self.objects if "/upkeep/cuts/" in name)
+        """What has given up points on purpose: the notes of retention, and lost parts that a branch has now."""
+        parts = set(self.parts)
+        moved = (
+            one
+            for one in self.ever - parts
+            if any(it.end == one.end and it.folder != one.folder for it in parts)
+        )
+        return frozenset((*(name for name in self.objects if "/upkeep/cuts/" in name), *moved))
 
     @property
     def has_damage(self):
