@@ -11,7 +11,7 @@ from sequencer._problems import Problem, Step, problem_of
 from sequencer.cli.app import run, run_app
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.option_groups import Commands
-from sequencer.cli.output import ItemsOption, Output, OutputOption, print_json
+from sequencer.cli.output import ItemsOption, Output, OutputOption, RefusableOption, print_json
 from sequencer.cli.service.options import ServiceOptions
 from sequencer.errors import ConfigError, FailedError, RefusedError, SequencerError, UnavailableError
 from sequencer.kubernetes._calls import ForbiddenError
@@ -55,13 +55,18 @@ def fail(capsys):
     ],
 )
 def test_each_failure_has_a_code(fail, error, exit_code, code, facts):
-    found, (printed,), _ = fail(error)
+    found, values, (line, *_) = fail(error)
+    printed = json.loads(line)
+    assert values == []
     assert (found, printed["problem"]["code"], printed["problem"]["facts"]) == (exit_code, code, facts)
 
 
 def test_a_result_and_a_refusal_stay_one_object(fail):
     body = {"kind": "id_used", "facts": {"next": 4}}
-    for _, (printed,), _ in (fail(FailedError("No."), body), fail(RefusedError("No.", body=body))):
+    for _, (printed,), _ in (
+        fail(FailedError("No."), body),
+        fail(RefusedError("No.", body=body), option=RefusableOption),
+    ):
         assert printed.pop("problem")["text"] == "No."
         assert printed == body
 
@@ -80,7 +85,7 @@ def test_a_success_and_text_output_have_no_problem(fail):
 
 
 def test_only_the_sentence_has_the_flags_of_the_connection(fail):
-    _, (printed,), said = fail(DOWN.error(FailedError), words=("-o", "json", "--dir", "here"))
+    _, (printed,), said = fail(DOWN.error(FailedError), {}, words=("-o", "json", "--dir", "here"))
     assert printed["problem"]["steps"][0]["arguments"] == ["risk"]
     assert said == ["It is down. To see why, run `sequencer service status risk --dir here`."]
 
@@ -110,10 +115,8 @@ def test_a_reworded_error_keeps_its_code_and_its_new_words():
     assert problem_of(error) == Problem(DOWN.code, "Other words.", DOWN.facts)
 
 
-@pytest.mark.parametrize(
-    ("command", "stream"), [("status", "out"), ("subscribe", "err"), ("service status", "err")]
-)
-def test_a_command_without_a_cluster_advises_to_start_one(tmp_path, capsys, command, stream):
+@pytest.mark.parametrize("command", ["status", "subscribe", "service status"])
+def test_a_command_without_a_cluster_advises_to_start_one(tmp_path, capsys, command):
     assert run([*command.split(), "--dir", str(tmp_path), "-o", "json"]) == 1
-    problem = json.loads(getattr(capsys.readouterr(), stream).splitlines()[0])["problem"]
+    problem = json.loads(capsys.readouterr().err.splitlines()[0])["problem"]
     assert (problem["code"], problem["steps"][0]["command"]) == ("no_local_cluster", "dev")

@@ -1,7 +1,7 @@
 """The problem of each failure of a command, and its place in JSON output.
 
 Invariant: a failure does not change the form of standard output. One object stays one object, and gets the field
-`problem`. A list or a stream of lines stays as it is, and the problem goes to standard error.
+`problem`. A list, a stream of lines or empty output stays as it is, and the problem goes to standard error.
 """
 
 import json
@@ -16,7 +16,7 @@ import typer
 
 from sequencer._problems import Problem, problem_of
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.output import ItemsOption, Output, holding_json, print_json, spelling
+from sequencer.cli.output import ItemsOption, Output, RefusableOption, holding_json, print_json, spelling
 from sequencer.errors import RefusedError, SequencerError
 
 _CONTEXT = 60
@@ -61,21 +61,20 @@ def reporting_failure(parameters: Mapping[str, Parameter], given: Mapping[str, A
     if given.get("output") is not Output.JSON:
         yield
         return
-    has_items = parameters["output"].annotation == ItemsOption
-    with holding_json(is_held=not has_items) as held:
+    option = parameters["output"].annotation
+    with holding_json(is_held=option != ItemsOption) as held:
         try:
             yield
         except Exception as error:
             if (problem := problem_of_failure(error)) is None:
                 raise
             field = {"problem": _encode(problem)}
-            if has_items or (held and not held[-1].startswith(b"{")):
-                print_json(field, stderr=True)
-                raise
-            if isinstance(error, RefusedError):
+            if option == RefusableOption and isinstance(error, RefusedError):
                 held.insert(0, bytes(_encode(error.body)))
-            result = msgspec.json.decode(held.pop(), type=dict[str, msgspec.Raw]) if held else {}
-            print_json(result | field)
+            if held and held[-1].startswith(b"{"):
+                print_json(msgspec.json.decode(held.pop(), type=dict[str, msgspec.Raw]) | field)
+            else:
+                print_json(field, stderr=True)
             raise
 
 

@@ -7,7 +7,7 @@ import typer
 
 from sequencer._native import CLUSTER_VERSION
 from sequencer.cli.connection import ConnectionOptions, LeaseOption
-from sequencer.cli.output import Output, OutputOption, print_json, print_text
+from sequencer.cli.output import Output, RefusableOption, print_json, print_text
 from sequencer.errors import FailedError
 
 
@@ -30,7 +30,7 @@ def finalize(
         ),
     ] = None,
     take_lease: LeaseOption = False,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Finalize the upgrade to this release, once all members run it. They cannot be downgraded afterwards.
 

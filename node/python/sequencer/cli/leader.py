@@ -9,7 +9,7 @@ from sequencer.cli.connection import ConnectionOptions, LeaseOption
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.option_groups import Commands
-from sequencer.cli.output import Output, OutputOption, print_json, print_text
+from sequencer.cli.output import Output, RefusableOption, print_json, print_text
 
 app = Commands(help="Change the leader.", no_args_is_help=True)
 
@@ -26,7 +26,7 @@ def transfer(
     ] = None,
     options: ConnectionOptions,
     take_lease: LeaseOption = False,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Transfer leadership, and wait until the new leader accepts messages.
 

@@ -10,7 +10,7 @@ from sequencer._problems import Step
 from sequencer.cli.connection import ConnectionOptions, LeaseOption
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
-from sequencer.cli.output import Output, OutputOption, as_advice, print_json, print_text
+from sequencer.cli.output import Output, RefusableOption, as_advice, print_json, print_text
 from sequencer.node.config import NODE_ID_MAX
 
 app = Commands(help="Add, promote and remove members, one at a time.", no_args_is_help=True)
@@ -30,7 +30,7 @@ def add(
     ] = None,
     options: ConnectionOptions,
     take_lease: LeaseOption = False,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Add a learner with a new id. It receives the log and does not vote.
 
@@ -52,7 +52,7 @@ def promote(
     member: IdArgument,
     options: ConnectionOptions,
     take_lease: LeaseOption = False,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Make a learner a voter, once it has caught up.
 
@@ -70,7 +70,7 @@ def remove(
     member: IdArgument,
     options: ConnectionOptions,
     take_lease: LeaseOption = False,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Remove a member. Its id can never be used again. A leader must transfer leadership first.
 
@@ -98,7 +98,7 @@ def give_up_claim(
         ),
     ],
     options: ConnectionOptions,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Accept that messages which a member may have acknowledged are lost, so that a leader can be elected.
 

@@ -65,6 +65,8 @@ OutputOption = Annotated[
     Output, typer.Option("--output", "-o", help="`text` for people, `json` for programs.", show_default=True)
 ]
 """The option of a command whose JSON is one object, which is printed when the command ends."""
+RefusableOption = Annotated[OutputOption, "refusable"]
+"""The same for a command that prints a refusal of the cluster as its object."""
 ItemsOption = Annotated[OutputOption, "items"]
 """The option of a command whose JSON may be a list or a stream of lines, to which a failure adds nothing."""
 

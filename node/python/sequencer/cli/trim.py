@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from sequencer.cli.connection import ConnectionOptions, LeaseOption
-from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
+from sequencer.cli.output import Output, RefusableOption, print_json, print_note, print_text
 from sequencer.errors import FailedError
 from sequencer.monitoring.doctor import Verdict, check_bases_for_trim
 from sequencer.node.admin_bodies import EXACT_MAX
@@ -23,7 +23,7 @@ def trim(
         bool,
         typer.Option("--unchecked", help="Trim although the stored state of a service cannot be checked."),
     ] = False,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Delete the log before a position, on all nodes. Refused while a service or reader needs it.
 

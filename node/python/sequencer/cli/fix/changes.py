@@ -8,7 +8,7 @@ import typer
 from sequencer._problems import Problem, Step
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.fix.options import GroupOptions, NameArgument
-from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
+from sequencer.cli.output import Output, RefusableOption, print_json, print_note, print_text
 from sequencer.errors import FailedError, RefusedError
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ def hold(
     is_all: AllOption = False,
     gateways: GroupOptions,
     options: ConnectionOptions,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Log counterparties out, wait until they are gone, and refuse their logons until a release.
 
@@ -64,7 +64,7 @@ def release(
     ] = False,
     gateways: GroupOptions,
     options: ConnectionOptions,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Let sessions log on again after a restore or a hold. The numbers of a single held session can be corrected.
 
@@ -98,7 +98,7 @@ def reset(
     ] = None,
     gateways: GroupOptions,
     options: ConnectionOptions,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Set both numbers of an absent counterparty to 1. Reports that were not sent get new numbers.
 
@@ -125,7 +125,7 @@ def remove(
     name: NameArgument,
     gateways: GroupOptions,
     options: ConnectionOptions,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Delete the numbers and the messages of a session that the configuration no longer has.
 

@@ -11,7 +11,7 @@ from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.fix.options import GroupOptions
 from sequencer.cli.output import (
     Output,
-    OutputOption,
+    RefusableOption,
     as_advice,
     make_table,
     print_json,
@@ -32,7 +32,7 @@ def sessions(
     ] = None,
     gateways: GroupOptions,
     options: ConnectionOptions,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Show the state and the numbers of each session, and why its last connection was refused or has ended.
 

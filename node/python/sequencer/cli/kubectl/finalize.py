@@ -5,13 +5,13 @@ from dataclasses import asdict
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.kubectl.options import ClusterArgument, KubectlOptions
 from sequencer.cli.kubectl.shared_commands import reach
-from sequencer.cli.output import Output, OutputOption, print_json, print_text
+from sequencer.cli.output import Output, RefusableOption, print_json, print_text
 from sequencer.kubernetes import read_cluster
 from sequencer.kubernetes._ownership import Ownership
 
 
 def finalize(
-    name: ClusterArgument = None, *, place: KubectlOptions, output: OutputOption = Output.TEXT
+    name: ClusterArgument = None, *, place: KubectlOptions, output: RefusableOption = Output.TEXT
 ) -> None:
     """Finalize the last upgrade now. The members cannot return to an older release afterwards.
 

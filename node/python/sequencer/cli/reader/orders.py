@@ -11,7 +11,7 @@ from sequencer.admin import Reaction, ReaderAdmin
 from sequencer.admin._reader import REACTION_WAIT_S
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.output import Output, OutputOption, as_advice, print_json, print_note, print_text
+from sequencer.cli.output import Output, RefusableOption, as_advice, print_json, print_note, print_text
 from sequencer.cli.reader.status import NameArgument, print_problems
 from sequencer.errors import FailedError
 from sequencer.node.admin_bodies import EXACT_MAX
@@ -35,7 +35,7 @@ def skip(
         bool, typer.Option("--force", help="Skip the message although the reader has not stopped at it.")
     ] = False,
     wait: WaitOption = REACTION_WAIT_S,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Leave out the message at which a reader has stopped. That message has no effects, also in a later rebuild.
 
@@ -52,7 +52,7 @@ def retry(
     name: NameArgument,
     options: ConnectionOptions,
     wait: WaitOption = REACTION_WAIT_S,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Let a reader that has stopped try again, after you have removed the cause.
 
@@ -78,7 +78,7 @@ def rebuild(
     ] = None,
     yes: YesOption = False,
     wait: WaitOption = REACTION_WAIT_S,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Let a reader read the log again. A projection first deletes all its rows; any other reader repeats its effects.
 
@@ -105,7 +105,10 @@ def rebuild(
 
 
 def delete(
-    name: NameArgument, options: ConnectionOptions, yes: YesOption = False, output: OutputOption = Output.TEXT
+    name: NameArgument,
+    options: ConnectionOptions,
+    yes: YesOption = False,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Forget a reader's cursor, and release its hold on the log. Stop its instances first. Its target stays as it is.
 

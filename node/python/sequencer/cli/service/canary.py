@@ -17,6 +17,7 @@ from sequencer.cli.output import (
     ItemsOption,
     Output,
     OutputOption,
+    RefusableOption,
     as_advice,
     print_json,
     print_text,
@@ -278,7 +279,7 @@ def promote(
     wait: WaitOption = 30.0,
     options: CanaryOptions,
     conditions: GateOptions,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Promote a new version that has proved itself: it continues the state, and answers from one position on.
 
@@ -327,7 +328,7 @@ def rollback(
     timeout: TimeoutOption = 0.0,
     wait: WaitOption = 30.0,
     options: CanaryOptions,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Return to the code of the previous version, which continues the present state; also after a halt.
 
@@ -351,7 +352,7 @@ def rollback(
 
 
 @app.command(epilog=EPILOG)
-def abort(*, name: NameArgument, options: CanaryOptions, output: OutputOption = Output.TEXT) -> None:
+def abort(*, name: NameArgument, options: CanaryOptions, output: RefusableOption = Output.TEXT) -> None:
     """Withdraw a new version, so that nobody promotes it, and cancel a pending switch to it.
 
     Example: sequencer service canary abort ledger --version 2

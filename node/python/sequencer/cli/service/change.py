@@ -9,7 +9,7 @@ import typer
 from sequencer._problems import Problem, Step
 from sequencer.cli.failures import usage_error
 from sequencer.cli.old_spellings import old_option
-from sequencer.cli.output import Output, OutputOption, print_json, print_text
+from sequencer.cli.output import Output, RefusableOption, print_json, print_text
 from sequencer.cli.service.options import (
     AtOption,
     LoseOption,
@@ -55,7 +55,7 @@ def force_promote(
     may_lose: LoseOption = False,
     allow_unseen: UnseenOption = False,
     options: ReplicaOptions,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Promote a version without the checks of `canary promote`: it answers all messages from one position on.
 
@@ -86,7 +86,7 @@ def rewind(
     wait: WaitOption = 30.0,
     discard_state: DiscardOption = False,
     options: ReplicaOptions,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Return to the replicas of the previous version, and to their own state, from one position of the log on.
 
@@ -113,7 +113,7 @@ def cancel(
         ),
     ] = None,
     options: ServiceOptions,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Cancel a promotion, rollback or rewind that has not taken effect yet. The active version goes on.
 
@@ -129,7 +129,7 @@ def take_over(
     name: NameArgument,
     wait: WaitOption = 30.0,
     options: ServiceOptions,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Have the promoted version send the remaining outputs of the previous one.
 
@@ -164,7 +164,7 @@ def skip(
         int | None,
         typer.Option("--timer", metavar="ID", help="Skip this timer's firing there, not the message.", min=1),
     ] = None,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Drop one message, or one firing of a timer, for good. This unblocks a service that has halted there.
 
@@ -207,7 +207,7 @@ def snapshot(
         ),
     ] = 30.0,
     options: ServiceOptions,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Have every replica of a service save a snapshot of the same position.
 
@@ -248,7 +248,7 @@ def snapshot(
         print_text("A replica has passed that position, but the log has no digest for it.")
 
 
-def delete(name: NameArgument, options: ServiceOptions, output: OutputOption = Output.TEXT) -> None:
+def delete(name: NameArgument, options: ServiceOptions, output: RefusableOption = Output.TEXT) -> None:
     """Release the log that the cluster keeps for a service, so that it can be trimmed. Stop all replicas first.
 
     Only the log can restore the state of a service; after a trim, only snapshots of replicas remain. A replica that

@@ -5,7 +5,7 @@ from typing import Annotated
 import typer
 
 from sequencer.cli.connection import ConnectionOptions
-from sequencer.cli.output import Output, OutputOption, print_json, print_text
+from sequencer.cli.output import Output, RefusableOption, print_json, print_text
 
 
 def expect(
@@ -16,7 +16,7 @@ def expect(
     readers: Annotated[
         list[str] | None, typer.Option("--reader", metavar="NAME", help="Name of a reader; may be repeated.")
     ] = None,
-    output: OutputOption = Output.TEXT,
+    output: RefusableOption = Output.TEXT,
 ) -> None:
     """Announce services before you start them, so that none of them misses a message of another.
 
