@@ -264,8 +264,12 @@ def _clients(part: Part, entry: Entry, before: Part, *, allows_revert: bool) -> 
             for one in differences(written, read):
                 text = f"{who}: `{one.field}` {one.text}"
                 yield SchemaFinding(
-                    **facts, field=one.field, text=text, advice=advice, is_break=not is_revert
-                )  # type: ignore[arg-type]  # by name
+                    **facts,  # type: ignore[arg-type]  # by name
+                    field=one.field,
+                    text=text,
+                    advice=advice,
+                    is_break=not is_revert,
+                )
 
 
 def _ownership(
