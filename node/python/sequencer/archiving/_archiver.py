@@ -176,6 +176,8 @@ class Archiver:
     @property
     def obstacle(self) -> str:
         """Why no cluster can be restored from the end of the copy; empty if one can."""
+        if self._is_leaving:
+            return "The nodes lack the end of the stored log, which may be moving to a branch."
         return self.check.obstacle if self._has_end else "The store has not been read yet."
 
     @property
