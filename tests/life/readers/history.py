@@ -56,6 +56,7 @@ class History:
         self.cluster = Cluster(ground, "cluster-0")
         self.instances, self.outputs, self.earlier = [], {}, []
         self.numbers = self.restores = self.since = self.order = 0
+        self.inherited_problem = None
         self.may_stop = {"skip"}
         """Reasons for a stop that this history has given."""
 
@@ -242,7 +243,7 @@ class History:
         self.earlier.append(old)
         count = max(1, len(source.entries) - dice.choice((0, 1, 2, 5, 30)))
         new = self.cluster = source.restore(f"cluster-{self.restores}", count, self.restores, mode)
-        new.is_inactive_copy = mode == "copy"
+        new.is_inactive_copy, self.inherited_problem = mode == "copy", new.ledger.problem
         self.since = new.ledger.rewind_to if self.setting.kind == "webhook" else self.since
         if dice.random() < 0.5:
             old.record(is_off=True)
@@ -280,6 +281,9 @@ class History:
         if ledger.state != "stopped" or ledger.obeyed != ledger.ordered:
             return False
         reason = next((one for one in sorted(self.may_stop) if one in ledger.problem), None)
+        if reason is None and ledger.problem == self.inherited_problem:
+            # This is the last report in the ancestor's log. If the stop lasts, `check_end` fails.
+            return False
         self.ground.counts[f"stops: {reason}"] += 1
         if reason is None:
             raise Violation("a reader stops only for a reason", ledger.problem)
