@@ -12,6 +12,7 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from zoneinfo import ZoneInfo
 
+from support.fix.operation import receive
 from support.fix.wire import Message, Peer, order, timestamp
 
 from e2e.cluster import until
@@ -65,13 +66,15 @@ class FixAccess:
         with peer:
             # The other clients never sell so low.
             peer.send(order("first", price="0.70"))
-            accepted = _report(peer)
+            accepted = receive(peer, "8")
             assert (accepted[11], accepted[39]) == ("first", "0"), accepted
             self._namespace.run("delete", "pod", active, "--wait=false")
-            assert peer.receive() is None, "the connection ends with the active gateway"
+            assert "hands over" in receive(peer, "5")[58]
         peer, logon = self._log_on(host, "acme", peer.next_out)
         with peer:
             assert logon.number > accepted.number, "the session continues"
+            # The answer to the last TestRequest may have come too late to count.
+            peer.send(f"35=4|36={peer.next_out + 1}")
             self._namespace.wait_for_pods(_PODS, 2)
             uids = [self._namespace.pod_uid(pod) for pod in (active, warm)]
             self._add("bolt", account=4)
@@ -79,7 +82,7 @@ class FixAccess:
             self._namespace.run("annotate", "pods", "--selector", _PODS, "reread=1")
             self._log_on(host, "bolt")[0].close()
             peer.send(f"35=F|41=first|11=second|55=ABC|54=1|60={timestamp()}|38=100|")
-            cancelled = _report(peer)
+            cancelled = receive(peer, "8")
             assert (cancelled[41], cancelled[39]) == ("first", "4"), cancelled
         self._wait_until_the_operator_has_seen_the_change()
         assert self._namespace.ready_pods(_PODS) == {active, warm}
@@ -134,9 +137,3 @@ class FixAccess:
             look=f"See `kubectl --namespace {self._namespace.name} describe sms {NAME}`.",
         )
         assert self._resource.status()["phase"] == "Ready"
-
-
-def _report(peer: Peer) -> Message:
-    message = peer.receive()
-    assert message is not None and message.type == "8", message
-    return message

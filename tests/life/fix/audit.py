@@ -12,7 +12,7 @@ from life.story import require
 
 _ENVELOPE = frozenset({8, 9, 10, 34, 35, 43, 49, 52, 56, 122})
 FAIR = "a valid counterparty is not blamed"
-_FAREWELLS = ("The period", "The terms", "The operator", "The session is suspended")
+_FAREWELLS = ("The period", "The terms", "The operator", "The gateway", "The session is suspended")
 
 
 class Order(NamedTuple):
@@ -41,7 +41,7 @@ class Audit:
         self.ledger, self.needs_reset = Ledger(), set()
         self._orders, self._rejected, self._ever_executed = defaultdict(dict), set(), set()
         self._written, self._delivered, self._served_ns = {}, defaultdict(dict), {}
-        self._reports, self._offered, self._skipped = set(), defaultdict(set), set()
+        self._reports, self._waived, self._skipped = defaultdict(set), defaultdict(set), set()
         cluster.readers.append(self._read)
 
     def start_again(self):
@@ -71,7 +71,7 @@ class Audit:
 
     # What gateways write.
 
-    def tap(self, host, peer, *, is_read=True):
+    def tap(self, host, peer):
         """Return the function that checks the output of one connection, which the counterparty may have closed."""
         buffer, day = bytearray(), None
         held_at = getattr(self.ledger.books.get(peer.name), "held_at", 0)
@@ -96,17 +96,6 @@ class Audit:
                     day = [one for one in book.days if one.position <= host.position][-1]
                 self._check_written(peer.name, day, message)
                 self._check_blame(host, peer, day, message)
-                if message.get(58, "").startswith("The period") and not peer.is_reading:
-                    # A counterparty that is still connected must not lose what waits in the buffers.
-                    self._offered[peer.name] -= {
-                        it.fields[17] for it in day.messages.values() if it.kind == "8"
-                    } - {one for name, one in self._reports if name == peer.name}
-                if (
-                    message[35] == "8"
-                    and is_read
-                    and not (peer.is_out_of_step and int(message[34]) < peer.next_in)
-                ):
-                    self._offered[peer.name].add(message[17])
                 self._served_ns[peer.name] = self._ground.now_ns()
 
         return on_write
@@ -175,12 +164,11 @@ class Audit:
         """A counterparty passes a report or a reject to its application."""
         self._delivered[peer.name, peer.resets][int(message[34])] = message
         if message[35] == "8":
-            is_new = (peer.name, message[17]) not in self._reports
+            is_new = message[17] not in self._reports[peer.name]
             require(
                 is_new or message.get(97) == "Y", "a report arrives once", f"{peer.name} gets {message} again"
             )
-            self._reports.add((peer.name, message[17]))
-            self._offered[peer.name].add(message[17])
+            self._reports[peer.name].add(message[17])
             return
         orders, text = self._orders[peer.name], message[58]
         place = peer.resets, int(message.get(45, 0))
@@ -217,6 +205,10 @@ class Audit:
         self._rejected.add(client_id)
         self._ground.counts["rejected orders"] += 1
 
+    def waive(self, peer, reports):
+        """A counterparty completes its own logout, although it has read these reports and thrown them away."""
+        self._waived[peer.name] |= reports
+
     def give_up_orders(self, peer):
         """A person skips the messages that a counterparty has numbered so far."""
         self._skipped.update(self._orders[peer.name])
@@ -244,6 +236,6 @@ class Audit:
                 continue
             if logged.is_resent and not logged.fields.items() <= delivered.get(number, {}).items():
                 return "each report arrives", f"{peer.name} lacks {number}: {logged}"
-        if lost := book.owed - self._offered[peer.name]:
-            return "no reset loses a report", f"no gateway has sent {peer.name} the reports {sorted(lost)}"
+        if lost := book.owed - self._reports[peer.name] - self._waived[peer.name]:
+            return "no reset loses a report", f"{peer.name} never gets the reports {sorted(lost)}"
         return None

@@ -435,7 +435,7 @@ class History(System):
             self.service.fill(self.terms[name]["account"])
         await asyncio.sleep(0.1)
         if (host := self.active) is not None:
-            pipe = Pipe(host, None, self.audit.tap(host, peer, is_read=False))
+            pipe = Pipe(host, None, self.audit.tap(host, peer))
             pipe.send(self._logon(name, PASSWORD, (141, "Y"), (1137, 9)))
             await asyncio.sleep(0.2)
             pipe.cut()

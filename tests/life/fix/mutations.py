@@ -80,7 +80,7 @@ MUTATIONS = {
         "notices", 0, (f"{_STATE}.apply_record", "and record.settles and", "and False and")
     ),
     "reject-in-flight-is-repeated": _mutation(
-        "slow notices", 1, (f"{_REJECTS}._settle", "self._published_to = position", "")
+        "slow notices", 2, (f"{_REJECTS}._settle", "self._published_to = position", "")
     ),
     "dropped-reject-counts-as-published": _mutation("notices", 4, (f"{_REJECTS}.rewind", "", "return")),
     "any-service-rejects-an-order": _mutation(
@@ -103,7 +103,7 @@ MUTATIONS = {
         ("sequencer.fix._gateway:FixGateway.snapshot", "", "return msgspec.msgpack.encode(self._facts)"),
     ),
     "state-depends-on-the-classes-of-the-code": _mutation(
-        "old code", 1, (f"{_STATE}.apply", "", "self.facts.time_ns = message.timestamp_ns")
+        "old code", 4, (f"{_STATE}.apply", "", "self.facts.time_ns = message.timestamp_ns")
     ),
     # A reset loses no report, and lets no order run again.
     "order-runs-behind-the-logout": _mutation(
@@ -113,7 +113,9 @@ MUTATIONS = {
         "end of a period", 0, (f"{_ACCEPTOR}.remainder", "", "return Remainder(session.next_out)")
     ),
     "logon-counts-as-a-resend": _mutation(
-        "absent reset", 1, ("sequencer.fix._unsent:Unsent.last_below", "", "return 0")
+        "absent reset",
+        1,
+        (f"{_CONNECTION}.on_opened", "", "self._acceptor.delivered_below[self._name] = number"),
     ),
     "one-sided-reset-is-not-noticed": _mutation(
         "one-sided reset", 0, (f"{_CONNECTION}._hold_unless_reset", "", "return")
@@ -124,10 +126,10 @@ MUTATIONS = {
         ("sequencer.fix._reset_guard:logon_obstacle", "session.held_for and is_reset", "False"),
     ),
     "skipped-reports-are-not-noticed": _mutation(
-        "one-sided reset", 2, ("sequencer.fix._reset_guard:ResetGuard.on_logon", "", "return")
+        "one-sided reset", 3, ("sequencer.fix._reset_guard:ResetGuard.on_logon", "", "return")
     ),
     "gap-fill-counts-before-the-hold": _mutation(
-        "crowded reset", 6, (f"{_CONNECTION}.work", "self._guard.awaits_request", "False")
+        "crowded reset", 22, (f"{_CONNECTION}.work", "self._guard.awaits_request", "False")
     ),
     "resend-precedes-its-request-in-the-log": _mutation(
         "cut resend", 0, (f"{_CONNECTION}._write_stored", "self._guard.delays_resend and", "False and")
@@ -138,10 +140,15 @@ MUTATIONS = {
         ("sequencer.fix._reset_guard:ResetGuard.on_logon", "state.has_asked_for_unsent", "False"),
     ),
     "buffers-count-as-delivered": _mutation(
-        "deaf end", 0, (f"{_CONNECTION}.close", "self._delivery.sent_below = 0", "pass")
+        "deaf end", 0, (f"{_CONNECTION}._note_proof", "self._session.delivered_below", "self._state.next_out")
     ),
     "closed-socket-gets-the-reports": _mutation(
-        "abandoned logon", 0, (f"{_CONNECTION}.on_opened", "_PROVEN_AFTER_NS", "-(10**9)")
+        "abandoned logon",
+        0,
+        (f"{_CONNECTION}.on_opened", "", "self._acceptor.delivered_below[self._name] = self._state.next_out"),
+    ),
+    "unread-answer-completes-a-logout": _mutation(
+        "deaf logout", 1, (f"{_CONNECTION}.connection_lost", "_is_acknowledged(self._transport)", "True")
     ),
     "rebuilt-part-ends-within-a-frame": _mutation(
         "small parts", 2, ("sequencer.fix._repair:_Rebuild._apply", "self._reach(message.position + 1)", "")

@@ -117,6 +117,7 @@ FOCUSED = {
     "slow notices": ("notices, notices, wait", {"hop_s": 0.05}),
     "crowded reset": ("burst, one sided reset", {"gateways": 1, "peers": 1, "window": 7, "hop_s": 0.004}),
     "cut resend": ("cut resend", {"peers": 1}),
+    "deaf logout": ("slow reader, log out, break, reset", {"peers": 1}),
 }
 """Short histories for the mutations. Each has `VARIANTS` negative seeds, which differ in their dice."""
 VARIANTS = 100

@@ -112,24 +112,23 @@ def test_a_hold_logs_out_keeps_the_numbers_and_ends_with_the_recommended_release
         assert "suspended" in receive(peer, "5")[58]
         peer.send("35=5")
         (one,) = holding.result().status.sessions
-    assert (one.held_by, one.address, one.next_in, one.next_out) == ("administrator", "", 4, 4)
-    assert is_refused(venue, "held", next_out=4)
+    assert (one.held_by, one.address, one.next_in, one.next_out) == ("administrator", "", 5, 5)
+    assert one.undelivered == 0
+    assert is_refused(venue, "held", next_out=5)
     assert "held was held already" in fix(venue, "hold", "held").out
 
     assert (
         "held is released" in follow(venue, fix(venue, "sessions", "held").out.split("Of no counter")[0]).out
     )
 
-    with log_on(venue, "held", next_out=4) as peer:
+    with log_on(venue, "held", next_out=5) as peer:
         assert "held was not held" in fix(venue, "release", "--all").out
-        assert trade(peer, "b").number == 5
+        assert trade(peer, "b").number == 6
 
 
 def test_numbers_change_only_while_held_and_fall_only_with_consent(venue):
     with log_on(venue, "numbers") as peer:
-        # No order: until the next check confirms its report, a raised number would send that again.
-        peer.send("35=1|112=a")
-        receive(peer, "0")
+        trade(peer, "a")
         log_out(peer)
     refused = fix(venue, "release", "numbers", "--next-in", 10)
     assert refused.code == 5
@@ -235,12 +234,14 @@ def test_a_day_of_several_files_and_pages_is_read_whole_and_in_order(venue):
             peer.send(*(order(f"o-{index}-{'x' * 200}") for index in range(start, start + 100)))
             for _ in range(100):
                 receive(peer, "8")
-    admin = administration(venue)
+        log_out(peer)
+    admin, last = administration(venue), session(venue, "large")
 
     messages = admin.log("large", last=10_000)
 
-    for direction in ("in", "out"):
-        assert [one.number for one in messages if one.direction == direction] == list(range(1, count + 2))
+    assert last.next_in == peer.next_out and last.next_out > count + 2
+    for direction, end in (("in", last.next_in), ("out", last.next_out)):
+        assert [one.number for one in messages if one.direction == direction] == list(range(1, end))
     assert messages == list(read_day(venue.active().state, "large"))
     assert [one.number for one in admin.log("large", MessageFilter(text="=o-3-"))] == [5, 5]
 

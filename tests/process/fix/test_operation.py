@@ -245,8 +245,9 @@ def test_the_end_of_a_period_logs_out_resets_and_closes_until_the_next_one(venue
             venue.counterparties["hours"]["schedule"] = {"start": start, "end": f"{end:%T}"}
             reload(venue)
             with contextlib.suppress(TimeoutError):
-                logout = peer.receive(lead_s + 2)
+                peer.send(f"35=0|112={peer.receive(lead_s + 2)[112]}")
                 break
+        logout = receive(peer, "5")
         assert (logout.type, logout[58]) == ("5", "The period of the session has ended.")
         assert logout[52] >= f"{end:%Y%m%d-%T}"
         peer.send("35=5")
@@ -263,7 +264,7 @@ def test_the_end_of_a_period_logs_out_resets_and_closes_until_the_next_one(venue
         assert trade(peer, "b").number == 2
         venue.counterparties["hours"]["schedule"]["end"] = f"{end - timedelta(minutes=30):%T}"
         reload(venue)
-        assert peer.receive()[58] == "The hours of the session have changed, and it is closed now."
+        assert receive(peer, "5")[58] == "The hours of the session have changed, and it is closed now."
 
 
 def test_tls_with_and_without_client_certificates_and_after_a_renewal(venue):

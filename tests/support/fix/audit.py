@@ -16,6 +16,8 @@ from support.fix.quickfix import Session
 from support.fix.wire import SESSION_TYPES, Message
 from support.processes.cluster import Cluster
 
+HANDOVER = "The gateway hands over. Please log on again."
+
 
 @dataclass(frozen=True)
 class Evidence:
@@ -136,7 +138,7 @@ def _check_reports(evidence: Evidence) -> Iterator[str]:
 def _check_wire(evidence: Evidence) -> Iterator[str]:
     first: dict[int, Message] = {}
     for message in evidence.received:
-        if message.type == "3" or (message.type == "5" and message.get(58)):
+        if message.type == "3" or (message.type == "5" and message.get(58) not in (None, HANDOVER)):
             yield f"the gateway has complained: {message}"
         if message.is_possible_duplicate and message[122] > message[52]:
             yield f"number {message.number} was resent before it was sent"

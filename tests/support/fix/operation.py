@@ -71,9 +71,11 @@ def is_refused(venue: Venue, name: str, fields: str = "", **options) -> bool:
 
 
 def receive(peer: Peer, kind: str) -> Message:
-    """Return the next message of a type. Only messages of the session layer may come in front of it."""
+    """Return the next message of a type. Only the session layer may come first, and gets its answers."""
     while (message := peer.receive()) is not None and message.type != kind:
         assert message.type in "0124", message
+        if message.type == "1":
+            peer.send(f"35=0|112={message[112]}")
     assert message is not None, f"the connection was closed in front of a message of type {kind}"
     return message
 

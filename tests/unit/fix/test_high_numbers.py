@@ -19,7 +19,7 @@ def test_end_seq_no_999999_means_all_only_in_fix_42(version, is_resent):
     header = f"49=ACME|56=DESK|52={timestamp()}|"
     session.feed(frame(version, f"35=A|34=1|{header}98=0|108=30|"))
     session.poll(clocks)
-    session.open(FIRST + 1)
+    session.open(FIRST + 1, None)
     session.feed(frame(version, f"35=2|34=2|{header}7={FIRST}|16=999999|"))
     session.poll(clocks)
     assert (session.wanted(FIRST + 2) == FIRST) == is_resent

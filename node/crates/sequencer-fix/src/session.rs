@@ -9,10 +9,13 @@
 //! - Application messages are returned in the order of their numbers, and each once between two calls of `rewind`.
 //! - The session assigns no outgoing number. Only a gap fill is written without a stored message, and it uses none.
 //! - A message that is written a second time has PossDupFlag.
+//! - Only an answer of the counterparty raises `delivered_below`.
 
+mod delivery;
 mod gap;
 mod incoming;
 mod logon;
+mod logout;
 mod rate;
 mod replies;
 mod writer;
@@ -21,7 +24,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::{Dictionary, Garble, Item, Message, Piece, Route, Splitter, tag};
+use delivery::Delivery;
 use gap::Gap;
+use logout::Awaited;
 use rate::Rate;
 pub use replies::Reply;
 pub use writer::Stored;
@@ -30,6 +35,8 @@ use writer::Writer;
 const SECOND_NS: u64 = 1_000_000_000;
 /// How long a Logout may wait for the other side, or for the log.
 const LOGOUT_NS: u64 = 5 * SECOND_NS;
+/// How long a counterparty may take to end the connection, once its Logout is answered.
+const END_NS: u64 = SECOND_NS;
 
 /// The time of a call.
 #[derive(Clone, Copy, Debug)]
@@ -120,6 +127,8 @@ enum State {
     Active,
     /// We have asked for a logout, and wait for the answer.
     LoggingOut,
+    /// We have logged out, and read on only to learn what the counterparty has got.
+    Parting(Awaited),
     /// No more input is read. The connection ends when our Logout is written.
     Closing,
     Closed,
@@ -139,6 +148,7 @@ pub struct Session {
     expected: u64,
     /// The next outgoing number when the connection began.
     first_out: u64,
+    delivery: Delivery,
     gap: Gap,
     rate: Rate,
     writer: Writer,
@@ -174,6 +184,7 @@ impl Session {
             deadline_ns: None,
             expected: next_in,
             first_out: next_out,
+            delivery: Delivery::default(),
             gap: Gap::default(),
             writer: Writer::default(),
             events: VecDeque::new(),
@@ -197,13 +208,15 @@ impl Session {
     /// Returns the next event, or `None` until the next call of `feed`, `open`, `tick`, `log_out` or `rewind`.
     pub fn poll(&mut self, now: Now) -> Option<Event> {
         self.now = now;
-        while self.events.is_empty() && matches!(self.state, State::New | State::Active | State::LoggingOut) {
-            if let Some(early) = self.gap.take(self.expected) {
+        while self.events.is_empty() && !matches!(self.state, State::Opening | State::Closing | State::Closed)
+        {
+            let mends_gaps = matches!(self.state, State::Active | State::LoggingOut);
+            if mends_gaps && let Some(early) = self.gap.take(self.expected) {
                 self.process_early(early);
-            } else if self.logout_number.is_some_and(|number| number < self.expected) {
+            } else if mends_gaps && self.logout_number.is_some_and(|number| number < self.expected) {
                 // A gap fill has passed the Logout, which still needs its answer.
                 self.confirm_logout(0, None);
-            } else if self.state != State::New && self.gap.ask(self.expected, now.steady_ns) {
+            } else if mends_gaps && self.gap.ask(self.expected, now.steady_ns) {
                 self.step(0, None, vec![Reply::resend_request(self.expected)]);
             } else {
                 match self.splitter.next_piece()? {
@@ -222,7 +235,10 @@ impl Session {
     }
 
     /// States that the answer to a Logon is in the log, with this number. The connection gets all messages from it on.
-    pub fn open(&mut self, number: u64) {
+    ///
+    /// `unproven` is the number of the last earlier application message that the counterparty may lack.
+    pub fn open(&mut self, number: u64, unproven: Option<u64>) {
+        self.delivery = Delivery::new(unproven, self.now.steady_ns);
         self.writer.open(number);
         if self.state == State::Opening {
             self.state = State::Active;
@@ -244,6 +260,9 @@ impl Session {
             return;
         }
         self.gap.tick(now.steady_ns, self.heartbeat_ns);
+        if self.delivery.ask(self.heartbeat_ns, now.steady_ns) {
+            self.step(0, None, vec![Reply::test_request(now.wall_ns)]);
+        }
         // A fifth more leaves time for the transmission.
         let patience_ns = self.heartbeat_ns + self.heartbeat_ns / 5;
         if self.heartbeat_ns == 0 {
@@ -270,29 +289,6 @@ impl Session {
         self.rate.excuse(paused_ns, now.steady_ns);
     }
 
-    /// Asks the counterparty to log out. Its messages still count until it answers.
-    pub fn log_out(&mut self, text: &str, now: Now) {
-        self.now = now;
-        let state = match self.state {
-            State::Active => State::LoggingOut,
-            State::New | State::Opening => State::Closed,
-            State::LoggingOut | State::Closing | State::Closed => return,
-        };
-        if state == State::LoggingOut {
-            self.step(0, None, vec![Reply::logout(text)]);
-        }
-        self.end(state, text);
-    }
-
-    /// Ends the session because the wanted message is unavailable. Nothing more is resent.
-    pub fn give_up(&mut self, text: &str, now: Now) {
-        self.now = now;
-        self.writer.cancel_resends();
-        if self.state == State::Active {
-            self.fail(text.to_owned(), 0, None, None);
-        }
-    }
-
     /// Returns to the log's next incoming number, after steps may have been dropped. None may still be on its way.
     ///
     /// The session asks for a resend of what the log lacks. If it was logging on or out, it ends.
@@ -313,6 +309,11 @@ impl Session {
         (is_over && self.events.is_empty()).then_some(&self.farewell)
     }
 
+    /// Returns the number below which the counterparty has proved that it has all messages; 0 without a proof.
+    pub fn delivered_below(&self) -> u64 {
+        self.delivery.proven_below()
+    }
+
     /// Returns the text of the counterparty's Logout, also of one behind a gap; empty for none.
     pub fn logout_text(&self) -> &str {
         &self.logout_text
@@ -330,10 +331,15 @@ impl Session {
 
     /// Writes a stored message if it is the wanted one, and returns whether it was.
     pub fn write(&mut self, stored: Stored<'_>, now: Now) -> bool {
+        let is_resent = self.writer.is_resending();
         let is_wanted =
             self.state != State::Closed && self.writer.write(stored, &self.settings.route, now.wall_ns);
         if is_wanted {
             self.sent_ns = now.steady_ns;
+            self.delivery.on_written(stored, is_resent, now.steady_ns);
+            if self.awaits_end() {
+                self.deadline_ns = Some(now.steady_ns + END_NS);
+            }
         }
         is_wanted
     }
@@ -356,32 +362,6 @@ impl Session {
         }
         let received = cause.map(Message::without_secrets).unwrap_or_default();
         self.events.push_back(Event::Step(Step { kind, next_in, received, replies }));
-    }
-
-    /// Ends the session with a last step. Its Logout is left out if the session has one already.
-    fn close(&mut self, why: &str, next_in: u64, cause: Option<&Message>, mut replies: Vec<Reply>) {
-        if self.state == State::LoggingOut {
-            replies.retain(|reply| !reply.is_logout());
-        }
-        let kind = if self.state == State::New { StepKind::Refusal } else { StepKind::Plain };
-        self.step_of(kind, next_in, cause, replies);
-        self.end(State::Closing, why);
-    }
-
-    fn confirm_logout(&mut self, next_in: u64, cause: Option<&Message>) {
-        self.close("The counterparty has logged out.", next_in, cause, vec![Reply::logout("")]);
-    }
-
-    /// Ends the session because of a fault of the counterparty, which the Logout explains.
-    fn fail(&mut self, text: String, next_in: u64, cause: Option<&Message>, reject: Option<Reply>) {
-        self.close(&text, next_in, cause, reject.into_iter().chain([Reply::logout(&text)]).collect());
-    }
-
-    fn end(&mut self, state: State, why: &str) {
-        if self.farewell.is_empty() {
-            why.clone_into(&mut self.farewell);
-        }
-        (self.state, self.deadline_ns) = (state, Some(self.now.steady_ns + LOGOUT_NS));
     }
 
     /// Returns whether SendingTime is readable, and too far from our clock.

@@ -1,6 +1,7 @@
 """Joins the parts of a running gateway: it tells the connections what the log has decided, and wakes whatever waits."""
 
 import asyncio
+import contextlib
 import logging
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping
@@ -23,7 +24,6 @@ from sequencer.fix._repair import repair
 from sequencer.fix._setup import Party, Setup, identity_of
 from sequencer.fix._state import FixState
 from sequencer.fix._store import Store
-from sequencer.fix._unsent import Delivery
 from sequencer.gateway import DemoteReason, GatewayState, Link
 from sequencer.types import Position
 
@@ -31,6 +31,9 @@ _LOG = logging.getLogger(__name__)
 HANDSHAKES_MAX: Final = 1024
 _OFFER_EVERY_NS: Final = 60 * 10**9
 """If the role returns within this time, no other gateway can do better."""
+_LEAVE_WITHIN_S: Final = 0.5
+"""No counterparty can trade meanwhile, so the others wait no longer for one that does not answer."""
+_LEAVE_LOOK_S: Final = 0.002
 _LOG_EVERY_NS: Final = 10 * 10**9
 """A counterparty that retries, or repeats a bad message, gets one line in this time."""
 
@@ -45,7 +48,8 @@ class Acceptor:
         connections: The connection of each admitted counterparty, by name.
         handshakes: The other connections, oldest first, and whether each has sent its Logon.
         waiting: Connections with work that could not be done yet, in their order.
-        deliveries: How far this gateway has sent the messages of each session.
+        delivered_below: Each counterparty has proved to this gateway that it has the messages below this number.
+        is_leaving: Whether the gateway is about to give up its role, and so admits nobody.
         counts: Events that the log does not show, by session and kind; those of no session have an empty name.
         last_events: Why each session's last connection was refused or has ended, with the wall clock.
     """
@@ -67,7 +71,8 @@ class Acceptor:
         self.connections: dict[str, Connection] = {}
         self.handshakes: dict[Handshake, bool] = {}
         self.waiting: dict[Connection, None] = {}
-        self.deliveries: dict[str, Delivery] = {}
+        self.delivered_below: dict[str, int] = {}
+        self.is_leaving = False
         self.counts: Counter[tuple[str, str]] = Counter()
         self.last_events: dict[str, tuple[int, str]] = {}
         self._written: dict[Connection, None] = {}
@@ -84,7 +89,7 @@ class Acceptor:
     def on_day(self, session: SessionState) -> None:
         """Begin new files."""
         self.store.open(session)
-        self.deliveries[session.name] = Delivery()
+        self.delivered_below[session.name] = 0
 
     def on_entry(self, session: SessionState, entry: Entry, data: bytes, position: Position) -> None:
         """Store a message, and offer it to the connection."""
@@ -100,7 +105,7 @@ class Acceptor:
         self.publisher.on_record(record)
         if isinstance(record, Removed):
             self.store.remove(record.name)
-            self.deliveries.pop(record.name, None)
+            self.delivered_below.pop(record.name, None)
         elif isinstance(record, Agreed) and self.link.may_speak:
             _LOG.info("FIX session %s: has new terms, with mapping %d", record.name, record.terms.mapping)
         if not isinstance(record, Step | Agreed | Hold | NewDay | Removed):
@@ -184,6 +189,20 @@ class Acceptor:
         self.duties.review()
         self.tick()
 
+    async def leave(self) -> None:
+        """Log all counterparties out, and publish their proofs. The gateway gives up its role directly afterwards."""
+        self.is_leaving = True
+        try:
+            for connection in list(self.connections.values()):
+                connection.pass_on()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_LEAVE_WITHIN_S):
+                    while self.link.may_speak and (self.connections or not self.publisher.is_idle("")):  # noqa: ASYNC110  # it is rare
+                        await asyncio.sleep(_LEAVE_LOOK_S)
+            self.duties.check()
+        finally:
+            self.is_leaving = False
+
     def on_demote(self, reason: DemoteReason) -> None:
         """Keep the connections through an election, after which this gateway gets its role back."""
         if reason is DemoteReason.HANDED_OVER or self.link.other_acts:
@@ -202,7 +221,7 @@ class Acceptor:
             self._role_epoch = 0
             self.publisher.forget()
         self.publisher.tick(steady_ns)
-        if may_speak := link.may_speak:
+        if (may_speak := link.may_speak) and not self.is_leaving:
             self.duties.run()
             self.rejects.run()
             self.halts.tick(steady_ns)
@@ -275,7 +294,7 @@ class Acceptor:
 
     def remainder(self, session: SessionState) -> Remainder:
         """Return what a reset of a session must state."""
-        sent_below = self.deliveries[session.name].sent_below
+        sent_below = self.delivered_below[session.name]
         exists = any(one[0] >= sent_below for one in session.unsent.entries[-1:])
         return Remainder(sent_below, exists or self.publisher.in_flight[session.name] > 0)
 

@@ -173,7 +173,13 @@ async def _change(acceptor: Acceptor, change: Change) -> Changed | None:
 
     def is_settled(name: str) -> bool:
         # A busy session is never idle. Only a hold concerns it, which changes no number, and then logs it out.
-        return name in acceptor.connections or publisher.is_idle(name)
+        if name in acceptor.connections:
+            return True
+        # A release may number again what the log does not call delivered.
+        if acceptor.duties.has_new_proof(sessions[name]):
+            acceptor.duties.check()
+            return False
+        return publisher.is_idle(name)
 
     due = []
     for start in range(0, len(names), _SESSIONS_PER_STEP):

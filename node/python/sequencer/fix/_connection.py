@@ -6,8 +6,11 @@ cursor stays behind, and the files hold the rest.
 
 import asyncio
 import contextlib
+import fcntl
 import logging
 import secrets
+import sys
+import termios
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
@@ -22,7 +25,6 @@ from sequencer.fix._records import Hold, Mark, Step
 from sequencer.fix._reset_guard import REJECT, ResetGuard
 from sequencer.fix._setup import Party
 from sequencer.fix._store import storage_errors
-from sequencer.fix._unsent import Delivery
 
 if TYPE_CHECKING:
     from sequencer.fix._acceptor import Acceptor
@@ -34,8 +36,8 @@ RESEND_PAUSE_S: Final = 0.001
 _PAUSED_NS_MAX: Final = 10 * 10**9
 """While the gateway cannot speak, as in an election, a connection stays open for this long."""
 _LINGER_S: Final = 2.0
-_PROVEN_AFTER_NS: Final = 5 * 10**9
-"""A Logon may come from a socket that is closed already. Further bytes, or this time, show that somebody reads."""
+_UNACKNOWLEDGED_BYTES_MAX: Final = 32
+"""Less than any message. The end of our side counts as a byte."""
 _ONE_SIDED: Final = "The session is suspended, because its numbers were reset on our side only."
 
 
@@ -51,6 +53,17 @@ class SessionSettings(NamedTuple):
     allows_reset: bool
     restored_ns: int
     restored_below: int
+
+
+def _is_acknowledged(transport: asyncio.Transport) -> bool:
+    """Return False if a message is known to be still on its way."""
+    if transport.get_write_buffer_size():
+        return False
+    with contextlib.suppress(OSError, ValueError):
+        if (socket := transport.get_extra_info("socket")) is not None:
+            waiting = fcntl.ioctl(socket.fileno(), termios.TIOCOUTQ, bytes(4))
+            return int.from_bytes(waiting, sys.byteorder) <= _UNACKNOWLEDGED_BYTES_MAX
+    return True
 
 
 class Connection(asyncio.Protocol):
@@ -88,12 +101,11 @@ class Connection(asyncio.Protocol):
         )
         self._dictionary = acceptor.state.dictionary(state.terms)
         self._session = FixSession(settings, self._dictionary, state.next_in, state.next_out, self._clocks())
-        self._guard, self._delivery = ResetGuard(state, settings.clock_tolerance_ns), Delivery()
+        self._guard = ResetGuard(state, settings.clock_tolerance_ns)
         self._ticked_ns = self._clocks()[1]
-        self._unproven_until_ns = 0
         self._paused_ns: int | None = None
         self._silenced_ns: int | None = None
-        self._is_full = self._is_closed = self._is_leaving = self._has_logged_out = self._has_garbled = False
+        self._is_full = self._is_closed = self._is_leaving = self._has_garbled = False
         self._has_published_request = False
         self._next_step: asyncio.Handle | None = None
 
@@ -112,15 +124,15 @@ class Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         if not self._is_closed:
-            self._unproven_until_ns = 0
             self._session.feed(data)
             self.work()
-            if self._delivery.awaited and self._is_request_overdue() and not self._guard.awaits_request:
-                self._delivery.awaited = 0
-                self.send()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self.close(self._session.ending or "The connection was lost.")
+        if not self._is_closed:
+            has_taken_all = self._session.awaits_end and exc is None and _is_acknowledged(self._transport)
+            self._session.on_end(has_taken_all)
+            self._note_proof()
+            self.close(self._session.ending or "")
 
     def pause_writing(self) -> None:
         self._is_full = True
@@ -137,9 +149,11 @@ class Connection(asyncio.Protocol):
         if self._paused_ns is not None:
             self._session.excuse(clocks[1] - self._paused_ns, clocks)
             self._paused_ns = clocks[1]
-        if self._delivery.awaited and self._is_request_overdue() and self._guard.awaits_request:
-            self._guard.on_resend(self._state.next_out)
-            self.work()
+        if self._guard.awaits_request:
+            is_busy = self._is_full or self._paused_ns is not None or self._session.is_resending
+            self._guard.tick(clocks[1], is_busy=is_busy)
+            if self._guard.reason:
+                self.work()
         if may_speak:
             self._silenced_ns, self._ticked_ns = None, clocks[1]
             if not self._session.tick(self._state.next_out, clocks) and self._paused_ns is None:
@@ -150,23 +164,18 @@ class Connection(asyncio.Protocol):
             self.close("The gateway cannot reach the log.")
         self.work()
 
-    def _is_request_overdue(self) -> bool:
-        is_held_up = self._is_full or self._paused_ns is not None or not self._guard.has_counted
-        return self._delivery.wait(self._clocks()[1], is_busy=is_held_up or self._session.is_resending)
-
     def on_opened(self, number: int) -> None:
         """The answer to its Logon is in the log, with this number."""
-        self._session.open(number)
-        self._guard.on_opened()
-        self._unproven_until_ns = self._clocks()[1] + _PROVEN_AFTER_NS
-        self._delivery = self._acceptor.deliveries[self._name]
-        self._delivery.open(number, self._state.unsent, self._clocks()[1])
+        last = self._state.unsent.last_below(number)
+        unproven = last if last and last >= self._acceptor.delivered_below[self._name] else None
+        self._session.open(number, unproven)
+        self._guard.on_opened(self._clocks()[1])
         self._acceptor.waiting[self] = None
 
     def on_entry(self, entry: Entry) -> None:
         """Write a new message, unless earlier ones wait. `send` follows at the end of the batch."""
-        if not self._is_full and self._silenced_ns is None and self._session.write(entry, self._clocks()):
-            self._delivery.written_below = entry[0] + entry[1]
+        if not self._is_full and self._silenced_ns is None:
+            self._session.write(entry, self._clocks())
 
     def rewind(self) -> None:
         """Return to the log's incoming number, and ask for what it lacks."""
@@ -180,14 +189,21 @@ class Connection(asyncio.Protocol):
         self._session.log_out(text, self._clocks())
         self._acceptor.waiting[self] = None
 
+    def pass_on(self) -> None:
+        """Log out because another gateway takes over, which asks for the orders that are on their way."""
+        self._session.pass_on("The gateway hands over. Please log on again.", self._clocks())
+        self.work()
+
+    def make_way(self) -> None:
+        """The counterparty logs on again. That ends a connection that it has logged out of, but not closed yet."""
+        if self._session.awaits_end:
+            self.connection_lost(None)
+
     def close(self, why: str, *, is_orderly: bool = False) -> None:
         """End the connection. If orderly, what was written still leaves."""
         if self._is_closed:
             return
         self._is_closed = True
-        if self._is_leaving and not self._has_logged_out and 0 < self._state.ends_ns <= self._clocks()[0]:
-            # Buffers of kernels and relays may hold much that a slow reader will never get.
-            self._delivery.sent_below = 0
         text = self._session.logout_text
         self._acceptor.on_closed(self, f'{why} Its Logout says: "{text}"' if text else why)
         if not is_orderly:
@@ -229,6 +245,7 @@ class Connection(asyncio.Protocol):
                 self._publisher.publish(Step(name, self.id, "plain", 0, 0, b"", (), asks_for_unsent=True))
                 continue
             if (event := session.poll(clocks)) is None:
+                self._note_proof()
                 if session.is_opening:
                     self._pause()
                 elif self._guard.reason or not self._guard.has_counted:
@@ -241,6 +258,15 @@ class Connection(asyncio.Protocol):
             else:
                 self._on_garbled(event[1])
         self.send()
+
+    def _note_proof(self) -> None:
+        below, guard = self._session.delivered_below, self._guard
+        if below > self._acceptor.delivered_below.get(self._name, below):
+            if guard.awaits_request:
+                guard.on_resend(self._state.next_out)
+            # A counterparty that has not reset its numbers takes our messages for those of the day before.
+            if guard.has_counted and not guard.reason:
+                self._acceptor.delivered_below[self._name] = below
 
     def _pause(self) -> None:
         if self._paused_ns is None:
@@ -261,13 +287,13 @@ class Connection(asyncio.Protocol):
 
     def _on_step(self, step: Step) -> None:
         if step.kind == "reset":
+            self._note_proof()
             step = msgspec.structs.replace(step, remainder=self._acceptor.remainder(self._state))
             self._guard.on_reset()
         elif step.kind == "refusal":
             self._guard.on_refusal(step.received)
         elif step.kind == "logon":
             self._guard.on_logon(step.logon_number)
-        self._has_logged_out |= b"\x0135=5\x01" in step.received
         self._guard.has_counted |= step.next_in > 1
         self._publisher.publish(step)
 
@@ -330,16 +356,11 @@ class Connection(asyncio.Protocol):
             self._write_stored(number)
         if output := session.take_output():
             self._transport.write(output)
-        self._note_sent()
+            if session.awaits_end and self._transport.can_write_eof():
+                with contextlib.suppress(OSError):
+                    self._transport.write_eof()
         if (why := session.ending) is not None:
             self.close(why, is_orderly=True)
-
-    def _note_sent(self) -> None:
-        if self._ticked_ns < self._unproven_until_ns:
-            return
-        # A counterparty that has not reset its numbers ignores our messages.
-        if not self._is_full and self._guard.has_counted and not self._guard.reason:
-            self._delivery.on_flushed()
 
     def _write_stored(self, number: int) -> None:
         if self._guard.awaits_request and self._session.is_resending:
@@ -362,7 +383,6 @@ class Connection(asyncio.Protocol):
         for entry in entries:
             if not self._session.write(entry, clocks):
                 break
-            self._delivery.on_stored(entry)
         if not entries:
             self._on_missing(number, files.trouble)
         elif self._session.wanted(self._state.next_out):

@@ -17,8 +17,6 @@ if TYPE_CHECKING:
 
 _LOG = logging.getLogger(__name__)
 CHECK_EVERY_NS: Final = 10**9
-_BACKLOG_NS_MAX: Final = 120 * 10**9
-"""Engines disconnect when they read a message that is older."""
 _OLDER_FILE: Final = (
     "the log keeps the terms of a newer file. Copy that file to this gateway, or save this one again"
 )
@@ -66,9 +64,8 @@ class Duties:
             elif connection is None and (session.is_logged_on or session.left_ns is not None):
                 self._see_off(session)
         self.agree()
-        if steady_ns >= self._checked_ns + CHECK_EVERY_NS and acceptor.publisher.is_idle(""):
-            self._checked_ns = steady_ns
-            self._check()
+        if steady_ns >= self._checked_ns + CHECK_EVERY_NS:
+            self.check()
 
     def begin_day(self, session: SessionState) -> None:
         """Reset the numbers of a session that has no connection."""
@@ -192,17 +189,19 @@ class Duties:
             acceptor.counts[name, "mapping_errors"] += 1
             _LOG.exception("The orders of the FIX session %s are not cancelled.", name)
 
-    def _check(self) -> None:
-        state = self._acceptor.state
+    def has_new_proof(self, session: SessionState) -> bool:
+        """Return whether the log still lacks a proof of delivery that this gateway has."""
+        acceptor, name, entries = self._acceptor, session.name, session.unsent.entries
+        is_sure = name not in acceptor.state.doubts
+        return is_sure and bool(entries) and acceptor.delivered_below[name] > entries[0][0]
+
+    def check(self) -> None:
+        """Publish the checksums and the proofs that the log lacks, unless a check is on its way."""
+        if not self._acceptor.publisher.is_idle(""):
+            return
+        state, self._checked_ns = self._acceptor.state, self._acceptor.clocks()[1]
         sure = [one for name, one in state.sessions.items() if name not in state.doubts]
-        # Before the end of a period, only the answer to our Logout proves that the counterparty has its reports.
-        soon_ns = state.facts.time_ns + _BACKLOG_NS_MAX
-        found = (
-            (one, self._acceptor.deliveries[one.name].sent_below)
-            for one in sure
-            if one.unsent.entries and not 0 < one.ends_ns <= soon_ns
-        )
-        sent = {one.name: below for one, below in found if below > one.unsent.entries[0][0]}
+        sent = {one.name: self._acceptor.delivered_below[one.name] for one in sure if self.has_new_proof(one)}
         if sent or any(one.is_unconfirmed or one.digest != one.checked_digest for one in sure):
             digests = {one.name: one.checked_digest for one in sure if one.is_unconfirmed}
             self._acceptor.publisher.publish(Check(state.facts.checked_at, digests, sent))

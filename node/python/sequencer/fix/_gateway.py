@@ -78,6 +78,9 @@ class FixGateway(Gateway):
     def _save_failure(self) -> str:
         return self._acceptor.store.failures.why
 
+    async def _take_leave(self) -> None:
+        await self._acceptor.leave()
+
     async def on_start(self) -> None:
         """Read the files, and open the port."""
         setup = self._read_setup()

@@ -96,7 +96,9 @@ class Handshake(asyncio.Protocol):
             )
             return
         self._name = party.counterparty.name
-        if why := objection(party, caller) or self._lasting_obstacle(party, waited_ns):
+        if not (why := objection(party, caller)) and (other := acceptor.connections.get(self._name)):
+            other.make_way()
+        if why := why or self._lasting_obstacle(party, waited_ns):
             self.refuse(why)
         elif not (why := self._passing_obstacle(party)):
             acceptor.admit(self, party)
@@ -136,7 +138,7 @@ class Handshake(asyncio.Protocol):
     def _passing_obstacle(self, party: Party) -> str:
         acceptor, name = self._acceptor, self._name
         session = acceptor.state.sessions.get(name)
-        if name in acceptor.connections or not acceptor.publisher.is_idle(name):
+        if acceptor.is_leaving or name in acceptor.connections or not acceptor.publisher.is_idle(name):
             return "the gateway cannot write to the log"
         if session is None or not acceptor.duties.has_terms(party, session):
             return "the log does not have the terms of this gateway's configuration. Save that file again"

@@ -125,7 +125,7 @@ class Check(_Record, frozen=True, tag=8):
     before: Position
     digests: dict[str, int]
     sent_below: dict[str, int] = {}
-    """The application messages of these sessions have left, up to this number."""
+    """The counterparties of these sessions have the application messages below this number."""
 
 
 class Probe(_Record, frozen=True, tag=9):

@@ -15,6 +15,7 @@ from sequencer.fix._message import FixMessage
 REJECT: Final = "The numbers were reset after this message may have been received. It is not executed now."
 _VAIN_LOGONS_MAX: Final = 8
 """For an engine that disconnects without a Logout."""
+_ASKS_WITHIN_NS: Final = 5 * 10**9
 _NUMBER: Final = re.compile(rb"\x0134=(\d{1,19})\x01")
 _SENDING_TIME: Final = re.compile(rb"\x0152=(\d{8}-\d\d:\d\d:\d\d)")
 _NEXT_EXPECTED: Final = re.compile(rb"\x01789=(\d{1,19})\x01")
@@ -53,7 +54,7 @@ class ResetGuard:
     def __init__(self, state: SessionState, tolerance_ns: int) -> None:
         self._state, self._tolerance_ns = state, tolerance_ns
         self.has_counted, self.reason = state.next_in > 1, ""
-        self.old_below = 0
+        self.old_below = self._busy_ns = 0
         self.awaits_request = self._has_asked = False
         self._owed = 0
         """Number of the first unsent message, if the counterparty may take it for one of the day before; else 0."""
@@ -87,8 +88,16 @@ class ResetGuard:
             self._has_asked = not self._state.unsent.last_below(first)
         self._owed, self.awaits_request = 0, False
 
-    def on_opened(self) -> None:
+    def tick(self, now_ns: int, *, is_busy: bool) -> None:
+        """Count the time in which the counterparty could ask for a resend. After that, it seems to lack nothing."""
+        if is_busy or not self.has_counted:
+            self._busy_ns = now_ns
+        elif now_ns >= self._busy_ns + _ASKS_WITHIN_NS:
+            self.on_resend(self._state.next_out)
+
+    def on_opened(self, now_ns: int) -> None:
         """The answer to a Logon is in the log."""
+        self._busy_ns = now_ns
         self.old_below = self._state.first_logon if self._state.reset_ns else 0
         if not self.has_counted and self._state.logons >= _VAIN_LOGONS_MAX:
             self.reason = (

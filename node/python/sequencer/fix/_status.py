@@ -53,7 +53,7 @@ class SessionStatus(msgspec.Struct, frozen=True, kw_only=True):
     held_for: str = ""
     """What shows that the counterparty has not reset its numbers, if the gateway holds it for that."""
     undelivered: int = 0
-    """Reports that no gateway is known to have sent. A reset gives them new numbers."""
+    """Reports that the counterparty has not confirmed. A reset gives them new numbers."""
     discarded: int = 0
     """At most this many old reports were never sent, because they had found no room when the numbers changed."""
     doubt: str
@@ -135,7 +135,7 @@ def status_of(acceptor: "Acceptor", session: SessionState) -> SessionStatus:
         unsent=0 if connection is None else connection.unsent,
         held_by=holder if session.is_held else "",
         held_for=session.held_for,
-        undelivered=sum(one[0] >= acceptor.deliveries[name].sent_below for one in session.unsent.entries),
+        undelivered=sum(one[0] >= acceptor.delivered_below[name] for one in session.unsent.entries),
         discarded=session.discarded,
         doubt=acceptor.state.doubts.get(name, "")[:TEXT_MAX],
         unavailable=files.trouble,

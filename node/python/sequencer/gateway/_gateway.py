@@ -237,6 +237,9 @@ class Gateway:
         """Return why the files of this class in `Link.directory` cannot be saved; empty if they can."""
         return ""
 
+    async def _take_leave(self) -> None:
+        """Say the last words to clients, in front of a planned handover. The gateway is still active."""
+
     async def on_start(self) -> None:
         """Start the gateway, for example listen on a port. Called before the log is read, so clients may have to wait.
 

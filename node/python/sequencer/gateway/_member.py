@@ -225,6 +225,8 @@ class Member:
             is_final: Do not wait for the role again.
         """
         _LOG.info("leaving", extra={"facts": {"state": self.state, "role_epoch": self.role_epoch}})
+        if self.may_speak and self.problem is None:
+            await self._gateway._take_leave()
         self.cease()
         session, self._session, self.role_epoch = self._session, None, 0
         if self._opening is not None:

@@ -82,7 +82,8 @@ class Pipe:
         except (BlockingIOError, InterruptedError):
             return
         except OSError:
-            self.end()
+            # A gateway may take an orderly end as a sign that the client has read everything.
+            self.end(is_reset=source is self._sockets[0])
             return
         if data:
             self._write(source, target, memoryview(data), is_waiting=False)
@@ -110,7 +111,7 @@ class Pipe:
         except (BlockingIOError, InterruptedError):
             sent = 0
         except OSError:
-            self.end()
+            self.end(is_reset=target is self._sockets[0])
             return
         if sent < len(data):
             # Read nothing more until the other side has taken the rest.

@@ -31,13 +31,21 @@ impl Session {
         };
         let ids = [(tag::SENDER_COMP_ID, &route.target), (tag::TARGET_COMP_ID, &route.sender)];
         let foreign = ids.into_iter().find(|(tag, id)| message.get(*tag).is_some_and(|found| found != *id));
-        if message.code() == b"5" {
-            let text = message.get(tag::TEXT).unwrap_or_default();
-            self.logout_text = text[..text.len().min(LOGOUT_TEXT_BYTES_MAX)].escape_ascii().to_string();
+        // These say something about the counterparty, whatever their number is.
+        match message.code() {
+            b"0" => self.delivery.on_answer(message.get(tag::TEST_REQ_ID).unwrap_or_default()),
+            b"2" => self.delivery.on_gap(),
+            b"5" => {
+                let text = message.get(tag::TEXT).unwrap_or_default();
+                self.logout_text = text[..text.len().min(LOGOUT_TEXT_BYTES_MAX)].escape_ascii().to_string();
+            }
+            _ => {}
         }
         let is_reset = message.code() == b"A" && message.is_set(tag::RESET_SEQ_NUM_FLAG);
         if self.state == State::New {
             self.log_on(message, number);
+        } else if let State::Parting(awaited) = self.state {
+            self.receive_parting(&message, number, awaited);
         } else if let Some((tag, _)) = foreign {
             let fault = Reason::WrongCompId.at(tag);
             self.reject_and_fail(&message, number, fault, fault.describe(&self.dictionary));

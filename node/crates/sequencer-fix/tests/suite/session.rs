@@ -67,6 +67,7 @@ impl Run {
                 self.session.rewind(self.next_in);
             }
             3 if offset % 4 == 0 => self.session.log_out("Bye.", self.now),
+            3 if offset % 8 == 1 => self.session.pass_on("Bye.", self.now),
             3 => self.session.excuse(u64::from(*offset) << 30, self.now),
             4 => self.session.feed(&frame(&message)[usize::from(offset % 32)..]),
             5..8 => self
@@ -121,7 +122,7 @@ impl Run {
         self.next_in = self.next_in.max(step.next_in);
         self.certain_in = self.next_in;
         if step.kind != StepKind::Plain {
-            self.session.open(self.next_out());
+            self.session.open(self.next_out(), None);
         }
         self.stored.extend(step.replies.into_iter().map(|reply| (reply.code, reply.body.0)));
     }

@@ -128,8 +128,8 @@ impl FixSession {
         self.session.is_opening()
     }
 
-    fn open(&mut self, number: u64) {
-        self.session.open(number);
+    fn open(&mut self, number: u64, unproven: Option<u64>) {
+        self.session.open(number, unproven);
     }
 
     fn tick(&mut self, next_out: u64, clocks: Clocks) -> bool {
@@ -143,6 +143,24 @@ impl FixSession {
 
     fn log_out(&mut self, text: &str, clocks: Clocks) {
         self.session.log_out(text, now(clocks));
+    }
+
+    fn pass_on(&mut self, text: &str, clocks: Clocks) {
+        self.session.pass_on(text, now(clocks));
+    }
+
+    fn on_end(&mut self, has_taken_all: bool) {
+        self.session.on_end(has_taken_all);
+    }
+
+    #[getter]
+    fn awaits_end(&self) -> bool {
+        self.session.awaits_end()
+    }
+
+    #[getter]
+    fn delivered_below(&self) -> u64 {
+        self.session.delivered_below()
     }
 
     fn give_up(&mut self, text: &str, clocks: Clocks) {
