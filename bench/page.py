@@ -36,7 +36,7 @@ mean nothing.
   memory may come from these settings.
 - A round trip begins when its command is due, and ends when the client has the answer. In the rows without a service,
   the command itself comes back once it is committed.
-- `idle` is how the processes wait for work. Our default is `wait`. Aeron answers soonest with `yield`.
+- Idle processes sleep (`--idle wait`), unless a row names another way. Aeron answers soonest with `yield`.
 - All logs grow, unless a row says that it reuses files. TLS is off, unless a row names it.
 - `floor` awaits bare futures over the `native` client. An order passes risk and matching, with two replicas each, and
   comes from `sequencer.client` or through a WebSocket `gateway`.
@@ -67,14 +67,15 @@ def _section(runs: list[Figures], title: str) -> str:
     systems = rows_of(runs, title)
     rows = (
         [
-            system + ("" if all(one["ok"] for one in found) else " (invalid)"),
-            idle,
+            system
+            + ("" if idle == "wait" else f", `{idle}`")
+            + ("" if all(one["ok"] for one in found) else " (invalid)"),
             *(_range(found, key) for key in COLUMNS),
         ]
         for (system, idle), found in systems.items()
     )
     lines = [f"{hosts}; {min(map(len, systems.values()))} rounds.", ""]
-    lines += table(["", "idle", *COLUMNS.values()], rows, texts=2)
+    lines += table(["", *COLUMNS.values()], rows)
     if judged := [row for target in TARGETS if (row := _judged(runs, target))]:
         lines += table(["figure", "measured", "target", "met"], judged)
     return "\n".join(lines)
@@ -143,13 +144,13 @@ def _judged(runs: list[Figures], target: Target) -> list[str] | None:
 
 def _range(found: list[Figures], key: str) -> str:
     seen = values(found, key)
-    spread = f" ({min(seen):,.0f} to {max(seen):,.0f})" if len(seen) > 1 else ""
+    spread = f" ({min(seen):,.0f}-{max(seen):,.0f})" if len(seen) > 1 else ""
     return f"{median(seen):,.0f}{spread}" if seen else ""
 
 
-def table(head: list[str], rows: Iterable[list[str]], texts: int = 1) -> list[str]:
-    """Return the lines of a table in Markdown, whose first columns contain text, and the others figures."""
-    rule = [*["---"] * texts, *["---:"] * (len(head) - texts)]
+def table(head: list[str], rows: Iterable[list[str]]) -> list[str]:
+    """Return the lines of a table in Markdown, whose first column contains text, and the others figures."""
+    rule = ["---", *["---:"] * (len(head) - 1)]
     return [*(f"| {' | '.join(row)} |" for row in (head, rule, *rows)), ""]
 
 
@@ -172,7 +173,7 @@ def _said(event: Figures) -> str:
         case {"callers": callers, "least": least, "most": most}:
             return f"{least:.2f} to {most:.2f} times its own answers, for each of {callers} callers; target: at most 2"
         case {"values": values, "unit": unit}:
-            return f"{median(values):.2f} {unit} ({min(values):.2f} to {max(values):.2f}; {len(values)} runs)"
+            return f"{median(values):.2f} {unit} ({min(values):.2f}-{max(values):.2f}; {len(values)} runs)"
         case {"throughput_per_s": per_s, "messages": messages}:
             return f"{per_s:,}/s over {messages:,} messages"
         case _:

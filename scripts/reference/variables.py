@@ -51,7 +51,7 @@ _WITHOUT_OPTION = {
     ),
     "SEQUENCER_STORE_KEY": (
         "processes that use an object store",
-        "Keys that [encrypt the stored objects](../guides/backup-stores.md), separated by spaces. The first one "
+        "Keys that [encrypt the stored objects](../guides/backup-and-restore.md#set-up-a-backup), separated by spaces. The first one "
         "encrypts, and all of them decrypt.",
     ),
     "SEQUENCER_TCP_ONLY": (
@@ -81,7 +81,7 @@ options](commands.md#connection-options); [Connect to a cluster](../guides/conne
 with profiles. For a switch such as `--init`, the variable is `1` or `true`."""
 _OTHERS = """\
 `XDG_CONFIG_HOME` is the directory that contains `sequencer/profiles`; the default is `~/.config`. The operator
-names itself after `POD_NAME` in its Lease. [Object stores](../guides/backup-stores.md) use the variables of their
+names itself after `POD_NAME` in its Lease. [Object stores](../guides/backup-and-restore.md#set-up-a-backup) use the variables of their
 provider, which include:"""
 
 

@@ -49,6 +49,7 @@ def test_the_index_lists_every_page():
     # A reference of several pages has an index of its own.
     parts = {one for page in listed if page.match("reference/*.md") for one in linked_from(page)}
     listed |= {one for one in parts if one.match("reference/*/*.md")}
+    listed |= {page for folder in listed if folder.is_dir() for page in folder.glob("*.md")}
     assert not set(docs.rglob("*.md")) - listed
 
 

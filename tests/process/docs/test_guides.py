@@ -119,16 +119,6 @@ def test_the_guides_have_programs():
     assert "docs/guides/use-the-client.md" in {program.page for program in PROGRAMS if program.output}
 
 
-def test_replay(directory, admin, replicas, tmp_path):
-    node = {"10.0.0.1:7401": admin.connection.admin_endpoints[0]}
-    with Guide("docs/guides/replay.md") as guide:
-        guide.run("", directory, values=node)
-        changed = changed_code(
-            directory, tmp_path, "+ deposit.cents", "+ deposit.cents + (deposit.cents == 77)"
-        )
-        guide.run("Differences", changed, values=node, exit_code=6)
-
-
 def test_top_and_trace(cluster, directory, admin, replicas):
     (position,) = deposit(cluster, [("bob", 250)])
     with Client.from_directory(cluster.directory) as client:
@@ -146,7 +136,7 @@ def test_top_and_trace(cluster, directory, admin, replicas):
         ]
         return len(sampled) == 2 and all(one.handlers and one.handlers[0].mean_s for one in sampled)
 
-    with Guide("docs/guides/watch-a-service.md") as guide:
+    with Guide("docs/guides/verdicts.md") as guide:
         guide.run("`sequencer trace`", directory, values={"271072": position})
         (thread := threading.Thread(target=load)).start()
         try:
@@ -156,23 +146,26 @@ def test_top_and_trace(cluster, directory, admin, replicas):
         finally:
             done.set()
             thread.join()
+    # The next test replays the log, and expects an answer to each deposit.
+    admin.service("accounts").snapshot()
 
 
-def test_the_state_of_a_replica_that_has_diverged(cluster, directory, replicas, tmp_path):
+def test_replay_and_debugging(cluster, directory, admin, replicas, tmp_path_factory):
     # This test follows that of `top`, which would report the divergence.
+    node = {"10.0.0.1:7401": admin.connection.admin_endpoints[0]}
+    changed, faulty = (tmp_path_factory.mktemp(name) for name in ("changed", "faulty"))
+    changed_code(directory, changed, "+ deposit.cents", "+ deposit.cents + (deposit.cents == 77)")
     line = "self.balances[deposit.account] = cents"
-    faulty = changed_code(directory, tmp_path, line, f"{line} - (deposit.account == 'ann')")
-    # With a store of its own, it cannot start from the snapshot of the others.
-    (faulty / "store").mkdir()
-    with replica(cluster, faulty, 3, "--state", "state", "--store", "store") as process:
-        assert process.wait(WAIT_S) == 1
-    with Guide("docs/guides/debugging.md") as guide:
-        guide.run(
-            "Replicas differ",
-            directory,
-            values={"diverged-state-1": faulty / "state/diverged-state-1"},
-            exit_code=6,
-        )
+    changed_code(directory, faulty, line, f"{line} - (deposit.account == 'ann')")
+    with Guide("docs/guides/replay.md") as guide:
+        guide.run("", directory, values=node)
+        guide.run("Differences", changed, values=node, exit_code=6)
+        # With a store of its own, it cannot start from the snapshot of the others.
+        (faulty / "store").mkdir()
+        with replica(cluster, faulty, 3, "--state", "state", "--store", "store") as process:
+            assert process.wait(WAIT_S) == 1
+        state = {"diverged-state-1": faulty / "state/diverged-state-1"}
+        guide.run("Debug a service", directory, values=state, exit_code=6)
 
 
 def test_real_processes_export_only_metrics_of_the_reference(admin, replicas):
