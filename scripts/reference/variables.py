@@ -51,8 +51,8 @@ _WITHOUT_OPTION = {
     ),
     "SEQUENCER_STORE_KEY": (
         "processes that use an object store",
-        "Keys that [encrypt the stored objects](../guides/backup-and-restore.md#set-up-a-backup), separated by spaces. The first one "
-        "encrypts, and all of them decrypt.",
+        "Keys that [encrypt the stored objects](../guides/backup-and-restore.md#encrypt-it), separated by spaces. "
+        "The first one encrypts, and all of them decrypt.",
     ),
     "SEQUENCER_TCP_ONLY": (
         "nodes, clients",
@@ -81,8 +81,8 @@ options](commands.md#connection-options); [Connect to a cluster](../guides/conne
 with profiles. For a switch such as `--init`, the variable is `1` or `true`."""
 _OTHERS = """\
 `XDG_CONFIG_HOME` is the directory that contains `sequencer/profiles`; the default is `~/.config`. The operator
-names itself after `POD_NAME` in its Lease. [Object stores](../guides/backup-and-restore.md#set-up-a-backup) use the variables of their
-provider, which include:"""
+names itself after `POD_NAME` in its Lease. [Object stores](../guides/backup-and-restore.md#set-up-a-backup)
+use the variables of their provider, which include:"""
 
 
 def variables() -> dict[str, tuple[str, str]]:
