@@ -176,7 +176,8 @@ def order(peer: Peer, key: str) -> Message:
 def log_out(peer: Peer) -> Message:
     """Log the counterparty out, and return the gateway's Logout."""
     peer.send("35=5")
-    reply = peer.receive()
+    while (reply := peer.receive()) is not None and reply.type == "1":
+        peer.send(f"35=0|112={reply[112]}")
     assert reply is not None and reply.type == "5", reply
     peer.close()
     return reply

@@ -41,7 +41,7 @@ class Audit:
         self.ledger, self.needs_reset = Ledger(), set()
         self._orders, self._rejected, self._ever_executed = defaultdict(dict), set(), set()
         self._written, self._delivered, self._served_ns = {}, defaultdict(dict), {}
-        self._reports, self._waived, self._skipped = defaultdict(set), defaultdict(set), set()
+        self._reports, self._skipped = defaultdict(set), set()
         cluster.readers.append(self._read)
 
     def start_again(self):
@@ -205,10 +205,6 @@ class Audit:
         self._rejected.add(client_id)
         self._ground.counts["rejected orders"] += 1
 
-    def waive(self, peer, reports):
-        """A counterparty completes its own logout, although it has read these reports and thrown them away."""
-        self._waived[peer.name] |= reports
-
     def give_up_orders(self, peer):
         """A person skips the messages that a counterparty has numbered so far."""
         self._skipped.update(self._orders[peer.name])
@@ -236,6 +232,6 @@ class Audit:
                 continue
             if logged.is_resent and not logged.fields.items() <= delivered.get(number, {}).items():
                 return "each report arrives", f"{peer.name} lacks {number}: {logged}"
-        if lost := book.owed - self._reports[peer.name] - self._waived[peer.name]:
+        if lost := book.owed - self._reports[peer.name]:
             return "no reset loses a report", f"{peer.name} never gets the reports {sorted(lost)}"
         return None

@@ -211,6 +211,7 @@ def write_config(ground, parties):
             f'comp_id = "{name}"\nversion = "{terms["version"]}"\ndictionary = "{path.name}"',
             f'account = "{terms["account"]}"\nmapping = {terms["mapping"]}\noptions.desk = "{terms["desk"]}"',
             f'password = "{PASSWORD}"\nclock_tolerance_s = {TOLERANCE_S}',
+            f"confirm_every_s = {(1, 5, 3600)[ground.setting.seed % 3]}",
             f"messages_per_s_max = {ground.setting.rate}",
             f"cancel_on_disconnect_s = {GRACE_S}" * terms["cancels"],
         ]

@@ -208,6 +208,8 @@ class Ledger:
                     book.held_at, book.held_for = 0, ""
                 for kind, body in record.replies:
                     book.add(kind.decode(), fields_of(body), frame)
-                    book.is_leaving = kind == b"5" or (book.is_leaving and kind != b"A")
+                    book.is_leaving = (kind == b"5" and b"hands over" not in body) or (
+                        book.is_leaving and kind != b"A"
+                    )
                 if record.kind == "reset":
                     book.carry(book.days[-2], record.remainder.sent_below, frame)

@@ -103,7 +103,7 @@ MUTATIONS = {
         ("sequencer.fix._gateway:FixGateway.snapshot", "", "return msgspec.msgpack.encode(self._facts)"),
     ),
     "state-depends-on-the-classes-of-the-code": _mutation(
-        "old code", 4, (f"{_STATE}.apply", "", "self.facts.time_ns = message.timestamp_ns")
+        "old code", 13, (f"{_STATE}.apply", "", "self.facts.time_ns = message.timestamp_ns")
     ),
     # A reset loses no report, and lets no order run again.
     "order-runs-behind-the-logout": _mutation(
@@ -129,7 +129,7 @@ MUTATIONS = {
         "one-sided reset", 3, ("sequencer.fix._reset_guard:ResetGuard.on_logon", "", "return")
     ),
     "gap-fill-counts-before-the-hold": _mutation(
-        "crowded reset", 22, (f"{_CONNECTION}.work", "self._guard.awaits_request", "False")
+        "crowded reset", 11, (f"{_CONNECTION}.work", "self._guard.awaits_request", "False")
     ),
     "resend-precedes-its-request-in-the-log": _mutation(
         "cut resend", 0, (f"{_CONNECTION}._write_stored", "self._guard.delays_resend and", "False and")
@@ -147,8 +147,14 @@ MUTATIONS = {
         0,
         (f"{_CONNECTION}.on_opened", "", "self._acceptor.delivered_below[self._name] = self._state.next_out"),
     ),
-    "unread-answer-completes-a-logout": _mutation(
-        "deaf logout", 1, (f"{_CONNECTION}.connection_lost", "_is_acknowledged(self._transport)", "True")
+    "logout-counts-as-a-proof": _mutation(
+        "deaf logout",
+        1,
+        (
+            f"{_CONNECTION}.connection_lost",
+            "",
+            "if self._session.is_parting: self._acceptor.delivered_below[self._name] = self._state.next_out",
+        ),
     ),
     "rebuilt-part-ends-within-a-frame": _mutation(
         "small parts", 2, ("sequencer.fix._repair:_Rebuild._apply", "self._reach(message.position + 1)", "")

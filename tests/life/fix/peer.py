@@ -44,7 +44,7 @@ class Peer:
         self.is_troubled = self.has_stalled = self.is_hasty = self.skips = self._is_tested = (
             self._is_resetting
         ) = False
-        self._buffer, self._read, self._orders, self._spent_s = bytearray(), set(), 0, -1
+        self._buffer, self._orders, self._spent_s = bytearray(), 0, -1
         self.reset()
         ground.every(0.25, self._tick)
 
@@ -115,10 +115,6 @@ class Peer:
         self._buffer += data
         pipe = self.pipe
         for message in take_messages(self._buffer):
-            if self.pipe is not pipe:
-                pipe.has_unread = True
-            elif message[35] == "8":
-                self._read.add(message[17])
             if self.skips and self.state == "active":
                 self.skips, self.is_troubled = False, True
             elif self.pipe is pipe:
@@ -163,7 +159,6 @@ class Peer:
             self.pipe = self._connect(self)
             if self.pipe is not None:
                 self._buffer.clear()
-                self._read.clear()
                 self._early, self._highest, self._asked_through = {}, 0, 0
                 self.is_troubled = self._is_resetting = False
                 self._log_on()
@@ -246,8 +241,8 @@ class Peer:
             self._resend(int(message[7]), int(message[16]))
         if number == self.next_in or self._keeps_early or kind == "A":
             self._early[number] = message
-        while (due := self._early.pop(self.next_in, None)) is not None:
-            self._process(due)
+        while (message := self._early.pop(self.next_in, None)) is not None:
+            self._process(message)
         self._early = {one: it for one, it in self._early.items() if one > self.next_in}
         if kind == "A" and self.is_hasty:
             self.is_hasty = False
@@ -255,8 +250,6 @@ class Peer:
         elif kind == "5":
             if self.state == "active":
                 self._send("5")
-            elif self.state == "logging out" and 58 not in message:
-                self._audit.waive(self, self._read)
             self.drop()
         self._ask()
 
@@ -273,7 +266,7 @@ class Peer:
     def _process(self, message):
         kind = message[35]
         self.next_in = int(message[36]) if kind == "4" else self.next_in + 1
-        if kind == "1" and self.state == "active":
+        if kind == "1" and (self.state == "active" or (self.state == "logging out" and self._is_eager)):
             self._send("0", [(112, message[112])])
         elif kind in "83j":
             self._audit.on_delivery(self, message)

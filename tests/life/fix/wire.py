@@ -53,12 +53,11 @@ class Pipe:
 
     Attributes:
         garbles: Whether a byte of the client's next message is changed.
-        has_unread: Whether the client has closed without reading all bytes.
     """
 
     def __init__(self, host, client, on_write):
         self.host, self._ground, self._client, self._on_write = host, host.ground, client, on_write
-        self.garbles = self.has_unread = False
+        self.garbles = False
         self._up, self._down = bytearray(), bytearray()
         self._is_due = self._is_paused = self._is_full = self._is_ending = False
         self._is_client_gone = self._is_server_gone = False
@@ -117,10 +116,6 @@ class Pipe:
             self._protocol.pause_writing()
         self.wake()
 
-    def get_write_buffer_size(self):
-        """Return more than 0 if the client has not read everything. A real kernel shows that in several ways."""
-        return len(self._down) + self.has_unread
-
     def can_write_eof(self):
         """Return True, as a plain socket does."""
         return True
@@ -162,7 +157,6 @@ class Pipe:
         if self._up and not self._is_paused:
             self._protocol.data_received(self._take(self._up))
         elif self._is_client_gone and (self._down or not self._is_paused):
-            self.has_unread |= bool(self._down)
             self.abort()
 
     def _take(self, buffer):

@@ -31,7 +31,7 @@ from support.fix.operation import (
     wait_for_session,
 )
 from support.fix.quickfix import Terms
-from support.fix.venue import GATEWAY, GROUP, Venue, counterparties
+from support.fix.venue import GATEWAY, GROUP, UNTIMED, Venue, counterparties
 from support.fix.wire import Peer, order
 from support.operator.plugin_stage import plugin_stage
 from support.processes.dev_cluster import wait_for
@@ -63,7 +63,7 @@ NAMES = (
 
 @pytest.fixture(scope="module")
 def venue(tmp_path_factory):
-    sessions = counterparties(*(Terms(name.upper()) for name in NAMES))
+    sessions = counterparties(*(Terms(name.upper()) for name in NAMES), **UNTIMED)
     sessions["read"] |= {"password": "open-sesame"}
     with (
         SecureCluster(tmp_path_factory.mktemp("fix"), RULES) as cluster,
@@ -141,7 +141,7 @@ def test_numbers_change_only_while_held_and_fall_only_with_consent(venue):
         in fix(venue, "release", "numbers", "--next-in", 2).error
     )
     one = session(venue, "numbers")
-    assert (one.held_by, one.next_in, one.next_out) == ("administrator", 4, 4)
+    assert (one.held_by, one.next_in, one.next_out) == ("administrator", 5, 5)
 
     command = ("release", "numbers", "--next-in", 2, "--next-out", 50, "--accept-repeats")
     assert "2 in and 50 out" in fix(venue, *command).out
@@ -150,8 +150,8 @@ def test_numbers_change_only_while_held_and_fall_only_with_consent(venue):
         assert trade(peer, "b").number == 51
         log_out(peer)
     assert fix(venue, *command).code == 5
-    assert session(venue, "numbers").next_in == 5
-    assert "numbers 4 to 49 were skipped" in fix(venue, "log", "numbers").out
+    assert session(venue, "numbers").next_in == 6
+    assert "numbers 5 to 49 were skipped" in fix(venue, "log", "numbers").out
 
 
 def test_a_reset_needs_an_absent_counterparty_and_its_repetition_spares_the_next_day(venue, monkeypatch):
@@ -163,14 +163,14 @@ def test_a_reset_needs_an_absent_counterparty_and_its_repetition_spares_the_next
             assert (refused.code, "is connected from 127.0.0.1" in refused.error) == (5, True)
         log_out(peer)
     unconfirmed = fix(venue, "reset", "reset")
-    assert (unconfirmed.code, session(venue, "reset").next_in) == (1, 4)
+    assert (unconfirmed.code, session(venue, "reset").next_in) == (1, 5)
 
     assert "reset is reset. Its next numbers are 1 in and 1 out." in follow(venue, unconfirmed.error).out
     with log_on(venue, "reset") as peer:
         assert trade(peer, "today").number == 2
         log_out(peer)
 
-    assert "was reset already. Its next numbers are 4 in" in follow(venue, unconfirmed.error).out
+    assert "was reset already. Its next numbers are 5 in" in follow(venue, unconfirmed.error).out
     days = [fix(venue, "log", "reset", "--msg-type", "D", *more).out for more in ((), ("--previous-day",))]
     assert [re.findall(r"\|11=(\w+)", day) for day in days] == [["today"], ["yesterday"]]
     monkeypatch.setattr("sys.stdin", io.StringIO("y\n"))
@@ -184,7 +184,7 @@ def test_a_delayed_reset_is_refused_after_the_session_has_traded(venue):
         log_out(peer)
     with pytest.raises(RefusedError) as refusal:
         admin.reset(seen)
-    assert (refusal.value.kind, session(venue, "late").next_in) == ("has_traded", 4)
+    assert (refusal.value.kind, session(venue, "late").next_in) == ("has_traded", 5)
 
     seen = session(venue, "late")
     assert admin.reset(seen).changed == ("late",)

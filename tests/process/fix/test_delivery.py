@@ -1,9 +1,10 @@
 """A reset repeats exactly the reports that the counterparty has not confirmed. All processes and sockets are real."""
 
 import select
+import socket
 
 import pytest
-from support.fix.operation import fix, log_on, log_out, receive, trade, wait_for_session
+from support.fix.operation import log_on, log_out, receive, trade, wait_for_session
 from support.fix.quickfix import Terms
 from support.fix.venue import counterparties, run_venue
 from support.fix.wire import Peer, order
@@ -12,7 +13,7 @@ from support.processes.dev_cluster import WAIT_S
 
 @pytest.fixture(scope="module")
 def venue(tmp_path_factory):
-    parties = counterparties(*map(Terms, ("DEAD", "DEAF", "GONE", "STAYS")))
+    parties = counterparties(*map(Terms, ("DEAD", "DEAF", "GONE", "STAYS")), confirm_every_s=1)
     with run_venue(tmp_path_factory.mktemp("delivery"), parties, options=("--timeout", "60")) as running:
         yield running
 
@@ -37,12 +38,15 @@ def test_a_report_on_a_dead_line_outlasts_the_reset(venue):
     assert repeated(venue, "dead") == ["lost"]
 
 
-def test_a_logout_confirms_nothing_unless_its_answer_is_read(venue):
+def test_a_logout_confirms_no_unread_report(venue):
     with log_on(venue, "deaf") as peer:
         peer.send(order("unread"))
         assert select.select([peer.socket], [], [], WAIT_S)[0]
         peer.send("35=5")
-    assert repeated(venue, "deaf") == ["unread"]
+        wait_for_session(venue, "deaf", lambda one: one.next_in == 4, "has logged out")
+        # A proxy closes in this way, without a reset.
+        peer.socket.shutdown(socket.SHUT_WR)
+        assert repeated(venue, "deaf") == ["unread"]
 
 
 def test_a_gateway_that_stops_logs_out_and_its_successor_repeats_no_report(venue):
@@ -53,7 +57,7 @@ def test_a_gateway_that_stops_logs_out_and_its_successor_repeats_no_report(venue
         log_out(gone)
         first.process.terminate()
         assert receive(stays, "5")[58] == "The gateway hands over. Please log on again."
-        stays.send("35=5")
+        stays.send(order("crossing"), "35=5")
         assert first.process.wait(WAIT_S) == 0
-    assert "35=5|" in fix(venue, "log", "stays").out
-    assert repeated(venue, "gone") == repeated(venue, "stays") == []
+    wait_for_session(venue, "stays", lambda one: one.undelivered, "has the report of its last order")
+    assert (repeated(venue, "gone"), repeated(venue, "stays")) == ([], ["crossing"])

@@ -6,7 +6,7 @@ import re
 from sequencer.cli.app import run
 from support.fix.fussy import ACME, order
 from support.fix.operation import log_on, receive, session
-from support.fix.venue import run_venue
+from support.fix.venue import UNTIMED, run_venue
 from support.processes.dev_cluster import wait_for
 
 DESK, WIDE, NARROW = (f"support.fix.fussy:{name}" for name in ("Desk", "WideGateway", "NarrowGateway"))
@@ -23,7 +23,9 @@ def answer(peer, client_id, lots=1):
 
 
 def test_each_order_that_does_not_run_gets_one_reject_also_from_the_next_gateway(tmp_path):
-    with run_venue(tmp_path, ACME, gateway=WIDE, machine=DESK, options=PATIENT) as venue:
+    with run_venue(
+        tmp_path, {"acme": ACME["acme"] | UNTIMED}, gateway=WIDE, machine=DESK, options=PATIENT
+    ) as venue:
         first, cluster = venue.active(), venue.cluster
         first.wait_for_text("FIX session acme: has new terms")
         with log_on(venue, "acme") as peer:
@@ -58,7 +60,14 @@ def test_a_gateway_halts_at_a_report_that_it_cannot_decode_and_its_successor_sen
         found = json.loads(command("doctor", "--check", "services", "-o", "json"))["findings"]
         return {one["code"]: one["verdict"] for one in found}
 
-    with run_venue(tmp_path, ACME, gateway=NARROW, machine=DESK, names=("a",), options=PATIENT) as venue:
+    with run_venue(
+        tmp_path,
+        {"acme": ACME["acme"] | UNTIMED},
+        gateway=NARROW,
+        machine=DESK,
+        names=("a",),
+        options=PATIENT,
+    ) as venue:
         narrow = venue.active()
         narrow.wait_for_text("FIX session acme: has new terms")
         with log_on(venue, "acme") as peer:

@@ -30,7 +30,7 @@ from support.fix.operation import (
     wait_for_session,
 )
 from support.fix.quickfix import Terms
-from support.fix.venue import Venue, cluster_with_lifelines, counterparties
+from support.fix.venue import UNTIMED, Venue, cluster_with_lifelines, counterparties
 from support.fix.versions import CANCEL
 from support.fix.wire import Peer, order
 from support.processes.dev_cluster import wait_for
@@ -50,7 +50,7 @@ SETTINGS = {
 
 
 def terms(name, **settings):
-    return counterparties(Terms(name.upper()), **settings)
+    return counterparties(Terms(name.upper()), **UNTIMED, **settings)
 
 
 @pytest.fixture(scope="module")

@@ -12,7 +12,7 @@ from support.fix.cases import OURS, THEIRS, read_cases
 from support.fix.full_messages import full_messages
 from support.fix.quickfix import Acceptor, Terms
 from support.fix.script import PASSWORD, play
-from support.fix.venue import Venue, counterparties
+from support.fix.venue import UNTIMED, Venue, counterparties
 from support.fix.wire import VERSIONS, Peer
 from support.processes.cluster import Cluster
 
@@ -70,9 +70,9 @@ def make_patient(config):
 
 @pytest.fixture(scope="module")
 def venue(tmp_path_factory):
-    settings = counterparties(*FULL.values())
+    settings = counterparties(*FULL.values(), **UNTIMED)
     for terms in SESSIONS:
-        settings |= counterparties(terms, unknown_tags="ignore" if terms.settings else None)
+        settings |= counterparties(terms, unknown_tags="ignore" if terms.settings else None, **UNTIMED)
     with (
         Cluster(tmp_path_factory.mktemp("venue"), change=make_patient) as cluster,
         Venue(cluster, settings, names=("a",), options=("--timeout", "30")) as venue,

@@ -74,8 +74,7 @@ def receive(peer: Peer, kind: str) -> Message:
     """Return the next message of a type. Only the session layer may come first, and gets its answers."""
     while (message := peer.receive()) is not None and message.type != kind:
         assert message.type in "0124", message
-        if message.type == "1":
-            peer.send(f"35=0|112={message[112]}")
+        _answer(peer, message)
     assert message is not None, f"the connection was closed in front of a message of type {kind}"
     return message
 
@@ -92,5 +91,10 @@ def log_out(peer: Peer) -> None:
     """Send a Logout, and wait until the gateway has closed the connection."""
     with peer:
         peer.send("35=5")
-        while peer.receive() is not None:
-            pass
+        while (message := peer.receive()) is not None:
+            _answer(peer, message)
+
+
+def _answer(peer: Peer, message: Message) -> None:
+    if message.type == "1":
+        peer.send(f"35=0|112={message[112]}")

@@ -108,6 +108,9 @@ class _Player:
                 self._expect(words, found)
             case "chat", _:
                 self._expect(words, self._chat())
+            case "answer", []:
+                self._expect(["1"], found := self._receive())
+                self._send(self._encode(["0", f"112={found[112]}"]))
             case "next", [number]:
                 self._next_out = int(number)
             case "connect", []:

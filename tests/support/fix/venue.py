@@ -20,6 +20,8 @@ from support.processes.services import ReplicaProcess
 
 GATEWAY = "support.fix.mapping:DeskGateway"
 GROUP = "fix"
+UNTIMED = {"confirm_every_s": 3600}
+"""For a test that counts messages: no TestRequest depends on its speed."""
 
 
 def counterparties(*sessions: Terms, **settings: object) -> dict[str, dict[str, object]]:

@@ -150,24 +150,6 @@ def test_bytes_wait_in_both_directions_until_they_may_pass_again():
     asyncio.run(asyncio.wait_for(story(), WAIT_S))
 
 
-def test_the_gateway_sees_a_reset_if_the_client_closes_without_reading():
-    async def story():
-        with socket.create_server(("127.0.0.1", 0)) as port:
-            client, client_end = socket.create_connection(port.getsockname()), port.accept()[0]
-            server_end, server = socket.create_connection(port.getsockname()), port.accept()[0]
-        for one in (client_end, server, server_end):
-            one.setblocking(False)
-        Pipe(client_end, server_end, may_pass=lambda: True, on_hold=id, on_end=id)
-        with server:
-            with client:
-                server.send(b"unread")
-                await asyncio.to_thread(client.recv, 1)
-            with pytest.raises(ConnectionResetError):
-                await asyncio.get_running_loop().sock_recv(server, 1)
-
-    asyncio.run(asyncio.wait_for(story(), WAIT_S))
-
-
 async def _read(found: socket.socket) -> bytes:
     try:
         return await asyncio.get_running_loop().sock_recv(found, 1 << 16)

@@ -26,7 +26,6 @@ use std::sync::Arc;
 use crate::{Dictionary, Garble, Item, Message, Piece, Route, Splitter, tag};
 use delivery::Delivery;
 use gap::Gap;
-use logout::Awaited;
 use rate::Rate;
 pub use replies::Reply;
 pub use writer::Stored;
@@ -35,8 +34,6 @@ use writer::Writer;
 const SECOND_NS: u64 = 1_000_000_000;
 /// How long a Logout may wait for the other side, or for the log.
 const LOGOUT_NS: u64 = 5 * SECOND_NS;
-/// How long a counterparty may take to end the connection, once its Logout is answered.
-const END_NS: u64 = SECOND_NS;
 
 /// The time of a call.
 #[derive(Clone, Copy, Debug)]
@@ -68,6 +65,8 @@ pub struct Settings {
     pub restored_ns: i64,
     /// Lowest number of a Logon after that restore; 0 if this connection brings it.
     pub restored_below: u64,
+    /// Time between the TestRequests that prove delivery; 0 if the caller knows what has arrived.
+    pub confirm_every_ns: u64,
 }
 
 /// What a step does besides counting and replying.
@@ -127,8 +126,8 @@ enum State {
     Active,
     /// We have asked for a logout, and wait for the answer.
     LoggingOut,
-    /// We have logged out, and read on only to learn what the counterparty has got.
-    Parting(Awaited),
+    /// Both sides have logged out. We read on only for the answer to our TestRequest.
+    Parting,
     /// No more input is read. The connection ends when our Logout is written.
     Closing,
     Closed,
@@ -238,7 +237,8 @@ impl Session {
     ///
     /// `unproven` is the number of the last earlier application message that the counterparty may lack.
     pub fn open(&mut self, number: u64, unproven: Option<u64>) {
-        self.delivery = Delivery::new(unproven, self.now.steady_ns);
+        self.delivery =
+            Delivery::new(unproven.filter(|_| self.settings.confirm_every_ns > 0), self.now.steady_ns);
         self.writer.open(number);
         if self.state == State::Opening {
             self.state = State::Active;
@@ -260,7 +260,7 @@ impl Session {
             return;
         }
         self.gap.tick(now.steady_ns, self.heartbeat_ns);
-        if self.delivery.ask(self.heartbeat_ns, now.steady_ns) {
+        if self.delivery.ask(self.settings.confirm_every_ns, now.steady_ns) {
             self.step(0, None, vec![Reply::test_request(now.wall_ns)]);
         }
         // A fifth more leaves time for the transmission.
@@ -336,9 +336,8 @@ impl Session {
             self.state != State::Closed && self.writer.write(stored, &self.settings.route, now.wall_ns);
         if is_wanted {
             self.sent_ns = now.steady_ns;
-            self.delivery.on_written(stored, is_resent, now.steady_ns);
-            if self.awaits_end() {
-                self.deadline_ns = Some(now.steady_ns + END_NS);
+            if !is_resent && self.settings.confirm_every_ns > 0 {
+                self.delivery.on_written(stored, now.steady_ns);
             }
         }
         is_wanted

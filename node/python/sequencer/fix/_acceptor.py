@@ -31,7 +31,7 @@ _LOG = logging.getLogger(__name__)
 HANDSHAKES_MAX: Final = 1024
 _OFFER_EVERY_NS: Final = 60 * 10**9
 """If the role returns within this time, no other gateway can do better."""
-_LEAVE_WITHIN_S: Final = 0.5
+_LEAVE_WITHIN_S: Final = 2.0
 """No counterparty can trade meanwhile, so the others wait no longer for one that does not answer."""
 _LEAVE_LOOK_S: Final = 0.002
 _LOG_EVERY_NS: Final = 10 * 10**9

@@ -65,7 +65,9 @@ class CounterpartyConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     unknown_tags: Literal["reject", "ignore"] = "reject"
     """What happens to a field that the dictionary does not have for its message."""
     allow_reset: bool = True
-    """Whether its Logon may have ResetSeqNumFlag. Reports that were not sent then follow our Logon."""
+    """Whether its Logon may have ResetSeqNumFlag. Reports that it has not confirmed then follow our Logon."""
+    confirm_every_s: Annotated[int, msgspec.Meta(ge=1, le=3600)] = 5
+    """Time between the TestRequests whose answers confirm its reports. A reset repeats unconfirmed reports."""
 
     def __repr__(self) -> str:
         """Leave out the password."""

@@ -6,11 +6,8 @@ cursor stays behind, and the files hold the rest.
 
 import asyncio
 import contextlib
-import fcntl
 import logging
 import secrets
-import sys
-import termios
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
@@ -36,8 +33,6 @@ RESEND_PAUSE_S: Final = 0.001
 _PAUSED_NS_MAX: Final = 10 * 10**9
 """While the gateway cannot speak, as in an election, a connection stays open for this long."""
 _LINGER_S: Final = 2.0
-_UNACKNOWLEDGED_BYTES_MAX: Final = 32
-"""Less than any message. The end of our side counts as a byte."""
 _ONE_SIDED: Final = "The session is suspended, because its numbers were reset on our side only."
 
 
@@ -53,17 +48,7 @@ class SessionSettings(NamedTuple):
     allows_reset: bool
     restored_ns: int
     restored_below: int
-
-
-def _is_acknowledged(transport: asyncio.Transport) -> bool:
-    """Return False if a message is known to be still on its way."""
-    if transport.get_write_buffer_size():
-        return False
-    with contextlib.suppress(OSError, ValueError):
-        if (socket := transport.get_extra_info("socket")) is not None:
-            waiting = fcntl.ioctl(socket.fileno(), termios.TIOCOUTQ, bytes(4))
-            return int.from_bytes(waiting, sys.byteorder) <= _UNACKNOWLEDGED_BYTES_MAX
-    return True
+    confirm_every_ns: int = 0
 
 
 class Connection(asyncio.Protocol):
@@ -98,6 +83,7 @@ class Connection(asyncio.Protocol):
             config.allow_reset,
             state.restored_ns,
             state.restored_below,
+            config.confirm_every_s * 10**9,
         )
         self._dictionary = acceptor.state.dictionary(state.terms)
         self._session = FixSession(settings, self._dictionary, state.next_in, state.next_out, self._clocks())
@@ -128,11 +114,10 @@ class Connection(asyncio.Protocol):
             self.work()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        if not self._is_closed:
-            has_taken_all = self._session.awaits_end and exc is None and _is_acknowledged(self._transport)
-            self._session.on_end(has_taken_all)
-            self._note_proof()
-            self.close(self._session.ending or "")
+        parted = "The counterparty has logged out, and has not confirmed its last reports."
+        self.close(
+            self._session.ending or (parted if self._session.is_parting else "The connection was lost.")
+        )
 
     def pause_writing(self) -> None:
         self._is_full = True
@@ -190,13 +175,13 @@ class Connection(asyncio.Protocol):
         self._acceptor.waiting[self] = None
 
     def pass_on(self) -> None:
-        """Log out because another gateway takes over, which asks for the orders that are on their way."""
-        self._session.pass_on("The gateway hands over. Please log on again.", self._clocks())
+        """Log out for a handover. Orders that cross the Logout run, since an engine may forget them at a logout."""
+        self._session.log_out("The gateway hands over. Please log on again.", self._clocks())
         self.work()
 
     def make_way(self) -> None:
         """The counterparty logs on again. That ends a connection that it has logged out of, but not closed yet."""
-        if self._session.awaits_end:
+        if self._session.is_parting:
             self.connection_lost(None)
 
     def close(self, why: str, *, is_orderly: bool = False) -> None:
@@ -356,9 +341,6 @@ class Connection(asyncio.Protocol):
             self._write_stored(number)
         if output := session.take_output():
             self._transport.write(output)
-            if session.awaits_end and self._transport.can_write_eof():
-                with contextlib.suppress(OSError):
-                    self._transport.write_eof()
         if (why := session.ending) is not None:
             self.close(why, is_orderly=True)
 

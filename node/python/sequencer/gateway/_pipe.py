@@ -82,8 +82,7 @@ class Pipe:
         except (BlockingIOError, InterruptedError):
             return
         except OSError:
-            # A gateway may take an orderly end as a sign that the client has read everything.
-            self.end(is_reset=source is self._sockets[0])
+            self.end()
             return
         if data:
             self._write(source, target, memoryview(data), is_waiting=False)
@@ -111,7 +110,7 @@ class Pipe:
         except (BlockingIOError, InterruptedError):
             sent = 0
         except OSError:
-            self.end(is_reset=target is self._sockets[0])
+            self.end()
             return
         if sent < len(data):
             # Read nothing more until the other side has taken the rest.

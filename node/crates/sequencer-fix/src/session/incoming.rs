@@ -44,8 +44,8 @@ impl Session {
         let is_reset = message.code() == b"A" && message.is_set(tag::RESET_SEQ_NUM_FLAG);
         if self.state == State::New {
             self.log_on(message, number);
-        } else if let State::Parting(awaited) = self.state {
-            self.receive_parting(&message, number, awaited);
+        } else if self.state == State::Parting {
+            self.receive_parting(&message, number);
         } else if let Some((tag, _)) = foreign {
             let fault = Reason::WrongCompId.at(tag);
             self.reject_and_fail(&message, number, fault, fault.describe(&self.dictionary));

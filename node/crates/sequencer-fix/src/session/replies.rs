@@ -37,10 +37,6 @@ impl Reply {
         Self::with(b"5", |body| optional(body, tag::TEXT, Some(text.as_bytes())))
     }
 
-    pub(super) fn is_logout(&self) -> bool {
-        self.code == b"5"
-    }
-
     pub(super) fn reject(message: &Message, fault: Fault, text: &str) -> Self {
         Self::with(b"3", |body| {
             refer_to(body, message);

@@ -39,6 +39,7 @@ impl Run {
             allows_reset: options & 24 > 0,
             restored_ns: if options >> 5 == 0 { TIME.1 } else { 0 },
             restored_below: 0,
+            confirm_every_ns: 5_000_000_000,
         };
         let now = Now { wall_ns: TIME.1, steady_ns: 0 };
         let session = Session::new(settings.clone(), DICTIONARY.clone(), 1, 1, now);
@@ -67,7 +68,6 @@ impl Run {
                 self.session.rewind(self.next_in);
             }
             3 if offset % 4 == 0 => self.session.log_out("Bye.", self.now),
-            3 if offset % 8 == 1 => self.session.pass_on("Bye.", self.now),
             3 => self.session.excuse(u64::from(*offset) << 30, self.now),
             4 => self.session.feed(&frame(&message)[usize::from(offset % 32)..]),
             5..8 => self

@@ -52,6 +52,7 @@ struct Given {
     allows_reset: bool,
     restored_ns: i64,
     restored_below: u64,
+    confirm_every_ns: u64,
 }
 
 /// The session layer of an acceptor, for one connection.
@@ -83,6 +84,7 @@ impl FixSession {
             allows_reset: settings.allows_reset,
             restored_ns: settings.restored_ns,
             restored_below: settings.restored_below,
+            confirm_every_ns: settings.confirm_every_ns,
         };
         let session =
             Session::new(settings, dictionary.get().dictionary.clone(), next_in, next_out, now(clocks));
@@ -145,17 +147,9 @@ impl FixSession {
         self.session.log_out(text, now(clocks));
     }
 
-    fn pass_on(&mut self, text: &str, clocks: Clocks) {
-        self.session.pass_on(text, now(clocks));
-    }
-
-    fn on_end(&mut self, has_taken_all: bool) {
-        self.session.on_end(has_taken_all);
-    }
-
     #[getter]
-    fn awaits_end(&self) -> bool {
-        self.session.awaits_end()
+    fn is_parting(&self) -> bool {
+        self.session.is_parting()
     }
 
     #[getter]

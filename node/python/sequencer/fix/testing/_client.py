@@ -52,9 +52,6 @@ class _Wire(asyncio.Transport):
     def is_closing(self) -> bool:
         return self._is_closed
 
-    def get_write_buffer_size(self) -> int:
-        return 0
-
     def can_write_eof(self) -> bool:
         return False
 
@@ -204,11 +201,9 @@ class MemoryClient:
         # An answer to a TestRequest would prove the same, but would shift the numbers that a test sees in rejects.
         if self._day == self._session.day:
             self._acceptor.delivered_below[self._name] = self._next_in
-        if code == "5" and self._wire is not None:
-            if not self._is_leaving:
-                self._write(self._parse("35=5"))
-            self._wire.close()
-        if code not in ("A", "1", "4"):
+        if code == "5" and not self._is_leaving:
+            self._write(self._parse("35=5"))
+        if code not in ("A", "4"):
             for name in _ENVELOPE.values():
                 message.pop(name, None)
             self._received.append(message)

@@ -155,6 +155,8 @@ def _without_admission(given: str | os.PathLike[str] | FixConfig) -> FixConfig:
     def opened(one: CounterpartyConfig) -> CounterpartyConfig:
         names = [one.dictionary] if isinstance(one.dictionary, str) else one.dictionary
         files = tuple(str(folder / name) for name in names)
+        # The client confirms each message by itself.
+        one = replace(one, confirm_every_s=0)
         return replace(
             one, dictionary=files, username="", password="", password_file="", allow=None, certificate_name=""
         )
