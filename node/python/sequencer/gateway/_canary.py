@@ -93,6 +93,7 @@ class GatewayCanary:
         self.routes = Routes()
         self._messages = messages
         self._is_busy = False
+        self._asked_at = self._read_question_at = 0
         self._rest_until_s = self._send_at_s = float("-inf")
         self._own: dict[int, tuple[Evidence, int]] = {}
         """Evidence of this canary, and `messages` at that point, by position."""
@@ -205,7 +206,9 @@ class GatewayCanary:
                     with contextlib.suppress(RetryableError, SessionClosedError):
                         if session is None or session.end is not None:
                             session = await open_session()
-                        await session.publish_nowait(encode_check(message))
+                        position = await session.publish_nowait(encode_check(message))
+                        if isinstance(message, Question):
+                            self._asked_at = position
                         if message is self._failure:
                             raise self._error(message.difference)
                 if self._clock() >= tell_at_s and told != self.waits_for:
@@ -233,6 +236,8 @@ class GatewayCanary:
             return CodeFinding(self._group, self._code, last[0].code, "")
         if self._role.grant is not None and versions.holder != RELEASED:
             has_rested = not self._is_busy and self._clock() >= self._rest_until_s
+            # With several questions under way, each side could rest at those that the other one answers.
+            has_rested &= self._read_question_at >= self._asked_at
             has_news = last is None or self._messages() > last[1]
             return Question(self._group) if has_rested and has_news else None
         found = self._by_snapshot
@@ -266,6 +271,7 @@ class GatewayCanary:
         return answer.state is not None and answer.state_version == self._gateway.state_version
 
     def _on_question(self, position: int) -> None:
+        self._read_question_at = position
         since, routes = self.routes.take(position)
         began_s, is_canary = self._clock(), self._member.state is GatewayState.CANARY
         if self._is_busy or not (is_canary or (self._member.may_speak and began_s >= self._rest_until_s)):
