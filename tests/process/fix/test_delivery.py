@@ -43,7 +43,7 @@ def test_a_logout_confirms_no_unread_report(venue):
         peer.send(order("unread"))
         assert select.select([peer.socket], [], [], WAIT_S)[0]
         peer.send("35=5")
-        wait_for_session(venue, "deaf", lambda one: one.next_in == 4, "has logged out")
+        wait_for_session(venue, "deaf", lambda one: not one.is_logged_on, "has logged out")
         # A proxy closes in this way, without a reset.
         peer.socket.shutdown(socket.SHUT_WR)
         assert repeated(venue, "deaf") == ["unread"]

@@ -5,7 +5,8 @@ import time
 import pytest
 from sequencer._native import FixSession
 from sequencer.fix._connection import SessionSettings
-from sequencer.fix._dictionary import session_dictionary
+from sequencer.fix._dictionary import pack, unpack
+from support.fix.fussy import DICTIONARY
 from support.fix.wire import frame, timestamp
 
 REPORT = b"8", b"58=%01000d\x01" % 0
@@ -20,7 +21,7 @@ class Line:
         settings = SessionSettings(
             ("FIX.4.4", "DESK", "ACME"), "", 4096, 0, 10**13, False, True, 0, 0, 10**10
         )
-        self.session = FixSession(settings, session_dictionary(), 1, 1 + earlier, self.clocks)
+        self.session = FixSession(settings, unpack(pack([DICTIONARY]).data), 1, 1 + earlier, self.clocks)
         self.receive("A", f"98=0|108={heartbeat_s}|")
         self.session.open(1 + earlier, 1 if earlier else None)
         self.work()
@@ -33,11 +34,12 @@ class Line:
     def questions(self):
         return [body.decode() for code, body in self.stored if code == b"1"]
 
-    def receive(self, kind, fields=""):
+    def receive(self, kind, fields="", *, is_last=True):
         header = f"35={kind}|34={self._next_in}|49=ACME|56=DESK|52={timestamp()}|"
         self._next_in += 1
         self.session.feed(frame("FIX.4.4", header + fields))
-        self.work()
+        if is_last:
+            self.work()
 
     def report(self, count=1):
         """Send reports, and return the number of the last one."""
@@ -54,8 +56,12 @@ class Line:
 
     def work(self):
         while event := self.session.poll(self.clocks):
-            self.counted = event[3] or self.counted
-            self.stored += event[5]
+            if event[0] == "message":
+                self.counted = event[1] + 1
+                self.stored.append(REPORT)
+            else:
+                self.counted = event[3] or self.counted
+                self.stored += event[5]
         while number := self.session.wanted(len(self.stored) + 1):
             assert self.session.write((number, 1, self._began_ns, *self.stored[number - 1]), self.clocks)
         self.session.take_output()
@@ -111,11 +117,18 @@ def test_a_logout_proves_nothing_but_the_answer_behind_it_does(is_crossing):
     assert line.session.ending
 
 
+def test_a_report_that_overtakes_the_answer_to_a_logout_is_asked_for():
+    line = Line()
+    line.receive("D", "11=a|54=1|", is_last=False)
+    line.receive("5")
+    assert [code for code, _ in line.stored] == [b"A", b"8", b"1", b"5"]
+
+
 def test_no_order_counts_behind_a_logout_and_the_wait_for_the_answer_ends():
     line = Line()
     line.report()
     line.receive("5")
-    line.receive("D", "11=a|")
+    line.receive("D", "11=a|54=1|")
     line.wait(5)
     assert (line.counted, line.session.delivered_below) == (3, 0)
     assert line.session.ending

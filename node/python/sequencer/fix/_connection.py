@@ -106,6 +106,11 @@ class Connection(asyncio.Protocol):
         """Whether the answer to its Logon is not in the log yet."""
         return self._session.is_opening
 
+    @property
+    def is_parting(self) -> bool:
+        """Whether both sides have logged out. It stays open only for a proof of delivery."""
+        return self._session.is_parting
+
     # Events of the socket.
 
     def data_received(self, data: bytes) -> None:
@@ -115,9 +120,7 @@ class Connection(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         parted = "The counterparty has logged out, and has not confirmed its last reports."
-        self.close(
-            self._session.ending or (parted if self._session.is_parting else "The connection was lost.")
-        )
+        self.close(self._session.ending or (parted if self.is_parting else "The connection was lost."))
 
     def pause_writing(self) -> None:
         self._is_full = True
@@ -178,11 +181,6 @@ class Connection(asyncio.Protocol):
         """Log out for a handover. Orders that cross the Logout run, since an engine may forget them at a logout."""
         self._session.log_out("The gateway hands over. Please log on again.", self._clocks())
         self.work()
-
-    def make_way(self) -> None:
-        """The counterparty logs on again. That ends a connection that it has logged out of, but not closed yet."""
-        if self._session.is_parting:
-            self.connection_lost(None)
 
     def close(self, why: str, *, is_orderly: bool = False) -> None:
         """End the connection. If orderly, what was written still leaves."""

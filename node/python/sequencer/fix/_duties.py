@@ -61,7 +61,9 @@ class Duties:
                     connection.log_out("The period of the session has ended.")
                 elif acceptor.publisher.is_idle(name):
                     self.begin_day(session)
-            elif connection is None and (session.is_logged_on or session.left_ns is not None):
+            elif (connection is None or connection.is_parting) and (
+                session.is_logged_on or session.left_ns is not None
+            ):
                 self._see_off(session)
         self.agree()
         if steady_ns >= self._checked_ns + CHECK_EVERY_NS:

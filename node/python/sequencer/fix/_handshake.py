@@ -96,8 +96,9 @@ class Handshake(asyncio.Protocol):
             )
             return
         self._name = party.counterparty.name
-        if not (why := objection(party, caller)) and (other := acceptor.connections.get(self._name)):
-            other.make_way()
+        why, other = objection(party, caller), acceptor.connections.get(self._name)
+        if not why and other is not None and other.is_parting:
+            other.close("The counterparty logs on again.")
         if why := why or self._lasting_obstacle(party, waited_ns):
             self.refuse(why)
         elif not (why := self._passing_obstacle(party)):

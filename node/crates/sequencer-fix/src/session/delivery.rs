@@ -17,6 +17,8 @@ pub(super) struct Delivery {
     proven_below: u64,
     /// Number of the last application message without a proof.
     unproven: Option<u64>,
+    /// Whether an order has come since the last proof. Its report may get in front of a Logout that is decided now.
+    has_order: bool,
     /// Number and body of the TestRequests that were written, and have no answer.
     questions: VecDeque<(u64, Vec<u8>)>,
     /// Since when nobody has asked for a proof, and how many bytes were written in that time.
@@ -33,13 +35,17 @@ impl Delivery {
     }
 
     pub(super) fn lacks_proof(&self) -> bool {
-        self.unproven.is_some()
+        self.unproven.is_some() || self.has_order
+    }
+
+    pub(super) fn on_order(&mut self) {
+        self.has_order = true;
     }
 
     /// Returns whether a TestRequest is due, and if so takes it for sent.
     pub(super) fn ask(&mut self, every_ns: u64, now_ns: u64) -> bool {
         let (since_ns, bytes) = self.unasked;
-        let is_due = self.lacks_proof() && (now_ns >= since_ns + every_ns || bytes >= ASK_BYTES);
+        let is_due = self.unproven.is_some() && (now_ns >= since_ns + every_ns || bytes >= ASK_BYTES);
         if is_due {
             self.unasked = (now_ns, 0);
         }
@@ -74,7 +80,7 @@ impl Delivery {
     pub(super) fn on_answer(&mut self, id: &[u8]) {
         let body = [b"112=", id, b"\x01"].concat();
         if let Some(index) = self.questions.iter().position(|(_, asked)| *asked == body) {
-            self.proven_below = self.questions[index].0;
+            (self.proven_below, self.has_order) = (self.questions[index].0, false);
             self.unproven.take_if(|last| *last < self.proven_below);
             self.questions.drain(..=index);
         }

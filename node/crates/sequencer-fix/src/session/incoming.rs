@@ -131,6 +131,9 @@ impl Session {
                 Some(text) => Some(Reply::business_reject(&message, OTHER, text.as_bytes())),
                 None => {
                     self.expected = next;
+                    if self.settings.confirm_every_ns > 0 {
+                        self.delivery.on_order();
+                    }
                     return self.events.push_back(Event::Message(Accepted { number, message, items }));
                 }
             },
