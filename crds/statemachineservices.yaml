@@ -1015,6 +1015,16 @@ spec:
                     observedGeneration:
                       description: Spec generation that this condition describes.
                       type: integer
+                    facts:
+                      description: Values in the message, for programs.
+                      properties:
+                        member:
+                          type: integer
+                          description: Member to replace, with the reasons `NodeGone` and `ReplacementBlocked`.
+                        version:
+                          type: integer
+                          description: Version that does not answer, with reasons such as `Stopped` and `Diverged`.
+                      type: object
                   required:
                   - type
                   - status

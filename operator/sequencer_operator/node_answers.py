@@ -4,7 +4,6 @@ Fields that a release lacks have defaults. Each function raises `ValueError`, `K
 """
 
 import math
-import shlex
 from dataclasses import replace
 from datetime import UTC, datetime
 
@@ -12,8 +11,6 @@ from sequencer_operator.api.common import JsonObject
 from sequencer_operator.plan.backup_facts import BackupFacts, StoredService, StoredSnapshot, Window
 from sequencer_operator.plan.facts import Checkpoint, NodeFacts
 from sequencer_operator.plan.log_facts import (
-    COMMAND_PLACE,
-    AdvisedStep,
     CanaryFacts,
     Halt,
     LoggedReader,
@@ -25,6 +22,7 @@ from sequencer_operator.plan.log_facts import (
     Slowness,
     VerdictFacts,
 )
+from sequencer_operator.plan.steps import Step
 
 _RESTORE_STEP_BYTES = 1 << 41
 """A restored log starts at a multiple of this."""
@@ -92,13 +90,9 @@ def _slowness(found: JsonObject) -> Slowness:
     )
 
 
-def _step(found: JsonObject) -> AdvisedStep:
-    purpose, command = str(found["purpose"]), str(found.get("command", ""))
-    if not command:
-        return AdvisedStep(purpose)
-    words = f"{command} {shlex.join(found.get('arguments', ()))}".rstrip()
-    _, place, _ = purpose.partition(COMMAND_PLACE)
-    return AdvisedStep(purpose if place else f"{purpose}, run {COMMAND_PLACE}.", words)
+def _step(found: JsonObject) -> Step:
+    arguments = tuple(map(str, found.get("arguments", ())))
+    return Step(str(found["purpose"]), str(found.get("command", "")), arguments)
 
 
 def _logged_reader(found: JsonObject) -> LoggedReader:
@@ -187,6 +181,7 @@ def verdict_facts(found: JsonObject) -> VerdictFacts:
         epoch=int(found["epoch"]),
         code=str(found["code"]),
         unmet=unmet,
+        codes=tuple(str(one["code"]) for one in found.get("problems", ())),
         is_blocked=bool(found["is_blocked"]),
         needs_rehearsal=bool(found["may_rehearse"]) and found["rehearsed_at"] is None,
         lost=tuple(map(str, found["lost"])),

@@ -12,77 +12,35 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 FOR_OTHER_PROCESSES = {
-    "archiving/_restore_check.py": 1,
-    "canary/_report.py": 1,
-    "catalogue/contract.py": 1,
-    "client/declaring.py": 1,
-    "connectors/kafka/_obstacles.py": 1,
-    "connectors/kafka/_publisher.py": 1,
-    "connectors/kafka/_transactions.py": 1,
-    "connectors/sql/_postgres.py": 3,
-    "connectors/sql/_projection.py": 3,
-    "connectors/sql/_sqlite.py": 1,
     "fix/_changes.py": 3,
     "fix/_duties.py": 1,
     "fix/_halts.py": 1,
     "fix/_handshake.py": 1,
     "fix/_reset_guard.py": 1,
     "fix/_state.py": 1,
-    "node/health_log.py": 1,
-    "reader/_checkpoint.py": 1,
-    "reading/_delivering.py": 2,
-    "reading/_host.py": 2,
-    "reading/_resume.py": 2,
-    "service/_stops.py": 1,
-    "service/_switching/_epoch_takeover.py": 1,
-    "service/_trial/_way_back_checks.py": 1,
-    "service/diverged_state.py": 1,
-    "state_machine/_running_context.py": 1,
-    "verdict/_case.py": 6,
-    "verdict/_contract.py": 1,
-    "verdict/_findings.py": 3,
-    "verdict/_replicas.py": 1,
-    "verdict/service_facts.py": 1,
-    "plan/advice.py": 2,
-    "plan/cluster/backup.py": 2,
-    "plan/cluster/restore.py": 1,
-    "plan/cluster/status.py": 4,
-    "plan/service/announcement.py": 1,
-    "plan/service/canary.py": 2,
-    "plan/service/halts.py": 4,
-    "plan/service/replica_advice.py": 2,
-    "plan/service/rollback.py": 7,
 }
 """Their texts leave the process: in a log record, a report, a refusal, a verdict, or a condition of a resource."""
-SPELLINGS = {
-    "cli/kubectl/advice.py": 10,
-    "kubernetes/_attention.py": 16,
-    "kubernetes/_overview.py": 1,
-    "plan/performance.py": 3,
-}
-"""They have whole commands for Kubernetes, which become steps or replace them."""
 NO_ADVICE = {
     "cli/option_groups.py": 1,
     "cli/service/app.py": 1,
     "cli/service/run.py": 1,
     "cli/wait.py": 1,
+    "connectors/sql/_postgres.py": 2,
     "kubernetes/_access.py": 1,
     "local/_running.py": 1,
     "local/manifests.py": 1,
     "local/setup.py": 1,
     "monitoring/replica_metrics.py": 1,
     "plan/cluster/preparation.py": 1,
+    "plan/steps.py": 3,
 }
-"""They name a program, in a message, a help text or a generated file."""
+"""They name a program, in a message, a help text, a generated file, a database, or the spelling of any step."""
 IN_TEXT_FIELDS = {
     "admin/_readiness.py": 1,
-    "admin/_service_health.py": 2,
     "admin/_service_routes.py": 1,
     "analysis/_page.py": 1,
     "analysis/_verdicts.py": 7,
     "backup/_restorable.py": 2,
-    "catalogue/check.py": 1,
-    "catalogue/values.py": 1,
     "cli/new.py": 1,
     "cli/replay_report.py": 2,
     "local/_devloop/_dev_project.py": 1,
@@ -110,11 +68,9 @@ def texts_with_commands(node):
         case (
             ast.Call(func=ast.Name(id="Step"), args=[_, command, *_])
             | ast.Call(func=ast.Name(id="kubectl_step"), args=[_, _, command, *_])
+            | ast.Call(func=ast.Name(id="on_kubernetes"), args=[command, *_])
         ):
             children.remove(command)
-        case ast.Call(func=ast.Name(id="command"), args=[_, _]):
-            # This function of `verdict/service_facts.py` returns a command in backticks.
-            yield node.lineno
         case ast.Constant(value=str(text)) if _COMMAND.search(text):
             yield node.lineno
         case ast.JoinedStr(values=parts):
@@ -132,7 +88,6 @@ def texts_with_commands(node):
         ('text = f"Use `kubectl sequencer {verb}`."', 1),
         ('text = f"To delete it: sequencer service delete {name}"', 1),
         ('words = f"sequencer reader status {name}"', 1),
-        ('text = f"See {command(view, words)}."', 1),
         ('Step("After `sequencer status`", "doctor")', 1),
         ('kubectl_step(kubectl, "See {command}.", "kubectl sequencer status")', 0),
         ('"""As `sequencer status` prints it."""', 0),
@@ -149,7 +104,7 @@ def test_no_further_sentence_has_a_command():
         for package in (ROOT / "node/python/sequencer", ROOT / "operator/sequencer_operator")
         for path in package.rglob("*.py")
     }
-    known = FOR_OTHER_PROCESSES | SPELLINGS | NO_ADVICE | IN_TEXT_FIELDS
+    known = FOR_OTHER_PROCESSES | NO_ADVICE | IN_TEXT_FIELDS
     wrong = {name: lines for name, lines in found.items() if len(lines) != known.get(name, 0)}
     assert not wrong, f"advise a command with a Step; these lines have one in a text: {wrong}"
     assert known.keys() <= found.keys()

@@ -22,6 +22,7 @@ from sequencer.monitoring.doctor import _disks
 from sequencer.monitoring.doctor._findings import advised
 from sequencer_operator.node_answers import _slowness
 from sequencer_operator.plan.performance import _advice
+from sequencer_operator.plan.steps import Place
 
 HOLD_EVERYWHERE = {
     *(
@@ -158,7 +159,8 @@ def test_doctor_spells_the_remedies_of_a_service_from_their_steps():
     halted = doctor.Finding(doctor.Verdict.FAILED, "service_halted", "", "any words", steps=(step,))
     assert _adapted(halted, advice()).advice == "Then: kubectl sequencer approve risk --namespace trading"
     replaced = _adapted(doctor.Finding(doctor.Verdict.NOTE, "learner", "", steps=(step,)), advice())
-    assert replaced.steps == (Step(replaced.advice),) == (Step(advice().by_code()["learner"]),)
+    assert [one.words for one in replaced.steps] == ["sequencer status main --namespace trading"]
+    assert replaced.advice == as_sentences(advice().by_code()["learner"])
 
 
 @pytest.mark.parametrize("path", sorted(CHECKS.keys() - {"gateway"}))
@@ -176,7 +178,10 @@ def test_the_plugin_accepts_the_commands_that_it_advises():
         "member promote 4",
         *(f"service canary {one} risk" for one in ("promote", "rollback")),
     )
-    shown = [*advice().by_code().values(), *(advice().adapt(f"`sequencer {one}`") for one in said)]
+    shown = [
+        *map(as_sentences, advice().by_code().values()),
+        *(advice().adapt(f"`sequencer {one}`") for one in said),
+    ]
     commands = typer.main.get_command(make_app()).commands
     found = re.findall(r"`kubectl sequencer ([^`]+)`", " ".join(shown))
     assert len(found) > len(said)
@@ -198,7 +203,7 @@ def test_the_plugin_accepts_the_commands_in_the_advice_of_verdicts():
     said = as_sentences(steps, in_shell())
     sent = {"kind": "stuck", "text": "", "advice": said}
     problem = {"problem": {"steps": msgspec.json.decode(msgspec.json.encode(steps))}, "advice": "Any words."}
-    of_operator = [_advice(_slowness(one), "main", "trading") for one in (sent, sent | problem)]
+    of_operator = [_advice(_slowness(one), Place("main", "trading")) for one in (sent, sent | problem)]
     assert of_operator[0] == of_operator[1]
     for shown in (advice().adapt(said), *of_operator):
         # A sweep runs on a cluster of its own.

@@ -2,11 +2,17 @@
 
 from datetime import UTC, datetime, timedelta
 
+import msgspec
 import pytest
+from sequencer.errors import FailedError
 from sequencer.kubernetes import _resources as plugin
 from sequencer.kubernetes._attention import needs_attention
 from sequencer.kubernetes._operations import describe_operation
+from sequencer.kubernetes._replacement import _obstacle
+from sequencer.kubernetes._versions import _check_promotable
+from sequencer_operator.api.common import ConditionFacts
 from sequencer_operator.plan import conditions as operator
+from sequencer_operator.plan.advice import find_advice
 from sequencer_operator.plan.cluster.causes import Cause
 
 TYPES = sorted(
@@ -134,3 +140,43 @@ def test_a_canary_is_listed_if_it_differs_or_does_not_get_on():
 def test_a_change_of_the_membership_counts_no_members_as_done():
     leaving = plugin.Operation("Scale", member=5, state="Leaving", updated=4)
     assert describe_operation(leaving, 3, []) == "Scale; member 5: Leaving."
+
+
+def as_read(name, reason, message, **facts):
+    """Return a false condition of the operator as the plugin reads it."""
+    claim = operator.Claim(name, False, reason, message, ConditionFacts(**facts) if facts else None)
+    (written,) = operator.merge_conditions([], [claim], 1, ago(0))
+    return msgspec.convert(written.model_dump(by_alias=True, exclude_none=True), plugin.Condition)
+
+
+def cluster_with(condition):
+    return plugin.Cluster(
+        plugin.Metadata("main", "trading"), status=plugin.ClusterStatus(conditions=[condition])
+    )
+
+
+def next_command(condition):
+    (found,) = needs_attention(cluster_with(condition), [], "")
+    return found.command
+
+
+def test_the_facts_of_a_condition_count_whatever_its_message_says():
+    gone = as_read(operator.PLACED, "NodeGone", "k2 (member 2)", member=3)
+    assert next_command(gone) == "kubectl sequencer replace main 3"
+    blocked = cluster_with(as_read(operator.PLACED, "ReplacementBlocked", "Member 2 lags.", member=3))
+    assert (_obstacle(blocked, 2), _obstacle(blocked, 3)) == ("", "Member 2 lags.")
+    halted = as_read("Ready", "Stopped", "Any words.", version=2)
+    status = plugin.ServiceStatus(conditions=[halted], active=plugin.ActiveVersion(2))
+    with pytest.raises(FailedError, match="cannot answer"):
+        _check_promotable(plugin.Service(plugin.Metadata("risk"), status=status))
+
+
+def test_a_command_that_a_message_names_for_another_case_is_not_the_next_one():
+    text = "To keep it instead, run `kubectl sequencer backup activate` for that cluster."
+    assert next_command(as_read("Restored", "WaitingForOldCluster", text)) == "kubectl describe seq main"
+
+
+@pytest.mark.parametrize("name", ["Ready", "ChangesApplied"])
+def test_plugin_and_operator_advise_the_same_label_for_the_namespace(name):
+    advice = find_advice("violates PodSecurity", "trading")
+    assert f"`{next_command(as_read(name, advice.reason, ''))}`" in advice.next_step

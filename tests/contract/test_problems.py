@@ -26,11 +26,12 @@ from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.kubectl.advice import Advice
 from sequencer.cli.kubectl.shared_commands import CHECKS
 from sequencer.kubernetes import Kubectl, _resources
-from sequencer.kubernetes._calls import kubectl_step
+from sequencer.kubernetes._calls import kubectl_step, on_kubernetes
 from sequencer.kubernetes._ownership import Ownership
 from sequencer.node.status import ServiceStatus
 from sequencer.performance.values import VerdictKind
 from sequencer.verdict.service_facts import start_words
+from sequencer_operator.plan import steps as operator
 from support.command_lines import fault, in_prose
 
 ROOT = Path(__file__).parents[2]
@@ -41,7 +42,7 @@ MODULES = {
     for path, source in SOURCES.items()
     if "sequencer._problems" in source or "kubectl_step" in source or path.parent.name == "doctor"
 }
-GENERIC = {"_problems.py", "cli/kubectl/advice.py", "kubernetes/_attention.py", "kubernetes/_calls.py"}
+GENERIC = {"_problems.py", "kubernetes/_calls.py"}
 """Modules that make steps of other steps or of whole commands."""
 CODE_NAMES = {"code", "CODES", "HALTED"}
 """Names of the variables, constants and keyword arguments through which a code may reach its problem."""
@@ -51,6 +52,10 @@ ONLY_NAMED = {
     "service snapshot",
     "service history",
     "new",
+    "reader rebuild",
+    "replay",
+    "service delete",
+    "service take-over",
 }
 """Commands that a step may name without their required arguments, which the user chooses."""
 
@@ -72,7 +77,7 @@ def choices(node):
 
 
 def codes_in(name, tree):
-    places = [one.args[0] for one in calls(tree, "Problem", "problem") if one.args]
+    places = [one.args[0] for one in calls(tree, "Problem", "problem", "Unmet") if one.args]
     if name.startswith("monitoring/doctor/"):
         places += [one.args[1] for one in calls(tree, "Finding", "advised")]
     if not places:
@@ -87,7 +92,7 @@ def codes_in(name, tree):
                 ast.keyword(arg=key, value=value)
                 | ast.Assign(targets=[ast.Name(id=key)], value=value)
                 | ast.AnnAssign(target=ast.Name(id=key), value=value)
-            ) if key in CODE_NAMES and getattr(value, "value", None) != "":
+            ) if key in CODE_NAMES and all(getattr(one, "value", None) != "" for one in choices(value)):
                 # An empty `code` is the digest of a program.
                 places.append(value)
     yield from (one.value for place in places for one in choices(place) if isinstance(one, ast.Constant))
@@ -123,24 +128,41 @@ def as_text(node):
     return text
 
 
+def as_arguments(given):
+    """Return arguments with a placeholder for each computed one, and whether none is left out."""
+    known = tuple(
+        one.value if isinstance(one, ast.Constant) else "1"
+        for one in given
+        if not isinstance(one, ast.Starred)
+    )
+    return known, len(known) == len(given)
+
+
 def steps_in(name, tree):
-    for call in calls(tree, "Step"):
-        if len(call.args) > 1 and name not in GENERIC:
-            given = next(choices(call.args[2])).elts if len(call.args) > 2 else ()
-            arguments = [
-                one.value if isinstance(one, ast.Constant) else "1"
-                for one in given
-                if not isinstance(one, ast.Starred)
-            ]
+    for call in calls(tree, "Step", "service_step"):
+        # `service_step` of the operator takes the facts first, and adds the name of the service.
+        named = ("risk",) * (ast.unparse(call.func) == "service_step")
+        parts = call.args[len(named) :]
+        if (
+            len(parts) > 1
+            and name not in GENERIC
+            and (name, ast.unparse(parts[1])) != ("halts.py", "command")
+        ):
+            arguments, is_whole = as_arguments(next(choices(parts[2])).elts if len(parts) > 2 else ())
             program = {one.arg: one.value.value for one in call.keywords if one.arg == "program"}
-            step = Step("", call.args[1].value, tuple(arguments), **program)
-            yield f"{name}:{call.lineno}", step, len(arguments) == len(given) and step.words not in ONLY_NAMED
+            for command in choices(parts[1]):
+                step = Step("", command.value, named + arguments, **program)
+                yield f"{name}:{call.lineno}", step, is_whole and step.words not in ONLY_NAMED
+    for call in calls(tree, "on_kubernetes"):
+        if isinstance(call.args[0], ast.Constant):
+            arguments, is_whole = as_arguments(call.args[1:])
+            yield f"{name}:{call.lineno}", on_kubernetes(call.args[0].value, *arguments), is_whole
     for call in calls(tree, "kubectl_step"):
         # One check has the verb as a parameter.
         words = as_text(call.args[2]).replace("sequencer 1", "sequencer approve")
         yield f"{name}:{call.lineno}", kubectl_step(Kubectl("trading"), "", words), True
     for call in calls(tree, "step"):
-        for words in choices(call.args[2]):
+        for words in choices(call.args[2]) if len(call.args) == 3 else ():
             given = shlex.split(as_text(words).replace("NAME", "risk"))
             yield f"{name}:{call.lineno}", step_of(["service", *given]), True
 
@@ -169,6 +191,26 @@ def test_the_command_of_each_step_is_accepted(spell):
                 wrong.append(f"{place}: {one.text}: {why}")
     assert not wrong, "\n".join(wrong)
     assert len(STEPS) > 30
+
+
+def in_condition(step):
+    return operator.Step("{command}", step.command, step.arguments).render(operator.Place("main", "trading"))
+
+
+def test_the_plugin_accepts_each_step_of_the_operator():
+    paths = Path(operator.__file__).parent.rglob("*.py")
+    steps = [one for path in paths for one in steps_in(path.name, ast.parse(path.read_text("utf-8")))]
+    for place, step, is_whole in steps:
+        assert not fault(in_condition(step).strip("`"), is_whole=is_whole and bool(step.arguments)), place
+    assert len(steps) > 20
+
+
+def test_the_operator_spells_the_steps_of_other_processes_like_the_plugin():
+    senders = ("performance/", "node/", "reading/", "connectors/", "canary/")
+    steps = [step for place, step, _ in STEPS if place.startswith(senders)]
+    # Only the plugin knows whether a command must wait for something.
+    assert list(map(in_condition, steps)) == [plugin()(one).partition(" (not yet")[0] for one in steps]
+    assert {"status", "finalize", "bench", "reader skip"} <= {step.command for step in steps}
 
 
 def test_steps_know_the_tree_of_commands():

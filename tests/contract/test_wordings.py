@@ -94,6 +94,8 @@ def readers_of_prose(tree, shared=()):
         match node:
             case ast.Compare(left=left, ops=[ast.In() | ast.NotIn()], comparators=[right]):
                 pattern, operands = _WORD if _SENTENCE_NAME.search(ast.unparse(right)) else _PROSE, [left]
+            case ast.GeneratorExp(elt=ast.Compare(left=ast.Name(id=name), ops=[ast.In()]), generators=loops):
+                operands = [one.iter for one in loops if ast.unparse(one.target) == name]
             case ast.Compare(left=left, ops=[ast.Eq() | ast.NotEq()], comparators=[right]):
                 operands = [left, right]
             case ast.Call(func=ast.Attribute(value=owner, attr=method), args=[first, *_]):
@@ -120,6 +122,7 @@ def modules(package):
     [
         'if "contains no log" in member.reason: ...',
         'if "TLS" in message: ...',
+        'any(part in step for part in ("it waits for", "has not closed"))',
         'if b"ready: " in log.read_bytes(): ...',
         'NO_SKIP: Final = "a skip does not help"\nreason.startswith(NO_SKIP)',
         "from other import SHARED\nall(SHARED in one for one in unmet)",

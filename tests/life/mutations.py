@@ -122,7 +122,7 @@ MUTATIONS = {
         48,
         "dependency",
         (f"{_SERVICE}._starting_point:StartingPoint.may_fall_back", "", "return False"),
-        (f"{_VERDICT}._case:Case.restart_advice", "", "return ''"),
+        (f"{_VERDICT}._case:Case.restart_advice", "", "return ()"),
     ),
     "old-version-answers-queries": _mutation(
         10,

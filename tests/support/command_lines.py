@@ -63,8 +63,8 @@ def in_python(source: str) -> Iterator[Mention]:
     if "sequencer " not in source:
         return
     inner = set()
-    # A module that puts `kubectl` in front of its commands does so for all of them.
-    prefix = "kubectl " * ("`kubectl {words}" in source)
+    # In a module that builds steps for kubectl, a bare command is one of the plugin.
+    prefix = "kubectl " * ("on_kubernetes(" in source)
     for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.JoinedStr):
             inner.update(node.values)

@@ -41,7 +41,7 @@ _CARRIED: Final = "_problem"
 """Attribute of an exception that has its problem, and the part of its message that renders it."""
 
 P = ParamSpec("P")
-E = TypeVar("E", bound=Exception)
+E = TypeVar("E", bound=BaseException)
 
 
 class Step(msgspec.Struct, frozen=True):
@@ -73,6 +73,14 @@ class Step(msgspec.Struct, frozen=True):
         is_sweep = self.command == "bench" and "--sweep" in self.arguments
         return self.command in {*LOCAL, "profile save"} or is_sweep or self.program != "sequencer"
 
+    def render(self, spell: "Spelling | None" = None) -> str:
+        """Return the step as a sentence; by default for the shell."""
+        if not self.command:
+            return self.purpose
+        command = (spell or in_shell())(self)
+        before, place, behind = self.purpose.partition(_PLACE)
+        return f"{before}{command}{behind}" if place else f"{self.purpose}, run {command}."
+
 
 Spelling = Callable[[Step], str]
 """Returns the command of a step in quotes, as the user must type it."""
@@ -83,16 +91,9 @@ def in_shell(options: str = "") -> Spelling:
     return lambda step: f"`{step.program} {step.words}{'' if step.is_local else options}`"
 
 
-def as_sentences(steps: Iterable[Step], spell: Spelling) -> str:
+def as_sentences(steps: Iterable[Step], spell: Spelling | None = None) -> str:
     """Return steps as one line of advice."""
-
-    def sentence(step: Step) -> str:
-        if not step.command:
-            return step.purpose
-        before, place, behind = step.purpose.partition(_PLACE)
-        return f"{before}{spell(step)}{behind}" if place else f"{step.purpose}, run {spell(step)}."
-
-    return " ".join(map(sentence, steps))
+    return " ".join(step.render(spell) for step in steps)
 
 
 def step_of(words: list[str], purpose: str = "") -> Step:
@@ -167,7 +168,7 @@ class Problem(msgspec.Struct, frozen=True):
 
     def advice(self, spell: Spelling | None = None) -> str:
         """Return the steps as sentences."""
-        return as_sentences(self.steps, spell or in_shell())
+        return as_sentences(self.steps, spell)
 
     def render(self, spell: Spelling | None = None) -> str:
         """Return the text, followed by the steps."""

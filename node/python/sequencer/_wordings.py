@@ -29,10 +29,8 @@ class Wording(Enum):
     HALT_IS_DISPUTED = f"^{DISPUTED}"
     HALT_IN_HANDLER = f"^{STILL_RUN}"
 
-    # The report of a replica lists the obstacles of a rollback as texts.
-    WOULD_SKIP_MESSAGES = f"{SKIPS_MESSAGES}$"
-    # It also has losses and violated invariants only as texts.
-    LOST_MESSAGES = " messages of type "
+    # A released replica sends neither `WayBack.of_messages` nor `CanaryReport.broken`.
+    OF_MESSAGES = f"{SKIPS_MESSAGES}$| messages of type "
     BROKEN_BY_NEW_CODE = r" \(after inputs that the new code has handled\)$"
     # A released leader does not send `Verdict.awaits_round`.
     AWAITS_ROUND = STATE_NOT_COMPARED
@@ -56,11 +54,12 @@ class Wording(Enum):
     MEMBER_HAS_NO_POD = "^it has no pod"
     KUBE_NODE_NOT_READY = "Kubernetes node"
 
-    # A condition has a reason and a message, but no facts.
+    # Nor does it write the `facts` of a condition.
     LOST_MEMBER = r"\(member (\d+)\)"
     BLOCKED_MEMBER = r"^Member (\d+) "
     HALTED_VERSION = r"^Version (\d+) "
-    KUBECTL_COMMAND = r"`(kubectl [^`]+)`"
+
+    # A sentence in a condition that the overview leaves out, because it prints the next command.
     KUBECTL_ADVICE = r" [A-Z][^.`]* with `kubectl [^`]*`\."
 
     @property

@@ -146,6 +146,15 @@ class PerformanceStatus(Model):
     """Time of the figures in the condition's message. The operator renews them once a minute."""
 
 
+class ConditionFacts(Model):
+    """Values in the message of a condition."""
+
+    member: int | None = None
+    """Member to replace, with the reasons `NodeGone` and `ReplacementBlocked`."""
+    version: int | None = None
+    """Version that does not answer, with reasons such as `Stopped` and `Diverged`."""
+
+
 class Condition(Model):
     """Condition, as in the Kubernetes API conventions."""
 
@@ -161,3 +170,5 @@ class Condition(Model):
     """Time of the last change of `status`."""
     observed_generation: int = 0
     """Spec generation that this condition describes."""
+    facts: ConditionFacts | None = None
+    """Values in the message, for programs."""

@@ -6,6 +6,7 @@ Unknown messages are shown unchanged. No message is hidden or replaced.
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from sequencer_operator.plan.steps import Step
 from sequencer_operator.plan.wordings import Wording
 
 
@@ -23,8 +24,11 @@ CODE_MISSING = Advice(
 )
 DATA_LOST = Advice(
     "DataLost",
-    "This member has lost its data, and must not start again with an empty log. Unless the operator replaces "
-    "it by itself (spec.placement.replaceLost), use `kubectl sequencer replace`.",
+    Step(
+        "This member has lost its data, and must not start again with an empty log. Unless the operator replaces "
+        "it by itself (spec.placement.replaceLost), use {command}.",
+        "replace",
+    ).render(),
 )
 _KNOWN: tuple[tuple[Wording, Advice], ...] = (
     (Wording.NAMESPACE_TERMINATING, Advice("NamespaceTerminating", "The namespace is being deleted.")),
@@ -92,8 +96,11 @@ _KNOWN: tuple[tuple[Wording, Advice], ...] = (
         Wording.DIVERGED,
         Advice(
             "Diverged",
-            "Replicas differ: replay the log with `kubectl sequencer replay` to find the correct code. "
-            "SequencerServiceDiverged in docs/guides/alerts.md has the commands that promote it.",
+            Step(
+                "Replicas differ: replay the log with {command} to find the correct code. "
+                "SequencerServiceDiverged in docs/guides/alerts.md has the commands that promote it.",
+                "replay",
+            ).render(),
         ),
     ),
     (Wording.CODE_MISSING, CODE_MISSING),

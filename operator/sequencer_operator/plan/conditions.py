@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from datetime import datetime, timedelta
 from typing import NamedTuple
 
-from sequencer_operator.api.common import Condition
+from sequencer_operator.api.common import Condition, ConditionFacts
 
 MESSAGE_MAX = 2000
 PLACED = "PlacementSatisfied"
@@ -35,6 +35,7 @@ class Claim(NamedTuple):
     holds: bool | None
     reason: str
     message: str
+    facts: ConditionFacts | None = None
 
 
 def write_time(time: datetime) -> str:
@@ -61,6 +62,7 @@ def merge_conditions(
                     "message": _shortened(claim.message),
                     "lastTransitionTime": time,
                     "observedGeneration": generation,
+                    "facts": claim.facts,
                 }
             )
         )

@@ -23,6 +23,7 @@ from sequencer_operator.plan.log_facts import (
 from sequencer_operator.plan.references import Content, Reference
 from sequencer_operator.plan.refusal import Writes
 from sequencer_operator.plan.search_facts import SearchFacts
+from sequencer_operator.plan.steps import Place
 from sequencer_operator.plan.wordings import Wording
 
 PodTls = Literal["", "optional", "required"]
@@ -354,6 +355,11 @@ class ClusterFacts:
     default_image: str = ""
     """Image for new clusters without `spec.image`; empty if the operator has none."""
 
+    @property
+    def place(self) -> Place:
+        """What advised commands must select."""
+        return Place(self.owner.name, self.owner.namespace)
+
 
 @dataclass(frozen=True, kw_only=True)
 class PreviousVersion:
@@ -483,3 +489,8 @@ class ServiceFacts:
     readers: dict[str, dict[int, int]] = field(default_factory=dict)
     """Newest schema versions that other services of the cluster read, by service and schema id."""
     writes: Writes = field(default_factory=Writes)
+
+    @property
+    def place(self) -> Place:
+        """What advised commands must select."""
+        return Place(self.spec.cluster_ref, self.owner.namespace)

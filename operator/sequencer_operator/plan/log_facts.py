@@ -4,6 +4,8 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Final, Literal
 
+from sequencer_operator.plan.steps import Step
+
 VERSION_WITH_TRANSFERS: Final = 3
 """Cluster version from which the state crosses a switch as data, and the log names images."""
 VERSION_WITH_READERS: Final = 4
@@ -189,6 +191,8 @@ class VerdictFacts:
     """Digest of the code that the replicas of `version` run."""
     unmet: tuple[str, ...] = ()
     """What prevents the switch, as sentences without a full stop."""
+    codes: tuple[str, ...] = ()
+    """The code of each of them; empty from a leader up to release 0.3.0."""
     is_blocked: bool = False
     """Waiting does not help."""
     needs_rehearsal: bool = False
@@ -198,17 +202,6 @@ class VerdictFacts:
     pause_s: float | None = None
     """Time for which nobody would answer, according to the last rehearsal."""
     reports: tuple[CanaryFacts, ...] = ()
-
-
-COMMAND_PLACE = "{command}"
-
-
-@dataclass(frozen=True)
-class AdvisedStep:
-    """One step of a verdict: its sentence, in which `COMMAND_PLACE` stands for the words behind `sequencer`."""
-
-    sentence: str
-    words: str = ""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -222,7 +215,7 @@ class Slowness:
     handler: str = ""
     text: str
     advice: str = ""
-    steps: tuple[AdvisedStep, ...] = ()
+    steps: tuple[Step, ...] = ()
     """The advice as values. Without them, `advice` counts."""
 
 

@@ -15,9 +15,9 @@ from sequencer_operator.api.common import SUMMARY_MAX, PerformanceStatus
 from sequencer_operator.api.service import ServiceKind, StateMachineServiceStatus
 from sequencer_operator.plan.conditions import DISKS_AND_CLOCK, KEEPING_UP, MESSAGE_MAX, Claim, write_time
 from sequencer_operator.plan.facts import ClusterFacts, Identity, ServiceFacts
-from sequencer_operator.plan.log_facts import COMMAND_PLACE, AdvisedStep, Slowness
+from sequencer_operator.plan.log_facts import Slowness
 from sequencer_operator.plan.permissions import reader_name
-from sequencer_operator.plan.wordings import Wording
+from sequencer_operator.plan.steps import Place, Step, respell
 
 REFRESH_S: Final = 60.0
 _OF_DISK = "disk_filling"
@@ -46,7 +46,7 @@ def judge_pace(facts: ServiceFacts) -> Judgement | None:
             KEEPING_UP, None, "NoVerdicts", "The leader gives no verdicts; it needs release 0.3.0 or later."
         )
     elif verdicts := [(one, one.replica) for one in found.verdicts if one.service == log.name]:
-        claim, summary = _slow(KEEPING_UP, verdicts, facts.spec.cluster_ref, facts.owner.namespace)
+        claim, summary = _slow(KEEPING_UP, verdicts, facts.place)
         return _steady(claim, summary, facts.status, facts.now)
     elif log.id in found.keeping_up:
         claim = Claim(KEEPING_UP, True, "Ok", "The service keeps up with its inputs.")
@@ -63,17 +63,14 @@ def reader_verdicts(facts: ServiceFacts) -> list[Slowness]:
     if facts.reader is None and (facts.are_gateways_off or facts.is_log_closed):
         # The log learns of a reader only from its active instance.
         text = f"Reader {name} does not run in a restored copy, or in a cluster that was replaced."
-        step = AdvisedStep("If no other cluster acts on the same targets, run {command}.", "backup activate")
+        step = Step("If no other cluster acts on the same targets, run {command}.", "backup activate")
         return [Slowness(kind="reader_off", service=name, text=text, steps=(step,))]
     return verdicts
 
 
 def slow_claim(name: str, verdicts: Sequence[Slowness], facts: ServiceFacts) -> Claim:
     """Return a false condition of a reader, with the texts of its verdicts."""
-    owner = facts.owner
-    return _slow(
-        name, [(one, None) for one in verdicts], facts.spec.cluster_ref, owner.namespace, owner.name
-    )[0]
+    return _slow(name, [(one, None) for one in verdicts], facts.place._replace(reader=facts.owner.name))[0]
 
 
 def _judge_reader(facts: ServiceFacts) -> Judgement:
@@ -98,7 +95,7 @@ def judge_disks_and_clock(facts: ClusterFacts, identity: Identity, leader: int |
         if not one.service and (member == leader or one.kind == _OF_DISK)
     ]
     if verdicts:
-        claim, summary = _slow(DISKS_AND_CLOCK, verdicts, facts.owner.name, facts.owner.namespace)
+        claim, summary = _slow(DISKS_AND_CLOCK, verdicts, facts.place)
         return _steady(claim, summary, facts.status, facts.now)
     if leader is None or len(known) < len(identity.members):
         claim = Claim(
@@ -116,9 +113,7 @@ def judge_disks_and_clock(facts: ClusterFacts, identity: Identity, leader: int |
     return _steady(claim, "ok" if claim.holds else "unknown", facts.status, facts.now)
 
 
-def _slow(
-    name: str, verdicts: Sequence[tuple[Slowness, int | None]], cluster: str, namespace: str, reader: str = ""
-) -> tuple[Claim, str]:
+def _slow(name: str, verdicts: Sequence[tuple[Slowness, int | None]], place: Place) -> tuple[Claim, str]:
     """Return the condition and the summary for verdicts, each with the number of its replica or member."""
     words = []
     for one, number in verdicts:
@@ -128,32 +123,16 @@ def _slow(
     sentences = dict.fromkeys(
         [
             *(one.text for one, _ in verdicts),
-            *(_advice(one, cluster, namespace, reader) for one, _ in verdicts),
+            *(_advice(one, place) for one, _ in verdicts),
         ]
     )
     reason = "".join(re.findall("[A-Za-z]+", verdicts[0][0].kind.title()))[:64] or "Slow"
     return Claim(name, False, reason, " ".join(sentences)), ",".join(words)[:SUMMARY_MAX]
 
 
-def _advice(verdict: Slowness, cluster: str, namespace: str, reader: str = "") -> str:
-    """Return the advice of a verdict with commands for Kubernetes; `reader` names the resource of a reader."""
-    place = f"--cluster {cluster} --namespace {namespace}"
-
-    def spell(words: str) -> str:
-        match words.split():
-            case ["bench" | "dev" | "lint", *_]:
-                return f"`sequencer {words}`"
-            case ["status", *_]:
-                return f"`kubectl sequencer connect {place} -- sequencer {words}`"
-            case ["reader", "delete", *_] if reader:
-                # The plugin refuses that command, because a pod would create the reader again.
-                return f"`kubectl delete sms {reader} --namespace {namespace}`"
-            case _:
-                return f"`kubectl sequencer {words} {place}`"
-
-    if not verdict.steps:
-        return Wording.COMMAND.pattern.sub(lambda found: spell(found[1]), verdict.advice)
-    return " ".join(step.sentence.replace(COMMAND_PLACE, spell(step.words)) for step in verdict.steps)
+def _advice(verdict: Slowness, place: Place) -> str:
+    """Return the advice of a verdict with commands for Kubernetes."""
+    return " ".join(step.render(place) for step in verdict.steps) or respell(verdict.advice, place)
 
 
 def _steady(

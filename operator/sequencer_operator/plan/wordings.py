@@ -21,10 +21,12 @@ class Wording(Enum):
     EMPTY_DISK = NO_LOG
     EMPTY_DISK_WITH_ADVICE = r"(contains|holds) no log\. If this node is new.*"
     RESTORE_STEP = "(?s)is restoring a backup: (.*)"
+    RESTORE_WAITS = "it waits for cluster |has not closed within"
 
-    # Advice in the verdicts of a released leader, which is meant for a shell.
+    # Advice for a shell: in the verdicts of a released leader, and in texts that a verdict quotes.
     COMMAND = r"`sequencer ([^`]+)`"
     EXPECT_FLAG = r"`--expect '?([^.=`]+)\.?([^=`]*)=REASON'?`"
+    # A released leader sends no codes with its verdict on a switch.
     NO_WAY_BACK = "there is no way back|a return to the previous version would lose"
 
     # Reasons of halted replicas.

@@ -189,6 +189,7 @@ def test_a_halt_is_reported_with_position_and_error_and_prevents_a_promotion(is_
     facts = replace(trying(canary=Canary(approval=Approval.AUTOMATIC)), log=log)
     ready = condition(facts, "Ready")
     assert (ready.status, ready.reason, judge_service(facts).phase) == ("False", "Stopped", "Degraded")
+    assert ready.facts.version == facts.log.version
     assert "at position 1136: ValueError: 13." in ready.message
     assert "set spec.version back to 1" in ready.message
     assert condition(facts, "Available").status == str(not is_halted)

@@ -19,6 +19,7 @@ from sequencer_operator.plan.facts import PodFacts
 from sequencer_operator.plan.log_facts import Halt
 from sequencer_operator.plan.service.images import read_image, running_image
 from sequencer_operator.plan.service.lanes import COPY
+from sequencer_operator.plan.service.verdicts import unmet_by_verdict
 from support.fakes.kubernetes_api import FakeKubernetes
 from support.operator.till import NOW, Till
 from support.operator.versions import condition, facts_of
@@ -477,3 +478,19 @@ def test_pods_that_halt_with_a_correction_keep_its_image():
     till.failure = {"state": {"running": {}}}
     till.apply(1, image="bank:2")
     assert till.apply(3, "Manual").pods()["till-1"] == "bank:2" and "bank:1" not in till.sets()
+
+
+@pytest.mark.parametrize(
+    ("reason", "codes", "end"),
+    [
+        ("any words", ("no_way_back",), "set spec.canary.requireWayBack to false"),
+        ("there is no way back", (), "set spec.canary.requireWayBack to false"),
+        ("there is no way back", ("invariant_violated",), "there is no way back"),
+        ("run `sequencer service snapshot till`", ("digest_awaited",), " --namespace trading`"),
+    ],
+)
+def test_the_advice_for_a_verdict_follows_its_code_and_is_spelled_for_kubernetes(reason, codes, end):
+    till = Till().apply(2, "Manual")
+    till.verdict = {"unmet": (reason,), "codes": codes}
+    (shown,) = unmet_by_verdict(till.facts())
+    assert shown.endswith(end)

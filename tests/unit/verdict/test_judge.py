@@ -3,12 +3,16 @@
 import msgspec
 import pytest
 from msgspec.structs import replace
+from sequencer._problems import as_sentences
 from sequencer.canary import CanaryReport, CanaryState, Gates, MessageCount, NewerSchema, Rehearsal
-from sequencer.canary._report import Round
+from sequencer.canary._findings import BROKEN, broken_in
+from sequencer.canary._report import Round, WayBack
 from sequencer.node.service_view import ServiceView
 from sequencer.types import service_id
-from sequencer.verdict import HandledSchema, ReplicaReport, Terms, judge
+from sequencer.verdict import HandledSchema, ReplicaReport, Terms, Verdict, judge
+from sequencer.verdict.service_facts import advised_steps
 from sequencer.verdict.switch_record import plan_switch
+from sequencer_operator.node_answers import verdict_facts
 
 ROUND = Round(request=800, epoch=5, position=800, digest=7, export_s=1, transfer_s=2, convert_s=3)
 DEPOSIT = HandledSchema(id=401, name="Deposit", version=2)
@@ -133,6 +137,11 @@ def test_one_fault_prevents_the_promotion(service, words):
     found = verdict(service)
     assert not found.is_ready
     assert words in "; ".join(found.unmet)
+    sent = msgspec.json.decode(msgspec.json.encode(found), type=Verdict)
+    assert [one.text for one in sent.problems] == [f"{one}." for one in found.unmet]
+    # A released leader sends only the texts.
+    for one in (replace(sent, advice=()), replace(sent, problems=())):
+        assert as_sentences(advised_steps(one)) == " ".join(found.advice)
 
 
 @pytest.mark.parametrize(
@@ -285,3 +294,42 @@ def test_a_rollback_names_the_messages_that_the_older_code_would_skip():
     assert "would skip acknowledged messages" in found.unmet[0]
     found = verdict(view(active(), standby(2, 1, schemas=())), rollback=True)
     assert found.unmet == ("version 1 would lose future messages of type Deposit",)
+
+
+def test_the_code_of_a_finding_reaches_the_operator():
+    found = verdict(view(active(), standby(2, found={"rehearsal": Rehearsal(seconds=1, lost=["Till.held"])})))
+    assert found.problems[0].facts == {"service": "till", "version": 3, "replica": 2, "lost": ["Till.held"]}
+    assert verdict_facts(msgspec.json.decode(msgspec.json.encode(found))).codes == ("no_way_back",)
+
+
+@pytest.mark.parametrize(
+    ("obstacle", "lost", "of_messages", "is_about_messages"),
+    [
+        ("any", "words", ["any", "words"], True),
+        ("so it would skip acknowledged messages", "future messages of type A", [], False),
+        ("so it would skip acknowledged messages", "future messages of type A", None, True),
+    ],
+)
+def test_the_words_of_a_way_back_count_only_from_a_released_replica(
+    obstacle, lost, of_messages, is_about_messages
+):
+    trial = WayBack(
+        version=1,
+        epoch=5,
+        position=8,
+        copied_at=0,
+        obstacles=[obstacle],
+        lost=[lost],
+        of_messages=of_messages,
+    )
+    canary = standby(1, 2, found={"state": CanaryState.ACTIVE, "way_back": trial}).canary
+    service = view(active(previous=(1,), canary=canary), history=[switch(2, 1) | {"method": "in_process"}])
+    first, loss = verdict(service, rollback=True).problems
+    assert first.code == ("would_skip_messages" if is_about_messages else "no_return")
+    assert bool(first.steps) == loss.advice().startswith("Keep the handlers") == is_about_messages
+
+
+@pytest.mark.parametrize(("broken", "blamed"), [(["Till.a"], ["Till.a"]), ([], []), (None, ["Till.b"])])
+def test_the_words_of_a_violation_count_only_from_a_released_replica(broken, blamed):
+    found = {"violations": ["Till.a: wrong", f"Till.b: wrong{BROKEN}"], "broken": broken}
+    assert list(broken_in(standby(2, found=found).canary)) == blamed

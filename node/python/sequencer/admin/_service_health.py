@@ -142,7 +142,7 @@ def judge_service(service: ServiceStatus, options: str = "") -> ServiceHealth:
         replicas=working,
         down_s=None if is_up else service.down_s,
         why=why,
-        remedies={one.purpose: f"sequencer {one.words}{options}" for one in remedies},
+        remedies={one.purpose: f"{one.program} {one.words}{options}" for one in remedies},
         problem=Problem(CODES[state], text, facts, tuple(remedies)) if remedies else None,
         standbys=_standbys(service),
         pending=_describe_pending(service),
@@ -210,9 +210,10 @@ def _find_trouble(
     if working < service.agree:
         why = f"{working} replicas of version {runner} are connected and have caught up; it needs {service.agree}."
         if silent := ", ".join(str(one.replica) for one in active if one.replica in hanging):
+            look = Step("The verdict in {command} says which.", "status")
             why = (
                 f"these replicas are connected, but have not reported for {_HANGS_S:.0f} s, so they hang or are busy "
-                f"with one batch of inputs: {silent}. The verdict in `sequencer status` says which."
+                f"with one batch of inputs: {silent}. {look.render()}"
             )
         case = "Unless it names a handler, start one" if silent else "Start one"
         waiting = None if silent else find_waiting_code(service)

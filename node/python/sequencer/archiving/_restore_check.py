@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from sequencer import _native
+from sequencer._problems import Step
 from sequencer.backup import (
     CoreStates,
     LogArchive,
@@ -31,8 +32,8 @@ _NO_STATE: Final = (
     "The stored log has a gap, and no state of the core lies after it. The archiver stores one as soon as a node has "
     "saved its next snapshot."
 )
-_UNREAD: Final = (
-    "The newest stored log is listed, but cannot be read. Run `sequencer backup verify --repair`."
+_UNREAD: Final = Step(
+    "The newest stored log is listed, but cannot be read. Run {command}.", "backup verify", ("--repair",)
 )
 _PAUSE_S: Final = {True: 5.0, False: 2.0}
 _PAUSE_FACTOR: Final = {True: 100, False: 10}
@@ -153,7 +154,9 @@ class RestoreCheck:
             )
         if now.obstacle:
             return CheckResult(now.obstacle, now.began_at, now.services)
-        return CheckResult(found.window.obstacle or _UNREAD, found.began_at, found.window.services, found)
+        return CheckResult(
+            found.window.obstacle or _UNREAD.render(), found.began_at, found.window.services, found
+        )
 
     @property
     def obstacle(self) -> str:

@@ -20,6 +20,13 @@ def invariant_of(violation: str) -> str:
     return violation.partition(" ")[0].rstrip(":")
 
 
+def broken_in(report: CanaryReport) -> dict[str, str]:
+    """Return the violations for which the new code is to blame, by the names of their invariants."""
+    if report.broken is None:
+        return {invariant_of(one): one for one in report.violations if Wording.BROKEN_BY_NEW_CODE.is_in(one)}
+    return {name: one for one in report.violations if (name := invariant_of(one)) in report.broken}
+
+
 class Findings(Comparison):
     """Sum of the results of rounds.
 
@@ -43,9 +50,7 @@ class Findings(Comparison):
             for one in report.mismatches
             if one.name not in declared and not (one.computed and self._explains(one.computed, one.active))
         }
-        self.broken = {
-            invariant_of(one): one for one in report.violations if Wording.BROKEN_BY_NEW_CODE.is_in(one)
-        }
+        self.broken = broken_in(report)
 
     def _forget(self) -> None:
         super()._forget()

@@ -1,12 +1,13 @@
 """Report of a canary, as plain values that can be written as JSON, and the conditions for promotion and rollback."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from enum import StrEnum
 from typing import Final, NamedTuple
 
 import msgspec
 
-from sequencer._wordings import STATE_NOT_COMPARED
+from sequencer._problems import Step
+from sequencer._wordings import STATE_NOT_COMPARED, Wording
 from sequencer.canary.differences import Difference, Mismatch
 from sequencer.state_machine._migration_times import SlowMigration
 
@@ -15,15 +16,26 @@ NO_ROUND: Final = "it has not rehearsed the switch on the state of the active ve
 
 
 class Unmet(NamedTuple):
-    """A condition of a promotion or a rollback that a replica does not meet.
+    """One reason against a promotion or a rollback.
 
     Attributes:
+        code, facts, steps: As in a `Problem`.
         text: The reason, as a sentence without a full stop.
+        is_lasting: Whether somebody has to act; otherwise the reason may go away by waiting.
         awaits_round: Whether only the next round is missing, which compares the state or tries the rollback.
     """
 
+    code: str
     text: str
+    facts: Mapping[str, object] = {}
+    steps: Sequence[Step] = ()
+    is_lasting: bool = False
     awaits_round: bool = False
+
+    def of_replica(self, replica: int, steps: Sequence[Step] = (), *, is_lasting: bool = True) -> "Unmet":
+        """Return the reason as that of one replica."""
+        text, facts = f"replica {replica}: {self.text}", {"replica": replica, **self.facts}
+        return Unmet(self.code, text, facts, steps, is_lasting, self.awaits_round)
 
 
 class CanaryState(StrEnum):
@@ -107,6 +119,7 @@ class WayBack(msgspec.Struct, frozen=True, kw_only=True):
         seconds: Duration of the trial.
         obstacles: Why a rollback would halt the service or skip messages, as sentences without a full stop.
         lost: What the previous version would drop: attributes as `Machine.attribute`, timers, and types of messages.
+        of_messages: Those obstacles and losses that are about types of messages; None up to release 0.3.0.
     """
 
     version: int
@@ -116,6 +129,12 @@ class WayBack(msgspec.Struct, frozen=True, kw_only=True):
     seconds: float = 0.0
     obstacles: list[str] = []
     lost: list[str] = []
+    of_messages: list[str] | None = None
+
+
+def concerns_messages(trial: WayBack, finding: str) -> bool:
+    """Return whether an obstacle or a loss of a trial is about a type of messages."""
+    return Wording.OF_MESSAGES.is_in(finding) if trial.of_messages is None else finding in trial.of_messages
 
 
 class MessageCount(msgspec.Struct, kw_only=True):
@@ -188,6 +207,7 @@ class CanaryReport(msgspec.Struct, frozen=True, kw_only=True):
         own_p99_us: The new version's part of `p99_us`, which a standby has too; None without samples.
         mismatches: Attributes and queries with unexpected values: the first mismatch of each.
         violations: Invariants that the state of this version has violated, as sentences without a full stop.
+        broken: Names of those that the new code has broken by its own work; None up to release 0.3.0.
         overdue_at: Position behind which its code takes unusually long, so that it may hang; None if it does not.
         unreadable: Past messages that a version which recomputes its state has skipped for their schema version.
         prepared_for: Position at which the leader has announced a switch, once the standby has prepared its tables for
@@ -224,6 +244,7 @@ class CanaryReport(msgspec.Struct, frozen=True, kw_only=True):
     own_p99_us: float | None = None
     mismatches: list[Mismatch] = []
     violations: list[str] = []
+    broken: list[str] | None = None
     overdue_at: int | None = None
     unreadable: int = 0
     prepared_for: int | None = None
@@ -269,12 +290,14 @@ def unequal_conversions(reports: Sequence[CanaryReport]) -> Iterator[Unmet]:
         return
     if not (shared := set(digests[0]).intersection(*digests)):
         yield Unmet(
+            "state_not_compared",
             f"{STATE_NOT_COMPARED} with that of the other replicas; the next round does that",
             awaits_round=True,
         )
     elif len({found[max(shared)] for found in digests}) > 1:
         yield Unmet(
-            "the replicas convert the same state differently; make `@migrates` and `__init__` deterministic"
+            "conversions_differ",
+            "the replicas convert the same state differently; make `@migrates` and `__init__` deterministic",
         )
 
 
@@ -320,44 +343,72 @@ def unmet(report: CanaryReport, gates: Gates) -> Iterator[str]:
 def find_unmet(report: CanaryReport, gates: Gates) -> Iterator[Unmet]:
     """Return the same as `unmet`, as values."""
     if report.state is not CanaryState.COMPARING:
-        yield Unmet(report.problem or _STATES[report.state])
+        yield Unmet("not_comparing", report.problem or _STATES[report.state], {"state": report.state.value})
         return
     if report.control:
-        yield Unmet(report.control)
+        yield Unmet("copy_differs", report.control)
     elif report.awaits_digest:
+        step = Step("check that version's replicas, and run {command}", "service snapshot", (report.service,))
         yield Unmet(
+            "digest_awaited",
             f"its copy of the state was not compared with a digest of version {report.continues} yet; if this lasts, "
-            f"check that version's replicas, and run `sequencer service snapshot {report.service}`"
+            f"{step.render()}",
+            {"continues": report.continues},
         )
     if report.lag_bytes > gates.max_lag_bytes:
-        yield Unmet(f"it lags {report.lag_bytes} bytes behind the log, more than {gates.max_lag_bytes}")
+        yield Unmet(
+            "canary_lags",
+            f"it lags {report.lag_bytes} bytes behind the log, more than {gates.max_lag_bytes}",
+            {"lag_bytes": report.lag_bytes},
+        )
     if report.overdue_at is not None:
         yield Unmet(
+            "state_not_compared",
             f"{STATE_NOT_COMPARED}: its code is still working on the inputs behind position {report.overdue_at}",
+            {"overdue_at": report.overdue_at},
             awaits_round=True,
         )
     yield from _too_few(report, gates)
     if report.seconds < gates.min_seconds:
-        yield Unmet(f"it has compared for {report.seconds:.0f} of {gates.min_seconds:.0f} s")
+        yield Unmet(
+            "too_few_compared",
+            f"it has compared for {report.seconds:.0f} of {gates.min_seconds:.0f} s",
+            {"seconds": report.seconds},
+        )
     if report.differing > gates.max_differences:
         yield Unmet(
-            f"{report.differing} messages get other answers than in the log, more than {gates.max_differences}"
+            "answers_differ",
+            f"{report.differing} messages get other answers than in the log, more than {gates.max_differences}",
+            {"differing": report.differing},
         )
-    yield from (Unmet(str(one)) for one in report.mismatches)
-    yield from map(Unmet, report.violations)
+    yield from (
+        Unmet("state_differs", str(one), {"name": one.name, "position": one.position})
+        for one in report.mismatches
+    )
+    yield from (Unmet("invariant_violated", one) for one in report.violations)
     if report.p99_us is not None and gates.max_p99_ratio:
         new, active = report.p99_us
         if new > gates.max_p99_ratio * active:
-            yield Unmet(f"it needs {new:.0f} µs for a message (p99), and the active version {active:.0f} µs")
+            yield Unmet(
+                "canary_slow",
+                f"it needs {new:.0f} µs for a message (p99), and the active version {active:.0f} µs",
+                {"p99_us": new, "active_p99_us": active},
+            )
     if gates.max_starts and report.starts > gates.max_starts:
-        yield Unmet(f"its replica has started {report.starts} times, more than {gates.max_starts}")
+        yield Unmet(
+            "canary_restarted",
+            f"its replica has started {report.starts} times, more than {gates.max_starts}",
+            {"starts": report.starts},
+        )
     for schema in () if gates.readers_know else report.newer:
         what = f"it emits {schema.name} in schema version {schema.version}"
         yield Unmet(
-            f"{what}, which other services and gateways skip unless they know it; FIX gateways stop at it"
+            "newer_output",
+            f"{what}, which other services and gateways skip unless they know it; FIX gateways stop at it",
+            {"schema": schema.schema_id},
         )
     for name, why in report.outside.items():
-        yield Unmet(f"{name}: {why}")
+        yield Unmet("outside_condition", f"{name}: {why}", {"name": name})
     yield from _unready(report.rehearsal, gates)
 
 
@@ -369,9 +420,17 @@ def _too_few(report: CanaryReport, gates: Gates) -> Iterator[Unmet]:
     counts = report.messages.values()
     few = [one for one in counts if one.compared < gates.min_per_type]
     if report.compared < gates.min_messages:
-        yield Unmet(f"it has compared {report.compared} of {gates.min_messages} messages")
+        yield Unmet(
+            "too_few_compared",
+            f"it has compared {report.compared} of {gates.min_messages} messages",
+            {"compared": report.compared},
+        )
     for one in few:
-        yield Unmet(f"it has compared {one.compared} of {gates.min_per_type} messages of type {one.name}")
+        yield Unmet(
+            "too_few_compared",
+            f"it has compared {one.compared} of {gates.min_per_type} messages of type {one.name}",
+            {"compared": one.compared, "message": one.name},
+        )
     if few or report.compared < gates.min_messages:
         return
     needed = max(1, gates.min_per_type)
@@ -380,7 +439,9 @@ def _too_few(report: CanaryReport, gates: Gates) -> Iterator[Unmet]:
         waiting = [one.name for one in counts if one.unchecked]
     if waiting:
         yield Unmet(
+            "state_not_compared",
             f"{STATE_NOT_COMPARED} after the last messages of type {', '.join(waiting)}; the next round does that",
+            {"messages": waiting},
             awaits_round=True,
         )
 
@@ -400,23 +461,28 @@ def find_unmet_for_rollback(report: CanaryReport, *, since: float) -> Iterator[U
     """Return the same as `unmet_for_rollback`, as values."""
     found = report.way_back
     if report.state is CanaryState.FAILED:
-        yield Unmet(f"it has stopped, and a rollback cannot get past that: {report.problem}")
+        yield Unmet("no_return", f"it has stopped, and a rollback cannot get past that: {report.problem}")
     elif report.state is CanaryState.RETURNED:
-        yield Unmet(f"the service has returned to version {report.continues} already")
+        yield Unmet("already_returned", f"the service has returned to version {report.continues} already")
     elif report.state is not CanaryState.ACTIVE:
-        yield Unmet(f"version {report.version} is not active, but {report.state.value}")
+        yield Unmet("no_return", f"version {report.version} is not active, but {report.state.value}")
     elif found is None or found.epoch != report.epoch or found.copied_at < since:
-        yield Unmet(NOT_TRIED, awaits_round=True)
+        yield Unmet("not_rehearsed", NOT_TRIED, awaits_round=True)
     else:
-        yield from map(Unmet, found.obstacles)
+        for text in found.obstacles:
+            yield Unmet("would_skip_messages" if concerns_messages(found, text) else "no_return", text)
 
 
 def _unready(rehearsal: Rehearsal | None, gates: Gates) -> Iterator[Unmet]:
     if rehearsal is None:
-        yield Unmet("the promotion was not rehearsed yet")
+        yield Unmet("not_rehearsed", "the promotion was not rehearsed yet")
     elif rehearsal.problem:
-        yield Unmet(rehearsal.problem)
+        yield Unmet("conversion_failed", rehearsal.problem)
     elif gates.needs_way_back and rehearsal.way_back:
-        yield Unmet(f"there is no way back: {rehearsal.way_back}")
+        yield Unmet("no_way_back", f"there is no way back: {rehearsal.way_back}")
     elif gates.needs_way_back and rehearsal.lost:
-        yield Unmet(f"a return to the previous version would lose {', '.join(rehearsal.lost)}")
+        yield Unmet(
+            "no_way_back",
+            f"a return to the previous version would lose {', '.join(rehearsal.lost)}",
+            {"lost": rehearsal.lost},
+        )

@@ -15,8 +15,9 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import force_setattr
 
-from sequencer._problems import Problem, Step
+from sequencer._problems import Problem, Step, as_sentences
 from sequencer.catalogue.compatibility import differences
 from sequencer.catalogue.contract import CLIENTS, Conflict, unread
 from sequencer.catalogue.order import CYCLE_ADVICE, after_release, release_order, standing_conflicts
@@ -32,6 +33,7 @@ class SchemaFinding(Struct, frozen=True, kw_only=True):
         message: Name of the message.
         who: The program that would break.
         field: Path of the field; empty if the finding concerns the whole message.
+        advice: The steps as sentences.
         is_break: Whether the check fails; otherwise the finding is a note.
         is_deployed: Whether it is a note only because the deployed code has this break too.
     """
@@ -41,9 +43,13 @@ class SchemaFinding(Struct, frozen=True, kw_only=True):
     who: str
     field: str = ""
     text: str
-    advice: str
+    advice: str = ""
     is_break: bool = True
     is_deployed: bool = False
+    steps: tuple[Step, ...]
+
+    def __post_init__(self) -> None:
+        force_setattr(self, "advice", as_sentences(self.steps))
 
 
 class Report(Struct, frozen=True):
@@ -123,7 +129,7 @@ def _ordered(findings: Iterable[SchemaFinding]) -> list[SchemaFinding]:
 
 def _by_contract(new: Sequence[Part], catalogue: Catalogue) -> Iterator[SchemaFinding]:
     def finding(
-        one: Conflict, advice: str, *, is_break: bool = True, is_deployed: bool = False
+        one: Conflict, *steps: Step, is_break: bool = True, is_deployed: bool = False
     ) -> SchemaFinding:
         return SchemaFinding(
             schema=one.schema,
@@ -131,7 +137,7 @@ def _by_contract(new: Sequence[Part], catalogue: Catalogue) -> Iterator[SchemaFi
             who=one.reader,
             field=one.field,
             text=one.text,
-            advice=advice,
+            steps=steps,
             is_break=is_break,
             is_deployed=is_deployed,
         )
@@ -139,14 +145,17 @@ def _by_contract(new: Sequence[Part], catalogue: Catalogue) -> Iterator[SchemaFi
     order, before = release_order(new, catalogue), standing_conflicts(catalogue, catalogue.parts)
     for one in standing_conflicts(after_release(new, catalogue), new):
         if one in before:
-            yield finding(one, one.advice, is_break=False, is_deployed=True)
+            yield finding(one, *one.steps, is_break=False, is_deployed=True)
     for turn in order.turns:
         yield from (
-            finding(one, f"Deploy {one.other} before {turn.program}.", is_break=False) for one in turn.waits
+            finding(one, Step(f"Deploy {one.other} before {turn.program}."), is_break=False)
+            for one in turn.waits
         )
-    yield from (finding(one, f"The programs wait for each other. {CYCLE_ADVICE}") for one in order.cycle)
+    yield from (
+        finding(one, Step(f"The programs wait for each other. {CYCLE_ADVICE}")) for one in order.cycle
+    )
     # Rule 2 covers the messages of clients, in all their forms.
-    yield from (finding(one, one.advice) for one in order.refused if one.other != CLIENTS)
+    yield from (finding(one, *one.steps) for one in order.refused if one.other != CLIENTS)
 
 
 def _advice(written: Entry, reader: Part, field: str) -> str:
@@ -195,7 +204,7 @@ def _renumbered(part: Part, before: Part) -> Iterator[SchemaFinding]:
                 message=name,
                 who=str(part),
                 text=f"{part} gives it the schema id {added[name]}, but the log and running programs have {schema}",
-                advice="Undo the change. If this is a new message, give its class another name.",
+                steps=(Step("Undo the change. If this is a new message, give its class another name."),),
             )
 
 
@@ -230,7 +239,7 @@ def _old_frames(
                 who=str(part),
                 field=field,
                 text=f"{part} would not read messages of version {written.version} as they have been sent: {reason}",
-                advice=_BEHIND_THEM if is_passed else _advice(written, part, field),
+                steps=(Step(_BEHIND_THEM if is_passed else _advice(written, part, field)),),
                 is_break=(field, reason) not in known and not (is_outdated or is_passed),
                 is_deployed=(field, reason) in known,
             )
@@ -250,7 +259,11 @@ def _clients(part: Part, entry: Entry, before: Part, *, allows_revert: bool) -> 
             yield SchemaFinding(
                 **facts,  # type: ignore[arg-type]  # by name
                 text=f"{part} will send version {entry.version} instead of {old.version}",
-                advice="Update the clients that decode this message first. `canary promote` then needs --readers-know.",
+                steps=(
+                    Step(
+                        "Update the clients that decode this message first. `canary promote` then needs --readers-know."
+                    ),
+                ),
                 is_break=False,
             )
             continue
@@ -267,7 +280,7 @@ def _clients(part: Part, entry: Entry, before: Part, *, allows_revert: bool) -> 
                     **facts,  # type: ignore[arg-type]  # by name
                     field=one.field,
                     text=text,
-                    advice=advice,
+                    steps=(Step(advice),),
                     is_break=not is_revert,
                 )
 
@@ -277,7 +290,7 @@ def _ownership(
 ) -> Iterator[SchemaFinding]:
     if Use.EMITS not in entry.uses:
         return
-    owner, release = catalogue.owner_name(entry.schema), f"run `sequencer schema release {entry.schema}`"
+    owner = catalogue.owner_name(entry.schema)
     rivals = [
         str(other)
         for other in new
@@ -286,16 +299,20 @@ def _ownership(
         and any(one.schema == entry.schema for one in other.current(Use.EMITS))
     ]
     if rivals and owner != str(part):
-        text, advice = f"{part} sends it, and so does {rivals[0]}", "Give each its own class and schema id."
+        text = f"{part} sends it, and so does {rivals[0]}"
+        advice = Step("Give each its own class and schema id.")
     elif not catalogue.may_send(part, entry.schema):
         step = "deploy the services without it in `clientSchemas`"
         if owner != "clients":
             step = f"delete {owner}, or deploy it without this output"
         text = f"{part} sends it, but the schema belongs to {owner}"
-        advice = f"Use another schema id. If that owner is wrong, {step}; then {release}."
+        purpose = f"Use another schema id. If that owner is wrong, {step}; then run {{command}}."
+        advice = Step(purpose, "schema release", (str(entry.schema),))
     else:
         return
-    yield SchemaFinding(schema=entry.schema, message=entry.form.name, who=str(part), text=text, advice=advice)
+    yield SchemaFinding(
+        schema=entry.schema, message=entry.form.name, who=str(part), text=text, steps=(advice,)
+    )
 
 
 def _lost_outputs(
@@ -321,7 +338,7 @@ def _lost_outputs(
                         message=catalogue.names()[entry.schema],
                         who=str(reader),
                         text=f"{reader} handles it, but {why}",
-                        advice=advice,
+                        steps=(Step(advice),),
                         is_break=False,
                     )
 
@@ -341,6 +358,6 @@ def _dropped_inputs(
                 text=f"{part} no longer answers this query"
                 if is_query
                 else "nobody will handle this message any more",
-                advice="Make sure that nobody still sends it.",
+                steps=(Step("Make sure that nobody still sends it."),),
                 is_break=False,
             )

@@ -14,6 +14,7 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
+from sequencer._problems import Step, as_sentences
 from sequencer.catalogue.compatibility import differences
 from sequencer.catalogue.values import READS, WRITES, Catalogue, Entry, Part, Use
 
@@ -55,21 +56,34 @@ class Conflict(Struct, frozen=True, kw_only=True):
         return f"{self.reader} {doubt} not read {self.message} as {sends} it: {self.reason}"
 
     @property
-    def advice(self) -> str:
-        """Who must go first, as a sentence."""
+    def steps(self) -> tuple[Step, ...]:
+        """Who must go first."""
         if self.other == CLIENTS:
-            return f"Keep reading {self.message} as the active code does."
-        if self.is_switching:
-            return f"Wait until {self.other} has switched. If replicas with its older code still run, replace them."
-        if self.is_assumed:
-            return f"Make sure that the code of {self.other} is ready for this: it declares no messages."
-        if self.other == self.reader:
+            first = f"Keep reading {self.message} as the active code does."
+        elif self.is_switching:
+            first = f"Wait until {self.other} has switched. If replicas with its older code still run, replace them."
+        elif self.is_assumed:
+            first = f"Make sure that the code of {self.other} is ready for this: it declares no messages."
+        elif self.other == self.reader:
+            first = f"Deploy {self.reader} first, with code that reads the new {self.message}."
             kind, _, name = self.reader.partition(" ")
-            gone = (
-                "" if kind == "service" else f" If it is gone for good, run `sequencer schema forget {name}`."
+            if kind != "service":
+                return Step(first), Step("If it is gone for good", "schema forget", (name,))
+        else:
+            first = (
+                f"Deploy {self.sender} first, with code that sends {self.message} in a form that both read."
             )
-            return f"Deploy {self.reader} first, with code that reads the new {self.message}.{gone}"
-        return f"Deploy {self.sender} first, with code that sends {self.message} in a form that both read."
+        return (Step(first),)
+
+    @property
+    def advice(self) -> str:
+        """The steps as sentences."""
+        return as_sentences(self.steps)
+
+    @property
+    def facts(self) -> dict[str, object]:
+        """The facts of its problem."""
+        return {name: getattr(self, name) for name in ("schema", "message", "field", "sender", "reader")}
 
     @property
     def consent(self) -> str:

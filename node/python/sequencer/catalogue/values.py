@@ -9,6 +9,7 @@ from typing import Any, Final, Literal, NamedTuple, TypeAlias
 from msgspec import Struct
 
 from sequencer import _native
+from sequencer._problems import Step
 from sequencer.catalogue.forms import Form, read_form
 from sequencer.errors import FailedError
 
@@ -166,10 +167,11 @@ class Catalogue(Struct, frozen=True):
     def why_empty(self) -> str:
         """Return sentences that explain a catalogue without messages."""
         if self.cluster_version < CATALOGUE_CLUSTER_VERSION:
-            return (
-                f"A catalogue needs cluster version {CATALOGUE_CLUSTER_VERSION}: upgrade all members, and run "
-                "`sequencer finalize`. Until then, name classes as MODULE:CLASS."
+            step = Step(
+                "upgrade all members, and run {command}. Until then, name classes as MODULE:CLASS.",
+                "finalize",
             )
+            return f"A catalogue needs cluster version {CATALOGUE_CLUSTER_VERSION}: {step.render()}"
         return "No service has declared its messages yet. Start one, or upgrade its replicas."
 
 

@@ -5,6 +5,7 @@ import logging
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
+from sequencer._problems import Step, as_sentences
 from sequencer.catalogue.contract import conflicts, deployed_as, is_unchanged
 from sequencer.catalogue.values import (
     Catalogue,
@@ -75,9 +76,9 @@ class Candidate:
         found = [one for one in conflicts(part, catalogue) if one.is_switching or not one.is_assumed]
         if not found:
             return ""
+        steps = *found[0].steps, Step("To let it start nevertheless", "schema forget", (part.name,))
         return (
-            f"This code of {part} may not take the role yet, because {found[0].text}. {found[0].advice} "
-            f"To let it start nevertheless, run `sequencer schema forget {part.name}`."
+            f"This code of {part} may not take the role yet, because {found[0].text}. {as_sentences(steps)}"
         )
 
     async def wait(self, tell: Callable[[str], Awaitable[None]]) -> None:

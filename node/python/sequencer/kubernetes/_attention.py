@@ -5,13 +5,13 @@ Several conditions of a resource may have one cause. Then only the one that name
 excuses a condition only if the operator's reason says so, and only for `_PATIENCE_S`.
 """
 
-import shlex
 from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
-from sequencer._problems import Problem, Step, split_words
+from sequencer._problems import Problem, Step
 from sequencer._wordings import Wording
+from sequencer.kubernetes._calls import on_kubernetes, with_suffix
 from sequencer.kubernetes._operations import describe_past, newest, seconds_since, went_back
 from sequencer.kubernetes._resources import Cluster, Condition, Member, Part, Service
 from sequencer.types import service_id
@@ -27,6 +27,8 @@ _ON_TRIAL = {"Starting", "Comparing", "NoLeader"}
 """Reasons of the condition `Canary` that usually end without a person."""
 _OBSTACLES = {"UpgradeBlocked", "Canary", "ChangesApplied"}
 """Conditions that name the cause if `Ready` has the reason `ChangeBlocked`."""
+_WRONG_SPEC = {"ImagePullFailed", "OOMKilled"}
+"""Reasons for failing pods that only an edit of the resource removes."""
 _RELEASED_CAUSES = {
     "DataLost": Wording.MEMBER_HAS_NO_LOG,
     "KubeNodeNotReady": Wording.KUBE_NODE_NOT_READY,
@@ -47,12 +49,13 @@ class Attention(Part, frozen=True):
     """The same for programs: a code, facts, and the command as a step."""
 
 
-def attention(resource: Cluster | Service, reason: str, problem: Problem, command: str) -> Attention:
-    """Return the entry for a problem of a resource, with a command of `kubectl` as its step."""
+def attention(
+    resource: Cluster | Service, reason: str, problem: Problem, step: Step, suffix: str
+) -> Attention:
+    """Return the entry for a problem of a resource, with its next step; `suffix` selects the namespace."""
     kind = "SequencerCluster" if isinstance(resource, Cluster) else "StateMachineService"
-    program, *words = split_words(command)
-    count = 2 if words[:1] == ["sequencer"] else 1
-    step = Step("To continue", " ".join(words[:count]), tuple(words[count:]), program=program)
+    step = with_suffix(step, suffix)
+    command = f"{step.program} {step.words}"
     facts = {"kind": kind, "name": resource.name, "reason": reason, **problem.facts}
     return Attention(
         kind, resource.name, reason, problem.text, command, replace(problem, facts=facts, steps=(step,))
@@ -67,7 +70,7 @@ def needs_attention(cluster: Cluster, services: Sequence[Service], suffix: str) 
         services: Its services.
         suffix: Option that selects the namespace, for the end of each command.
     """
-    found = [_of_condition(cluster, one, _for_cluster(cluster, one) + suffix) for one in _of_cluster(cluster)]
+    found = [_of_condition(cluster, one, _for_cluster(cluster, one), suffix) for one in _of_cluster(cluster)]
     last = newest(cluster.status.history)
     if any(one.reason == "Rejected" for one in found):
         # This condition already tells why the cluster went back.
@@ -79,23 +82,23 @@ def needs_attention(cluster: Cluster, services: Sequence[Service], suffix: str) 
         and cluster.status.operation is None
         and went_back(last, cluster.image)
     ):
-        command = f"kubectl sequencer upgrade {cluster.name} --image IMAGE{suffix}"
+        step = on_kubernetes("sequencer upgrade", cluster.name, "--image", "IMAGE")
         problem = Problem(
             "operation_undone", describe_past(last), {"operation": last.type, "image": last.image}
         )
-        found.append(attention(cluster, last.result, problem, command))
+        found.append(attention(cluster, last.result, problem, step, suffix))
     found += _paused(cluster, services, suffix)
     found += _orphans(cluster, suffix)
     for service in services:
         found += [
-            _of_condition(service, one, _for_service(service, one) + suffix) for one in _of_service(service)
+            _of_condition(service, one, _for_service(service, one), suffix) for one in _of_service(service)
         ]
     return found
 
 
-def _of_condition(resource: Cluster | Service, condition: Condition, command: str) -> Attention:
+def _of_condition(resource: Cluster | Service, condition: Condition, step: Step, suffix: str) -> Attention:
     facts = {"condition": condition.type, "status": condition.status}
-    return attention(resource, condition.reason, Problem("condition", condition.message, facts), command)
+    return attention(resource, condition.reason, Problem("condition", condition.message, facts), step, suffix)
 
 
 def _paused(cluster: Cluster, services: Sequence[Service], suffix: str) -> Iterator[Attention]:
@@ -103,21 +106,21 @@ def _paused(cluster: Cluster, services: Sequence[Service], suffix: str) -> Itera
     others = [one.name for one in services if one.spec.paused]
     names = [cluster.name] * cluster.spec.paused + others
     if names:
-        command = f"kubectl sequencer resume {cluster.name}{' --services' if others else ''}{suffix}"
+        step = on_kubernetes("sequencer resume", cluster.name, *["--services"] * bool(others))
         text = f"Paused: {', '.join(names)}. The operator changes nothing there."
-        yield attention(cluster, "Paused", Problem("paused", text, {"paused": names}), command)
+        yield attention(cluster, "Paused", Problem("paused", text, {"paused": names}), step, suffix)
 
 
 def _orphans(cluster: Cluster, suffix: str) -> Iterator[Attention]:
     for one in cluster.status.orphaned_services:
-        number = "" if one.id == service_id(one.name) else f" --service-id {one.id}"
-        command = f"kubectl sequencer service delete {shlex.quote(one.name)}{number} --cluster {cluster.name}{suffix}"
+        number = () if one.id == service_id(one.name) else ("--service-id", str(one.id))
+        step = on_kubernetes("sequencer service", "delete", one.name, *number, "--cluster", cluster.name)
         text = (
             f"Service {one.name} has neither a resource nor a replica, and the cluster keeps the log for it. Apply its "
             "manifest to continue it. If it is gone for good, release the log:"
         )
         problem = Problem("orphaned_service", text, {"service": one.name, "service_id": one.id})
-        yield attention(cluster, "OrphanedService", problem, command)
+        yield attention(cluster, "OrphanedService", problem, step, suffix)
 
 
 def _unusual(conditions: Sequence[Condition]) -> dict[str, Condition]:
@@ -195,54 +198,60 @@ def _is_on_trial(service: Service, canary: Condition) -> bool:
     return (trial is not None and canary.reason == "Comparing") or _is_recent(canary.last_transition_time)
 
 
-def _for_cluster(cluster: Cluster, condition: Condition) -> str:
+def _for_cluster(cluster: Cluster, condition: Condition) -> Step:
     """Return the next command for a condition of a cluster."""
     name = cluster.name
     match condition.type, condition.reason:
+        case _, "PodSecurity":
+            return _allow_privileged(cluster)
+        case "ExternalAccess", "NoAddress":
+            return on_kubernetes("describe", "service", f"{name}-external")
         case "Available", "Replaced":
-            return f"kubectl describe seq {name}"
+            return on_kubernetes("describe", "seq", name)
         case "QuorumLost", "DataLost" if cluster.spec.backup is not None:
-            return f"kubectl sequencer backup status --cluster {name}"
+            return on_kubernetes("sequencer backup", "status", "--cluster", name)
         case _, "BackupFound":
-            return f"kubectl edit seq {name}"
-        case (("Ready" | "QuorumLost" | "Available"), reason):
+            return on_kubernetes("edit", "seq", name)
+        case (("Ready" | "QuorumLost" | "Available"), reason) if reason in _WRONG_SPEC:
+            return on_kubernetes("edit", "seq", name)
+        case (("Ready" | "QuorumLost" | "Available"), _):
             sick = [member for member in cluster.status.members if not member.healthy]
             # A member that answers only suffers from the others.
             sick.sort(key=lambda member: member.role != "Unknown")
-            return _by_reason(condition, f"seq {name}", reason) or (
+            return (
                 _for_member(name, sick[0], has_quorum=condition.type == "Ready")
                 if sick
-                else f"kubectl sequencer logs {name} --level warning"
+                else on_kubernetes("sequencer logs", name, "--level", "warning")
             )
         case "UpgradeBlocked", ("Rejected" | "ImageFailed"):
-            return f"kubectl sequencer upgrade {name} --image IMAGE"
+            return on_kubernetes("sequencer upgrade", name, "--image", "IMAGE")
         case "PlacementSatisfied", "NodeGone":
-            lost = Wording.LOST_MEMBER.read(condition.message)
-            return f"kubectl sequencer replace {name} {lost}" if lost else "kubectl get nodes"
+            lost = str(condition.facts.member or Wording.LOST_MEMBER.read(condition.message))
+            return on_kubernetes("sequencer replace", name, lost) if lost else on_kubernetes("get", "nodes")
         case "PlacementSatisfied", _:
-            return "kubectl get nodes"
+            return on_kubernetes("get", "nodes")
         case "DisksAndClockOk", _:
-            return f"kubectl sequencer doctor --cluster {name}"
+            return on_kubernetes("sequencer doctor", "--cluster", name)
         case "BackupMissing", _:
-            return f"kubectl edit seq {name}"
+            return on_kubernetes("edit", "seq", name)
         case "Archiving", "NotRunning":
-            return f"kubectl describe pod {name}-backup-0"
+            return on_kubernetes("describe", "pod", f"{name}-backup-0")
         case (("Archiving" | "BackupReady"), _):
-            return f"kubectl sequencer logs {name} --level warning"
+            return on_kubernetes("sequencer logs", name, "--level", "warning")
         case _:
-            return _quoted(condition) or f"kubectl describe seq {name}"
+            return on_kubernetes("describe", "seq", name)
 
 
-def _for_member(cluster: str, member: Member, *, has_quorum: bool) -> str:
+def _for_member(cluster: str, member: Member, *, has_quorum: bool) -> Step:
     released = (cause for cause, wording in _RELEASED_CAUSES.items() if wording.is_in(member.reason))
     cause = member.cause or next(released, "")
     if has_quorum and cause == "DataLost":
-        return f"kubectl sequencer replace {cluster} {member.id}"
+        return on_kubernetes("sequencer replace", cluster, str(member.id))
     if member.kube_node and cause == "KubeNodeNotReady":
-        return f"kubectl describe node {member.kube_node}"
+        return on_kubernetes("describe", "node", member.kube_node)
     if cause == "NoPod":
-        return f"kubectl describe statefulset {cluster}-{member.id}"
-    return f"kubectl describe pod {cluster}-{member.id}-0"
+        return on_kubernetes("describe", "statefulset", f"{cluster}-{member.id}")
+    return on_kubernetes("describe", "pod", f"{cluster}-{member.id}-0")
 
 
 def _has_new_image(service: Service) -> bool:
@@ -250,49 +259,50 @@ def _has_new_image(service: Service) -> bool:
     return service.status.active is not None and service.status.active.version == service.spec.version
 
 
-def _for_service(service: Service, condition: Condition) -> str:
+def _for_service(service: Service, condition: Condition) -> Step:
     """Return the next command for a condition of a service."""
     name = service.name
     match condition.type, condition.reason:
         case "ClusterFound", _:
-            return "kubectl get seq"
+            return on_kubernetes("get", "seq")
         case "Canary", "AwaitingApproval":
-            return f"kubectl sequencer approve {name}"
+            return on_kubernetes("sequencer approve", name)
         case "Canary", "VersionTooLow":
             active = service.status.active
             has_returned = active is not None and active.run_by is not None
-            return f"kubectl edit sms {name}" if has_returned else f"kubectl sequencer rollback {name}"
+            return (
+                on_kubernetes("edit", "sms", name)
+                if has_returned
+                else on_kubernetes("sequencer rollback", name)
+            )
         case ("Ready", "Stopped" | "Diverged" | "ChangeBlocked") | ("Canary", "PromotionFailed"):
-            return f"kubectl describe sms {name}"
+            return on_kubernetes("describe", "sms", name)
         case "Canary", _ if service.spec.kind != "Machine" or _has_new_image(service):
-            return f"kubectl describe sms {name}"
+            return on_kubernetes("describe", "sms", name)
         case "Canary", _:
-            return f"kubectl sequencer canary {name}"
+            return on_kubernetes("sequencer canary", name)
         case _, reason if reason.startswith("Reader"):
             # The commands in these messages skip a message, or turn on effects. So a person must read the cause first.
-            return f"kubectl sequencer reader status {name} --cluster {service.spec.cluster_ref}"
+            return on_kubernetes("sequencer reader", "status", name, "--cluster", service.spec.cluster_ref)
         case "Ready", "NotFinalized":
-            return f"kubectl sequencer finalize {service.spec.cluster_ref}"
+            return on_kubernetes("sequencer finalize", service.spec.cluster_ref)
         case "Ready", "NoLeader":
-            return f"kubectl describe seq {service.spec.cluster_ref}"
+            return on_kubernetes("describe", "seq", service.spec.cluster_ref)
         case "KeepingUp", _:
-            return f"kubectl sequencer top --cluster {service.spec.cluster_ref}"
+            return on_kubernetes("sequencer top", "--cluster", service.spec.cluster_ref)
         case "BackupVerified", _:
-            return "kubectl get jobs"
-        case (("Ready" | "Available"), reason):
-            pods = shlex.quote(f"sequencer.dev/service={name}")
-            return _by_reason(condition, f"sms {name}", reason) or f"kubectl describe pods --selector {pods}"
+            return on_kubernetes("get", "jobs")
+        case _, "PodSecurity":
+            return _allow_privileged(service)
+        case (("Ready" | "Available"), reason) if reason in _WRONG_SPEC:
+            return on_kubernetes("edit", "sms", name)
+        case (("Ready" | "Available"), _):
+            pods = f"sequencer.dev/service={name}"
+            return on_kubernetes("describe", "pods", "--selector", pods)
         case _:
-            return _quoted(condition) or f"kubectl describe sms {name}"
+            return on_kubernetes("describe", "sms", name)
 
 
-def _by_reason(condition: Condition, resource: str, reason: str) -> str:
-    """Return the command for a known problem of pods; empty for others."""
-    if reason in {"ImagePullFailed", "OOMKilled"}:
-        return f"kubectl edit {resource}"
-    return _quoted(condition) if reason == "PodSecurity" else ""
-
-
-def _quoted(condition: Condition) -> str:
-    """Return the command that a message names; empty if there is none."""
-    return Wording.KUBECTL_COMMAND.read(condition.message)
+def _allow_privileged(resource: Cluster | Service) -> Step:
+    label = "pod-security.kubernetes.io/enforce=privileged"
+    return on_kubernetes("label", "--overwrite", "namespace", resource.metadata.namespace, label)

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
 from sequencer._problems import Step
 from sequencer.errors import FailedError, RefusedError
@@ -191,3 +192,13 @@ def kubectl_step(kubectl: Kubectl, purpose: str, command: str) -> Step:
     program, *words = command.split() + kubectl.command()[1:]
     count = 2 if words[0] == "sequencer" else 1
     return Step(purpose, " ".join(words[:count]), tuple(words[count:]), program=program)
+
+
+def on_kubernetes(command: str, *arguments: str, purpose: str = "To continue") -> Step:
+    """Return the step for the words behind `kubectl`, without a namespace."""
+    return Step(purpose, command, arguments, program="kubectl")
+
+
+def with_suffix(step: Step, suffix: str) -> Step:
+    """Return a step whose command ends with the options in `Kubectl.suffix`."""
+    return replace(step, arguments=(*step.arguments, *shlex.split(suffix))) if step.command else step

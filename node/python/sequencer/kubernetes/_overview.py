@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from sequencer._problems import Problem
 from sequencer.kubernetes._attention import Attention, attention, needs_attention
-from sequencer.kubernetes._calls import NO_REACTION, Kubectl
+from sequencer.kubernetes._calls import NO_REACTION, Kubectl, on_kubernetes
 from sequencer.kubernetes._freshness import read_operator_absence, why_old
 from sequencer.kubernetes._operations import newest
 from sequencer.kubernetes._resources import (
@@ -108,9 +108,9 @@ def _make_overview(
     spec, status = cluster.spec, cluster.status
     outdated, to_do = why_old([cluster, *own], pods, absence), needs_attention(cluster, own, suffix)
     if outdated:
-        command = f"kubectl sequencer doctor --cluster {cluster.name}{suffix}"
+        command = on_kubernetes("sequencer doctor", "--cluster", cluster.name)
         text = f"{outdated} {NO_REACTION} The members themselves answer this command:"
-        to_do.insert(0, attention(cluster, "StatusOld", Problem("status_old", text), command))
+        to_do.insert(0, attention(cluster, "StatusOld", Problem("status_old", text), command, suffix))
     backup = None
     if spec.backup is not None:
         backup = BackupPart(spec.backup.stores, None if status.backup is None else status.backup.snapshot_at)

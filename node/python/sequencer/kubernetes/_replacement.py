@@ -65,8 +65,11 @@ def _has_begun(cluster: Cluster, member: int) -> bool:
 
 def _obstacle(cluster: Cluster, member: int) -> str:
     """Return why the operator cannot replace the member; empty if it names no reason."""
-    blocked = (one.message for one in cluster.status.conditions if one.reason == "ReplacementBlocked")
-    return next((text for text in blocked if Wording.BLOCKED_MEMBER.read(text) == str(member)), "")
+    for one in cluster.status.conditions:
+        blocked = str(one.facts.member or Wording.BLOCKED_MEMBER.read(one.message))
+        if one.reason == "ReplacementBlocked" and blocked == str(member):
+            return one.message
+    return ""
 
 
 def _check(cluster: Cluster, member: Member, kubectl: Kubectl) -> None:

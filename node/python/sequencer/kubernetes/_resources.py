@@ -34,6 +34,13 @@ class Metadata(Part, frozen=True):
     annotations: dict[str, str] = {}
 
 
+class ConditionFacts(Part, frozen=True):
+    """Values in the message of a condition. An operator up to release 0.3.0 writes none."""
+
+    member: int | None = None
+    version: int | None = None
+
+
 class Condition(Part, frozen=True):
     """Condition of a resource."""
 
@@ -42,6 +49,7 @@ class Condition(Part, frozen=True):
     reason: str = ""
     message: str = ""
     last_transition_time: str = ""
+    facts: ConditionFacts = ConditionFacts()
 
 
 class Member(Part, frozen=True):

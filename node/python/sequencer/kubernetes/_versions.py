@@ -267,7 +267,8 @@ def _check_promotable(service: Service) -> None:
     # `Ready` becomes true only some seconds after a recovery. So it may describe the halt of the version before, and a
     # new version that is on trial decides alone.
     active = service.status.active
-    is_current = active is not None and Wording.HALTED_VERSION.read(ready.message) == str(active.version)
+    halted = str(ready.facts.version or Wording.HALTED_VERSION.read(ready.message))
+    is_current = active is not None and halted == str(active.version)
     has_stopped = (
         ready.reason in {"Stopped", "Diverged"}
         and is_current

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from sequencer._problems import Step
 from sequencer.errors import UnavailableError
 from sequencer.node.evidence import Evidence
 from sequencer.node.native import NativeNode, read_status
@@ -143,11 +144,8 @@ def changes(before: NodeStatus | None, after: NodeStatus) -> Iterator[Change]:
         facts = {"free_bytes": after.disk.free_bytes, "holder": "nobody"}
         if holder is not None:
             facts |= {"holder": f"{holder.kind} {holder.name or holder.id}", "held_bytes": holder.held_bytes}
-        message = (
-            "the log will fill the disk: trim it, release the oldest hold (`sequencer service delete`), or enlarge "
-            "the disk"
-        )
-        yield Change(logging.WARNING, message, facts)
+        step = Step("trim it, release the oldest hold ({command}), or enlarge the disk", "service delete")
+        yield Change(logging.WARNING, f"the log will fill the disk: {step.render()}", facts)
     if after.claim and not (before and before.claim):
         facts = {"term": after.claim.term, "position": after.claim.position, "damaged": after.claim.damaged}
         message = "this node may have lost acknowledged bytes; it cannot lead until it has checked this with its peers"

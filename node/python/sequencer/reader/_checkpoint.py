@@ -4,6 +4,7 @@ from typing import Self
 
 import msgspec
 
+from sequencer._problems import Problem, Step
 from sequencer.reader._errors import StopReading
 
 
@@ -43,7 +44,9 @@ class Checkpoint(msgspec.Struct, frozen=True, kw_only=True):
         try:
             return msgspec.json.decode(text, type=cls)
         except (msgspec.MsgspecError, UnicodeError) as error:
-            raise StopReading(
-                f"The stored checkpoint is damaged: {error}. Restore the target from its backup, or delete the "
-                "checkpoint there and run `sequencer reader rebuild`."
-            ) from error
+            step = Step(
+                "Restore the target from its backup, or delete the checkpoint there and run {command}.",
+                "reader rebuild",
+            )
+            text = f"The stored checkpoint is damaged: {error}."
+            raise Problem("checkpoint_damaged", text, {}, (step,)).error(StopReading) from error

@@ -15,6 +15,7 @@ import logging
 from collections.abc import AsyncGenerator, Sequence
 from typing import Final
 
+from sequencer._problems import Problem, Step
 from sequencer._records._anchors import Anchor
 from sequencer.client import Batch
 from sequencer.client.refusals import NotStoredError
@@ -211,11 +212,11 @@ class Deliverer:
         else:
             why = str(error) if isinstance(error, StopReading) else describe(error)
             what = f"{message} has failed: {why[:600].rstrip('.')}."
-        return StopReading(
-            f"{what} Deploy corrected code, run `sequencer reader retry {name}` once the cause is gone, or leave the "
-            f"message out with `sequencer reader skip {name} {at}`.",
-            position=at,
+        steps = (
+            Step("Deploy corrected code, run {command} once the cause is gone,", "reader retry", (name,)),
+            Step("or leave the message out with {command}.", "reader skip", (name, str(at))),
         )
+        return Problem("delivery_failed", what, {"message": message}, steps).error(StopReading, position=at)
 
     def _unreadable(self, turn: Turn, error: SubscriptionEndedError) -> StopReading:
         if error.reason != "trimmed":
@@ -235,10 +236,11 @@ class Deliverer:
             lack = f"the nodes have it only from {first} on, and no store gave it the rest"
         can_clear = self._sink is not None and self._sink.can_clear
         loss = "the older messages, and delete all effects so far" if can_clear else "the older messages"
-        return StopReading(
-            f"The reader needs the log from position {turn.cursor} on, but {lack}. {step} with --store; or, to do "
-            f"without {loss}, run `sequencer reader rebuild {turn.settings.name} --from {first}`."
-        )
+        text = f"The reader needs the log from position {turn.cursor} on, but {lack}."
+        purpose = f"{step} with --store; or, to do without {loss}"
+        rebuild = Step(purpose, "reader rebuild", (turn.settings.name, "--from", str(first)))
+        facts = {"cursor": turn.cursor, "first": first}
+        return Problem("reader_lacks_log", text, facts, (rebuild,)).error(StopReading)
 
 
 def _follow(turn: Turn, checkpoint: Checkpoint, *, live: bool = True) -> AsyncGenerator[Batch, None]:

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
+from sequencer._problems import Step
 from sequencer._records._reader_records import READERS_CLUSTER_VERSION, reader_group
 from sequencer.client import Client, Session
 from sequencer.client._facts import ReaderFacts
@@ -33,9 +34,14 @@ _LOG = logging.getLogger(__name__)
 _FINISH_S: Final = 10.0
 """Longest wait for the current delivery after a stop request."""
 _WAITS: Final = {
-    "unfinalized": "waiting: readers need cluster version 4; upgrade all members, and run `sequencer finalize`",
-    "off": "waiting: this cluster is a copy or a drill, or was replaced; `sequencer status` says what can be done",
-    "warm": "ready: in line for the role",
+    "unfinalized": Step(
+        "waiting: readers need cluster version 4; upgrade all members, and run {command}", "finalize"
+    ),
+    "off": Step(
+        "waiting: this cluster is a copy or a drill, or was replaced; {command} says what can be done",
+        "status",
+    ),
+    "warm": Step("ready: in line for the role"),
 }
 
 
@@ -196,7 +202,7 @@ class ReaderHost:
     def _wait_as(self, state: str) -> None:
         if state != self.state:
             self.state = state
-            _LOG.info(_WAITS[state])
+            _LOG.info(_WAITS[state].render())
 
 
 @contextlib.contextmanager

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from sequencer._problems import Problem, Step
 from sequencer.client._facts import ReaderFacts
 from sequencer.reader import Checkpoint, Reader, Sink, StopReading
 
@@ -45,20 +46,24 @@ def resume(
         return Resumption(_over_gaps(begin(facts.rewind_to), facts), clears=True)
     if stored is None:
         if facts.data and not _can_clear(reader):
-            raise StopReading(
-                f"The target has no checkpoint, although the reader has come to position {facts.cursor}. Check that "
-                f"the configuration names the right target. For a new one, run {_rebuild(facts)}, with --from "
-                f"{facts.cursor} to leave out the earlier messages."
+            text = f"The target has no checkpoint, although the reader has come to position {facts.cursor}."
+            anew = f"For a new one, run {{command}}, with --from {facts.cursor} to leave out the earlier messages."
+            steps = (
+                Step("Check that the configuration names the right target."),
+                Step(anew, "reader rebuild", (facts.name,)),
             )
+            raise Problem("checkpoint_missing", text, {"cursor": facts.cursor}, steps).error(StopReading)
         first = Checkpoint.from_text(facts.data).since if facts.data else cursor
         return Resumption(_over_gaps(begin(first), facts), clears=False)
 
     began = facts.restores[-1].start if facts.restores else 0
     if stored.cluster != cluster and stored.token >= began:
-        raise StopReading(
-            f"The checkpoint in the target belongs to another cluster, {stored.cluster}. Give this reader a target or "
-            f"a name of its own. If the other cluster is gone for good, {advice(reader, facts)}"
+        text = f"The checkpoint in the target belongs to another cluster, {stored.cluster}."
+        steps = (
+            Step("Give this reader a target or a name of its own."),
+            _rebuild("If the other cluster is gone for good,", reader, facts),
         )
+        raise Problem("checkpoint_foreign", text, {"cluster": stored.cluster}, steps).error(StopReading)
     if stored.token > token or stored.position > facts.end:
         raise lost_history(reader, facts, stored.position)
     continued = msgspec.structs.replace(
@@ -92,20 +97,24 @@ def _check_effects(
     is_ancestor = all(start <= shared for _, start in stored.restores)
     is_ahead = stored.last is not None and stored.last[1] > shared
     repeats = ": a source or a client may publish their commands again, which repeats them with new keys"
+    rebuild, found = _rebuild("Then", reader, facts, go_on_at), {"cluster": stored.cluster, "shared": shared}
     if stored.last is not None and is_ahead and is_ancestor:
-        raise StopReading(
+        text = (
             f"The target is ahead of the restored cluster: it has the effects of a message at position "
-            f"{stored.last[0]}, but the backup ended at {shared}. Check the effects of the lost "
-            f"messages{'' if _can_clear(reader) else repeats}. Then {advice(reader, facts, go_on_at)}"
+            f"{stored.last[0]}, but the backup ended at {shared}."
         )
+        check = Step(f"Check the effects of the lost messages{'' if _can_clear(reader) else repeats}.")
+        raise Problem("target_ahead", text, found, (check, rebuild)).error(StopReading)
     # A rebuild forgets the last effect, also if the target cannot remove it.
     may_be_ahead = stored.since > shared and not (is_ancestor or _can_clear(reader))
     if is_ahead or may_be_ahead or go_on_at < stored.since:
         again = "" if _can_clear(reader) else ", because some of them may be repeated"
-        raise StopReading(
+        text = (
             f"The target has followed another restore, cluster {stored.cluster}, whose log differs from this one "
-            f"from position {shared} on. Check its effects from there on{again}. Then {advice(reader, facts, go_on_at)}"
+            f"from position {shared} on."
         )
+        check = Step(f"Check its effects from there on{again}.")
+        raise Problem("other_restore", text, found, (check, rebuild)).error(StopReading)
 
 
 def with_schemas(
@@ -128,39 +137,42 @@ def with_schemas(
     ]
     changes += [f"no longer handles schema {one}" for one in known if one not in handled]
     if stored is not None and known and changes and stored.token not in facts.skips:
-        skip, at = f"`sequencer reader skip {facts.name} {stored.token}`", checkpoint.position
-        consequence = (
-            f"its target may differ from what this code makes of the log. Run {_rebuild(facts)}, which replaces all "
-            f"its effects, or {skip} to keep them and apply the change only from position {at} on."
-            if can_clear
-            else f"such messages would have no effect. Deploy code with that handler and stop the instances without "
-            f"it, or run {skip} to leave them out from position {at} on."
-        )
-        raise StopReading(
-            f"The reader {' and '.join(changes)[:500]}, so {consequence}", position=stored.token
+        at = checkpoint.position
+        if can_clear:
+            consequence = "its target may differ from what this code makes of the log"
+            first = Step("Run {command}, which replaces all its effects,", "reader rebuild", (facts.name,))
+            skip = f"or {{command}} to keep them and apply the change only from position {at} on."
+        else:
+            consequence = "such messages would have no effect"
+            first = Step("Deploy code with that handler and stop the instances without it,")
+            skip = f"or run {{command}} to leave them out from position {at} on."
+        text = f"The reader {' and '.join(changes)[:500]}, so {consequence}."
+        steps = first, Step(skip, "reader skip", (facts.name, str(stored.token)))
+        raise Problem("handlers_changed", text, {"cursor": at}, steps).error(
+            StopReading, position=stored.token
         )
     return msgspec.structs.replace(checkpoint, schemas=tuple(sorted(handled)))
 
 
 def lost_history(reader: Reader, facts: ReaderFacts, position: int) -> StopReading:
     """Return the error for a checkpoint that names frames which the log does not have."""
-    return StopReading(
+    text = (
         f"The reader has read up to position {position} of a log that this cluster does not have: the cluster has lost "
-        f"committed log, or the target belongs to another one. Check the target. Then {advice(reader, facts)}"
+        "committed log, or the target belongs to another one."
     )
+    steps = Step("Check the target."), _rebuild("Then", reader, facts)
+    return Problem("history_lost", text, {"cursor": position}, steps).error(StopReading)
 
 
-def advice(reader: Reader, facts: ReaderFacts, go_on_at: int | None = None) -> str:
-    """Return the end of a sentence that says how to get a reader going whose checkpoint is useless."""
+def _rebuild(when: str, reader: Reader, facts: ReaderFacts, go_on_at: int | None = None) -> Step:
+    """Return the step for a reader whose checkpoint is useless. `when` begins its sentence."""
     if _can_clear(reader):
-        return f"run {_rebuild(facts)}, which replaces all its effects."
-    if go_on_at is None:
-        return f"run {_rebuild(facts, ' --from POSITION')}; the earlier effects stay."
-    return f"run {_rebuild(facts, f' --from {go_on_at}')} to go on; the earlier effects stay."
-
-
-def _rebuild(facts: ReaderFacts, options: str = "") -> str:
-    return f"`sequencer reader rebuild {facts.name}{options}`"
+        return Step(
+            f"{when} run {{command}}, which replaces all its effects.", "reader rebuild", (facts.name,)
+        )
+    start, aim = ("POSITION", "") if go_on_at is None else (str(go_on_at), " to go on")
+    purpose = f"{when} run {{command}}{aim}; the earlier effects stay."
+    return Step(purpose, "reader rebuild", (facts.name, "--from", start))
 
 
 def _can_clear(reader: Reader) -> bool:

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from sequencer._backoff import Backoff
+from sequencer._problems import problem_of
 from sequencer.client import Client, Session
 from sequencer.client._facts import ReaderFacts
 from sequencer.client.refusals import PartialLogError
@@ -159,9 +160,12 @@ class Turn:
 
     async def stop(self, problem: str, at: int = 0) -> None:
         """Report that a person must act, and wait for the next order. Without a message, wait at most half a minute."""
+        await self._stop(problem, at)
+
+    async def _stop(self, problem: str, at: int, **facts: str) -> None:
         if problem != self._logged:
             self._logged = problem
-            _LOG.error("stopped", extra={"facts": {"why": problem, "position": at}})
+            _LOG.error("stopped", extra={"facts": {"why": problem, "position": at, **facts}})
         # An order that came during the attempt may be the answer to this problem.
         ordered = self._obeyed = max(self._obeying, self._obeyed)
         self.state, self.problem, self.problem_at = "stopped", _cut(problem), Position(at)
@@ -196,7 +200,7 @@ class Turn:
             except TurnOver:
                 raise
             except StopReading as stop:
-                await self.stop(str(stop), stop.position)
+                await self._stop(str(stop), stop.position, code=problem_of(stop).code)
             except Exception as error:  # noqa: BLE001  # the work is the user's, and the target may fail in any way
                 await self.back_off(error)
 

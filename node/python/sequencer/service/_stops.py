@@ -16,6 +16,7 @@ different states. So the kernel never learns of a skip before all earlier frames
 import logging
 
 from sequencer import _native
+from sequencer._problems import Step
 from sequencer._records._bodies import is_take_over, read_promotion
 from sequencer._wordings import NO_SKIP, STILL_RUN, Wording
 from sequencer.hosting.service_frames import frames_of_service
@@ -143,9 +144,9 @@ class StopResolver:
             text = "stopped at a handler that does not return: roll back, or promote corrected code"
             why = f"{STILL_RUN}: {cause}"
         else:
-            command = f"sequencer service skip {name} {error.position}"
-            command += f" --timer {timer}" if (timer := kernel.skipping.timer) else ""
-            text = f"stopped at an input: fix the code, or skip the input with `{command}`"
+            timer = ("--timer", str(kernel.skipping.timer)) if kernel.skipping.timer else ()
+            skip = Step("skip the input with {command}", "service skip", (name, str(error.position), *timer))
+            text = f"stopped at an input: fix the code, or {skip.render()}"
         self._native.report_halt(error.position, why)
         facts = {"position": error.position, "why": why}
         _LOG.error("%s", text, extra={"facts": facts}, exc_info=error.__cause__)

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import msgspec
 
+from sequencer._problems import Step
 from sequencer._system import _paths
 from sequencer.errors import StorageError
 from sequencer.state_machine import Kernel, MisuseError
@@ -29,7 +30,8 @@ def save_diverged_state(directory: Path, kernel: Kernel) -> None:
     except (OSError, MisuseError) as error:
         _LOG.warning("the state cannot be saved for a comparison", extra={"facts": {"why": str(error)}})
     else:
-        _LOG.info("`sequencer replay --diverged %s` names the attributes that differ", path)
+        step = Step("{command} names the attributes that differ", "replay", ("--diverged", str(path)))
+        _LOG.info("%s", step.render())
 
 
 def read_diverged_state(path: Path) -> DivergedState:

@@ -11,6 +11,7 @@ import msgspec
 from msgspec.msgpack import Decoder, Encoder
 
 from sequencer._native import MachineContext, ServiceClock
+from sequencer._problems import Problem, Step
 from sequencer.state_machine._context import Source
 from sequencer.state_machine._errors import MisuseError, OutputRefused
 from sequencer.state_machine._flat import FlatField, flat_fields
@@ -124,11 +125,13 @@ class RunningContext(MachineContext):
                 f"ctx.emit got a {name} of {size} bytes, and the log admits {size_max}. To keep the code, raise "
                 "`limits.payload_bytes` on all nodes, and restart the replicas"
             )
-        raise OutputRefused(
-            f"ctx.emit got a {name}, whose schema belongs to clients or to another service (not_owner). If "
-            f"`sequencer schema show {schema_id}` names a wrong owner, run `sequencer schema release {schema_id}`, "
-            "and the service continues by itself",
-            foreign=schema_id,
+        text = f"ctx.emit got a {name}, whose schema belongs to clients or to another service (not_owner)."
+        steps = (
+            Step("If {command} names a wrong owner,", "schema show", (str(schema_id),)),
+            Step("run {command}, and the service continues by itself", "schema release", (str(schema_id),)),
+        )
+        raise Problem("foreign_schema", text, {"schema": schema_id}, steps).error(
+            OutputRefused, foreign=schema_id
         )
 
     def schedule(self, name: str, *, at: int | datetime, payload: object = None) -> int:

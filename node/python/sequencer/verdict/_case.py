@@ -3,18 +3,20 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from sequencer._problems import Step
 from sequencer._records._switch_records import SWITCH_CLUSTER_VERSION, SwitchMethod
+from sequencer.canary._report import Unmet
 from sequencer.node.service_view import ServiceView, SwitchOutcome
-from sequencer.verdict._values import Obstacle, ReplicaReport, Terms
+from sequencer.verdict._values import ReplicaReport, Terms
 from sequencer.verdict.service_facts import (
     Replica,
-    command,
     continued_version,
     halt_of,
     last_change,
     read_replicas,
     runner_of,
     start_words,
+    step,
     trusted_replicas,
 )
 
@@ -44,15 +46,15 @@ class Case:
         return 0 < self.version < runner_of(self.view) and self.version <= self.view.version
 
     @property
-    def start_advice(self) -> str:
-        """The sentence that says how to start a replica of the version."""
-        start = command(self.view, start_words(self.view, self.version))
-        return f"Start a replica with the code of version {self.version}: {start}."
+    def start_step(self) -> Step:
+        """How to start a replica of the version."""
+        purpose = f"Start a replica with the code of version {self.version}: {{command}}."
+        return step(self.view, purpose, start_words(self.view, self.version))
 
     @property
-    def restart_advice(self) -> str:
-        """The sentences that say how to replace the version's replicas by standbys."""
-        return f"Stop them, and use neither --previous nor --recompute. {self.start_advice}"
+    def restart_advice(self) -> tuple[Step, ...]:
+        """How to replace the version's replicas by standbys."""
+        return Step("Stop them, and use neither --previous nor --recompute."), self.start_step
 
 
 def read_case(view: ServiceView, terms: Terms) -> Case:
@@ -101,41 +103,50 @@ def _newest_version(view: ServiceView, replicas: Sequence[Replica]) -> int:
     return max(higher - withdrawn or higher, default=active)
 
 
-def judge_log(case: Case, terms: Terms) -> Iterator[Obstacle]:
+def judge_log(case: Case, terms: Terms) -> Iterator[Unmet]:
     """Yield the reason why the log does not allow the switch, whatever the replicas report."""
     view, version = case.view, case.version
-    cancel = f"Wait for it, or cancel it with {command(view, 'cancel NAME')}."
-    start = f"Start a new version with {command(view, start_words(view, runner_of(view) + 1))}."
+    cancel = step(view, "Wait for it, or cancel it with {command}.", "cancel NAME")
+    start = step(view, "Start a new version with {command}.", start_words(view, runner_of(view) + 1))
+    facts = {"active": view.version}
     if view.cluster_version < SWITCH_CLUSTER_VERSION:
         text = (
             f"the cluster has version {view.cluster_version}, and this switch needs {SWITCH_CLUSTER_VERSION}"
         )
-        yield Obstacle(text, "Upgrade all nodes, and run `sequencer finalize`.", is_lasting=True)
+        finalize = Step("Upgrade all nodes, and run {command}.", "finalize")
+        yield Unmet(
+            "not_finalized", text, {"cluster_version": view.cluster_version}, [finalize], is_lasting=True
+        )
     elif view.switch is not None:
-        yield Obstacle(f"the switch to version {view.switch.version} is pending", cancel)
+        text = f"the switch to version {view.switch.version} is pending"
+        yield Unmet("switch_unfinished", text, {"pending": view.switch.version}, [cancel])
     elif view.until is not None:
-        status = command(view, "status NAME")
-        yield Obstacle(
-            f"version {view.version} has not ended its epoch for the switch at position {view.until} yet",
-            f"{cancel} {status} names the next step if that version does not run.",
+        text = f"version {view.version} has not ended its epoch for the switch at position {view.until} yet"
+        look = Step(
+            "{command} names the next step if that version does not run.", "service status", (view.name,)
         )
+        yield Unmet("switch_unfinished", text, facts | {"position": view.until}, [cancel, look])
     elif terms.rollback and not terms.version and version > view.version:
-        further = command(view, "canary rollback NAME --to-version VERSION")
-        yield Obstacle(
-            f"the service has returned to version {view.version} already",
-            f"To go back further, name the version: {further}.",
-            is_lasting=True,
+        text = f"the service has returned to version {view.version} already"
+        further = step(
+            view,
+            "To go back further, name the version: {command}.",
+            "canary rollback NAME --to-version VERSION",
         )
+        yield Unmet("already_returned", text, facts, [further], is_lasting=True)
     elif terms.rollback and not version:
-        advice = "" if view.epoch == 1 else "Name the version with --to-version."
-        yield Obstacle(f"the log names no version before version {view.version}", advice, is_lasting=True)
+        text = f"the log names no version before version {view.version}"
+        steps = [] if view.epoch == 1 else [Step("Name the version with --to-version.")]
+        yield Unmet("no_earlier_version", text, facts, steps, is_lasting=True)
     elif not version:
-        yield Obstacle("no replica of a new version is connected to the leader", start)
+        yield Unmet("no_replica", "no replica of a new version is connected to the leader", facts, [start])
     elif version == view.version and view.run_by is None:
         entry = last_change(view)
         since = "" if entry is None else f", since position {entry.start}"
-        yield Obstacle(f"version {version} is active already{since}", is_lasting=True)
+        yield Unmet("already_active", f"version {version} is active already{since}", facts, is_lasting=True)
     elif terms.rollback and not case.is_rollback:
-        yield Obstacle(f"version {version} is not below the active version {view.version}", is_lasting=True)
+        text = f"version {version} is not below the active version {view.version}"
+        yield Unmet("no_earlier_version", text, facts, is_lasting=True)
     elif version == view.run_by:
-        yield Obstacle(f"the service has returned from version {version} to {view.version}", start, True)
+        text = f"the service has returned from version {version} to {view.version}"
+        yield Unmet("already_returned", text, facts, [start], is_lasting=True)

@@ -10,10 +10,11 @@ import shlex
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from sequencer.canary._report import Gates
+from sequencer._problems import Step
+from sequencer.canary._report import Gates, Unmet
 from sequencer.catalogue.contract import CLIENTS, Conflict
 from sequencer.verdict._case import Case
-from sequencer.verdict._values import ContractCheck, Obstacle, Terms
+from sequencer.verdict._values import ContractCheck, Terms
 
 
 class Contract(NamedTuple):
@@ -25,7 +26,7 @@ class Contract(NamedTuple):
         catalogue_at, is_stale: As in `Verdict`.
     """
 
-    obstacles: tuple[Obstacle, ...] = ()
+    obstacles: tuple[Unmet, ...] = ()
     lost: tuple[str, ...] = ()
     is_checked: bool = False
     catalogue_at: int | None = None
@@ -40,8 +41,8 @@ def judge_contract(case: Case, terms: Terms, gates: Gates) -> Contract:
     switched = case.view.history[-1].at if case.view.history else 0
     is_old = any(one.catalogue_at < (switched if one.is_unchanged else present) for one in checks)
     if is_old or len(checks) < len(reported):
-        waiting = Obstacle(f"version {case.version} has not compared its messages with the catalogue yet")
-        return Contract((waiting,), is_checked=True, is_stale=True)
+        text = f"version {case.version} has not compared its messages with the catalogue yet"
+        return Contract((Unmet("contract_unchecked", text),), is_checked=True, is_stale=True)
     if not checks:
         return Contract()
     # `judge_schemas` compares the versions that the leader admits from clients.
@@ -50,7 +51,7 @@ def judge_contract(case: Case, terms: Terms, gates: Gates) -> Contract:
     ]
     lost = {_loss(one): one for one in found if one.other == CLIENTS}
     obstacles = [
-        Obstacle(one.text, one.advice, is_lasting=True)
+        Unmet("conflict", one.text, one.facts, one.steps, is_lasting=True)
         for name, one in lost.items()
         if {name, "*"}.isdisjoint(terms.may_lose)
     ]
@@ -66,19 +67,18 @@ def _loss(conflict: Conflict) -> str:
     return f"future messages of type {conflict.message} that it cannot read"
 
 
-def _between_programs(found: list[Conflict], terms: Terms, gates: Gates) -> Iterator[Obstacle]:
+def _between_programs(found: list[Conflict], terms: Terms, gates: Gates) -> Iterator[Unmet]:
     """Yield obstacles that are not lasting: the other program may be part of the same release."""
     for one in found:
         is_for_the_caller = one.is_assumed and not one.is_switching and one.other == one.reader
         if one.consent in terms.may_lose or (is_for_the_caller and gates.readers_know):
             continue
         flag = "--readers-know" if is_for_the_caller else f"--accept-conflict {shlex.quote(one.consent)}"
-        yield Obstacle(one.text, f"{one.advice} To switch nevertheless, pass {flag}.")
+        steps = *one.steps, Step(f"To switch nevertheless, pass {flag}.")
+        yield Unmet("conflict", one.text, one.facts, steps)
 
 
-def _unlisted(case: Case, checks: list[ContractCheck]) -> Iterator[Obstacle]:
+def _unlisted(case: Case, checks: list[ContractCheck]) -> Iterator[Unmet]:
     if more := max(one.more for one in checks):
-        yield Obstacle(
-            f"version {case.version} has {more} further conflicts",
-            "`sequencer schema check` lists all of them.",
-        )
+        text = f"version {case.version} has {more} further conflicts"
+        yield Unmet("conflict", text, {"more": more}, [Step("{command} lists all of them.", "schema check")])

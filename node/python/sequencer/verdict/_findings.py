@@ -5,15 +5,17 @@ from typing import Final
 
 import msgspec
 
-from sequencer._wordings import Wording
+from sequencer._problems import Step, as_sentences
 from sequencer.canary._report import CanaryReport, CanaryState, Gates, Unmet, find_unmet
 from sequencer.canary.differences import What
 from sequencer.verdict._case import Case
-from sequencer.verdict._values import Obstacle, Terms
+from sequencer.verdict._values import Terms
 from sequencer.verdict.service_facts import DISPUTED_ANSWERS, halt_of
 
-_CORRECT: Final = "Correct the code, or declare intended differences with --expect, and restart the replicas."
-_READERS: Final = "If all services and gateways read the new schema version, pass --readers-know."
+_CORRECT: Final = Step(
+    "Correct the code, or declare intended differences with --expect, and restart the replicas."
+)
+_READERS: Final = Step("If all services and gateways read the new schema version, pass --readers-know.")
 _SKIPS: Final = "final skips"
 _SOURCE: Final = "the log from which it has computed its state"
 _UNACCEPTABLE: Final = 2**32 - 1
@@ -35,14 +37,14 @@ def has_compared_enough(case: Case, gates: Gates) -> bool:
     )
 
 
-def judge_schemas(case: Case, *, has_contract: bool) -> tuple[list[Obstacle], list[str]]:
+def judge_schemas(case: Case, *, has_contract: bool) -> tuple[list[Unmet], list[str]]:
     """Return the messages that the next version would skip although the cluster admits them: obstacles, and losses.
 
     Args:
         has_contract: Whether the replicas know what other services send today. Otherwise the highest version that was
             ever registered counts.
     """
-    obstacles: list[Obstacle] = []
+    obstacles: list[Unmet] = []
     lost: list[str] = []
     if case.run_by is not None:
         # The trial of a return has compared the schemas.
@@ -69,7 +71,9 @@ def judge_schemas(case: Case, *, has_contract: bool) -> tuple[list[Obstacle], li
                 f"to {reads[schema.id]}, so it would skip acknowledged messages"
             )
             advice = f"Deploy code that reads {name} in schema version {newest}, as a higher version."
-            obstacles.append(Obstacle(text, advice, is_lasting=True))
+            obstacles.append(
+                Unmet("would_skip_messages", text, {"schema": schema.id}, [Step(advice)], is_lasting=True)
+            )
     return obstacles, lost
 
 
@@ -90,36 +94,45 @@ def lost_source(case: Case) -> list[str]:
     return [_SOURCE] if case.view.kept_from > case.view.registered_at else []
 
 
-def judge_losses(case: Case, lost: Sequence[str], terms: Terms) -> Iterator[Obstacle]:
-    """Yield the losses that the caller has not accepted."""
+def judge_losses(case: Case, lost: Sequence[str], messages: Sequence[str], terms: Terms) -> Iterator[Unmet]:
+    """Yield the losses that the caller has not accepted. `messages` are those that are types of messages."""
     if "*" not in terms.may_lose and (names := [one for one in lost if one not in terms.may_lose]):
         advice = "Convert attributes in a method marked with `@migrates`, or accept the loss with --may-lose."
         if case.is_rollback:
             advice += " Of a table, this may be a few rows: the log of the active replicas then counts them."
-        if any(map(Wording.LOST_MESSAGES.is_in, names)):
-            advice = (
+        step = Step(advice)
+        if set(messages).intersection(names):
+            step = Step(
                 "Keep the handlers of these messages in a higher version, or accept the loss with --may-lose."
             )
         if _SKIPS in names:
-            advice = (
+            step = Step(
                 f"Replicas before release 0.4.0 would run the skipped input at {case.view.last_skipped}. Restart them "
                 "with this release, or accept that with --may-lose."
             )
         if _SOURCE in names:
-            advice = (
+            step = Step(
                 f"That log is trimmed before position {case.view.kept_from}, so only its running replicas have the "
                 "state. If all of them end before their first snapshot behind the promotion, only a rewind to version "
-                f"{case.view.version} is left. Accept that with --may-lose, and run `sequencer service snapshot` then."
+                f"{case.view.version} is left. Accept that with --may-lose, and run {{command}} then.",
+                "service snapshot",
             )
         if DISPUTED_ANSWERS in names:
-            advice = (
+            step = Step(
                 f"No replica of version {case.view.version} computes the answers in the log again. Those answers stay: "
-                "list them with `sequencer replay`, and accept the loss with --may-lose."
+                "list them with {command}, and accept the loss with --may-lose.",
+                "replay",
             )
-        yield Obstacle(f"version {case.version} would lose {', '.join(names)}", advice, is_lasting=True)
+        yield Unmet(
+            "would_lose",
+            f"version {case.version} would lose {', '.join(names)}",
+            {"lost": names},
+            [step],
+            is_lasting=True,
+        )
 
 
-def judge_comparison(case: Case, terms: Terms, gates: Gates, *, known: set[str]) -> Iterator[Obstacle]:
+def judge_comparison(case: Case, terms: Terms, gates: Gates, *, known: set[str]) -> Iterator[Unmet]:
     """Yield the gates that a replica does not pass, and findings that only the log remembers.
 
     Args:
@@ -131,16 +144,20 @@ def judge_comparison(case: Case, terms: Terms, gates: Gates, *, known: set[str])
         if canary is not None and terms.rehearsed_since:
             # That rehearsal ends only after the code has returned from all inputs before it.
             canary = msgspec.structs.replace(canary, overdue_at=None)
-        reasons = [Unmet("it has compared nothing yet")] if canary is None else _unmet(case, canary, gates)
+        reasons = (
+            [Unmet("not_comparing", "it has compared nothing yet")]
+            if canary is None
+            else _unmet(case, canary, gates)
+        )
         is_failed = canary is not None and _has_failed(canary)
         is_failed |= canary is not None and canary.differing > gates.max_differences
-        advice = "" if canary is None else advise(canary, gates, differing)
+        steps = () if canary is None else tuple(_steps(canary, gates, differing))
         if canary is not None and canary.control:
             # A correct copy of the old code differs too if a dependency has changed. A standby needs no copy.
-            advice = case.restart_advice
+            steps = case.restart_advice
         for why in reasons:
             if why.text not in known:
-                yield Obstacle(f"replica {report.replica}: {why.text}", advice, is_failed, why.awaits_round)
+                yield why.of_replica(report.replica, steps, is_lasting=is_failed)
     codes, canaries = {one.code for one in case.reports}, [one.canary for one in case.reports if one.canary]
     if any(one.differing > gates.max_differences or _has_failed(one) for one in canaries):
         # The replicas still know their findings.
@@ -149,9 +166,11 @@ def judge_comparison(case: Case, terms: Terms, gates: Gates, *, known: set[str])
         is_current = (found.version, found.epoch) == (case.version, case.view.epoch) and found.code in codes
         if is_current and (found.count == _UNACCEPTABLE or found.count > gates.max_differences):
             count = "a fault" if found.count == _UNACCEPTABLE else f"{found.count} differences"
-            yield Obstacle(
+            yield Unmet(
+                "objection",
                 f"a replica with this code has found {count}, first at position {found.cause}: {found.text}",
-                _CORRECT,
+                {"position": found.cause},
+                [_CORRECT],
                 is_lasting=True,
             )
 
@@ -162,28 +181,31 @@ def advise(canary: CanaryReport, gates: Gates, differing: int) -> str:
     Args:
         differing: Highest number of differences among all replicas.
     """
-    steps, rehearsal = [], canary.rehearsal
+    return as_sentences(_steps(canary, gates, differing))
+
+
+def _steps(canary: CanaryReport, gates: Gates, differing: int) -> Iterator[Step]:
+    rehearsal = canary.rehearsal
     if canary.differing > gates.max_differences and any(one.what is What.STOP for one in canary.differences):
-        steps.append(
-            f"Its code fails at a message: `sequencer service canary diff {canary.service}` says how."
+        yield Step(
+            "Its code fails at a message: {command} says how.", "service canary diff", (canary.service,)
         )
     if _has_failed(canary) or canary.differing > gates.max_differences:
-        steps.append(_CORRECT)
+        yield _CORRECT
     if canary.differing > gates.max_differences and canary.rounds:
-        steps.append(f"To accept the other answers as they are, pass --max-differences {differing}.")
+        yield Step(f"To accept the other answers as they are, pass --max-differences {differing}.")
     elif canary.differing > gates.max_differences:
         # A state of its own stays different, so that further messages add to the count.
-        steps.append(
+        yield Step(
             "To accept the other answers as they are, pass a limit with room for the messages that still arrive, such "
             f"as --max-differences {10 ** len(str(2 * differing))}."
         )
     if gates.needs_way_back and rehearsal is not None and (rehearsal.way_back or rehearsal.lost):
-        steps.append(
+        yield Step(
             "Make a rollback possible with `@migrates(to_version=...)`, or do without one: pass --no-way-back."
         )
     if canary.newer and not gates.readers_know:
-        steps.append(_READERS)
-    return " ".join(steps)
+        yield _READERS
 
 
 def _unmet(case: Case, canary: CanaryReport, gates: Gates) -> Iterator[Unmet]:
@@ -191,7 +213,10 @@ def _unmet(case: Case, canary: CanaryReport, gates: Gates) -> Iterator[Unmet]:
     if gates.max_p99_ratio and canary.p99_us is None and canary.own_p99_us is not None:
         times = [one.report.p99_us for one in case.old if one.report and one.report.p99_us is not None]
         if not times:
-            yield Unmet(f"no replica of version {case.view.version} has reported its time for a message yet")
+            yield Unmet(
+                "report_missing",
+                f"no replica of version {case.view.version} has reported its time for a message yet",
+            )
         canary = msgspec.structs.replace(canary, p99_us=(canary.own_p99_us, max(times)) if times else None)
     yield from find_unmet(canary, gates)
 
@@ -202,13 +227,13 @@ def _has_failed(canary: CanaryReport) -> bool:
     )
 
 
-def judge_successor(case: Case, gates: Gates) -> Iterator[Obstacle]:
+def judge_successor(case: Case, gates: Gates) -> Iterator[Unmet]:
     """Yield the conditions for a promotion that need no comparison, and so hold after a halt too."""
     for report in case.reports:
         if (canary := report.canary) is None:
             continue
         for why in canary.violations:
-            yield Obstacle(f"replica {report.replica}: {why}", is_lasting=True)
+            yield Unmet("invariant_violated", why).of_replica(report.replica)
         for schema in () if gates.readers_know else canary.newer:
             text = f"version {case.version} emits {schema.name} in schema version {schema.version}"
-            yield Obstacle(text, _READERS)
+            yield Unmet("newer_output", text, {"schema": schema.schema_id}, [_READERS])

@@ -11,8 +11,9 @@
 Invariant: a check that could not run has failed. No report, a stale one or a missing replica never gives `is_ready`.
 """
 
+from sequencer._problems import Problem, Step
 from sequencer._records._switch_records import SwitchKind, SwitchMethod
-from sequencer.canary._report import Gates
+from sequencer.canary._report import Gates, Unmet
 from sequencer.node.service_view import ServiceView
 from sequencer.verdict._case import Case, judge_log, read_case
 from sequencer.verdict._contract import Contract, judge_contract
@@ -27,7 +28,7 @@ from sequencer.verdict._findings import (
 )
 from sequencer.verdict._rehearsals import Rehearsed, judge_return, judge_rounds
 from sequencer.verdict._replicas import choose_method, judge_method, judge_replicas
-from sequencer.verdict._values import Obstacle, Terms, Verdict
+from sequencer.verdict._values import Terms, Verdict
 
 
 def judge(view: ServiceView, terms: Terms, gates: Gates) -> Verdict:
@@ -40,10 +41,14 @@ def judge(view: ServiceView, terms: Terms, gates: Gates) -> Verdict:
     contract = Contract()
     if is_possible:
         if is_withdrawn and not terms.reinstate:
-            advice = (
+            step = Step(
                 "Give corrected code a higher version. To use this version nevertheless, pass --reinstate."
             )
-            obstacles.append(Obstacle(f"version {case.version} was withdrawn", advice, is_lasting=True))
+            obstacles.append(
+                Unmet(
+                    "version_withdrawn", f"version {case.version} was withdrawn", {}, [step], is_lasting=True
+                )
+            )
         obstacles += judge_replicas(case, terms)
         obstacles += judge_method(case, method)
     if is_possible and method is not None:
@@ -58,12 +63,19 @@ def judge(view: ServiceView, terms: Terms, gates: Gates) -> Verdict:
         lost = [*rehearsed.lost, *lost_messages, *contract.lost, *lost_skips(case)]
         rehearsed = rehearsed._replace(lost=lost)
         obstacles += [*rehearsed.obstacles, *schema_obstacles, *contract.obstacles]
-        obstacles += judge_losses(case, lost, terms)
+        obstacles += judge_losses(
+            case, lost, [*rehearsed.lost_messages, *lost_messages, *contract.lost], terms
+        )
         if is_compared or not has_rounds:
             obstacles += judge_comparison(case, terms, gates, known={one.text for one in obstacles})
         elif not (case.is_rollback or is_forced):
             obstacles += judge_successor(case, gates)
     codes = {one.code for one in case.reports}
+    facts = {"service": view.name, "version": case.version}
+    problems = {
+        one.text: Problem(one.code, f"{one.text}.", {**facts, **one.facts}, tuple(one.steps))
+        for one in obstacles
+    }
     return Verdict(
         version=case.version,
         run_by=case.run_by,
@@ -73,8 +85,9 @@ def judge(view: ServiceView, terms: Terms, gates: Gates) -> Verdict:
         epoch=view.newest_epoch,
         code=codes.pop() if len(codes) == 1 else "",
         is_ready=not obstacles,
-        unmet=tuple(dict.fromkeys(one.text for one in obstacles)),
-        advice=tuple(dict.fromkeys(one.advice for one in obstacles if one.advice)),
+        unmet=tuple(problems),
+        advice=tuple(dict.fromkeys(one.advice() for one in problems.values() if one.steps)),
+        problems=tuple(problems.values()),
         is_blocked=any(one.is_lasting for one in obstacles),
         may_rehearse=may_rehearse,
         lacks_reports=any(one.report is None for one in case.new or (case.old if terms.rollback else ())),
@@ -93,7 +106,7 @@ def judge(view: ServiceView, terms: Terms, gates: Gates) -> Verdict:
 def _judge_rehearsal(case: Case, method: SwitchMethod, terms: Terms) -> Rehearsed:
     if case.run_by is not None:
         return judge_return(
-            case.reports, version=case.version, since=terms.rehearsed_since, start_advice=case.start_advice
+            case.reports, version=case.version, since=terms.rehearsed_since, start=case.start_step
         )
     if method is SwitchMethod.FRAME_RECOMPUTED:
         # Nothing is converted.

@@ -7,9 +7,16 @@ replicas have converted the same state, and their digests must be equal.
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from sequencer._wordings import Wording
-from sequencer.canary._report import NOT_TRIED, CanaryReport, Round, Unmet, find_unmet_for_rollback
-from sequencer.verdict._values import Obstacle, ReplicaReport
+from sequencer._problems import Step
+from sequencer.canary._report import (
+    NOT_TRIED,
+    CanaryReport,
+    Round,
+    Unmet,
+    concerns_messages,
+    find_unmet_for_rollback,
+)
+from sequencer.verdict._values import ReplicaReport
 from sequencer.verdict.service_facts import REPORT_AGE_S_MAX
 
 _ROUND_AGE_S_MAX: Final = 120.0
@@ -19,10 +26,11 @@ _ROUND_AGE_S_MAX: Final = 120.0
 class Rehearsed(NamedTuple):
     """Result of a rehearsal; see the fields of `Verdict`."""
 
-    obstacles: Sequence[Obstacle] = ()
+    obstacles: Sequence[Unmet] = ()
     lost: Sequence[str] = ()
     at: int | None = None
     pause_s: float | None = None
+    lost_messages: Sequence[str] = ()
 
 
 def judge_rounds(reports: Sequence[ReplicaReport], *, method: str, epoch: int, since: int) -> Rehearsed:
@@ -35,60 +43,61 @@ def judge_rounds(reports: Sequence[ReplicaReport], *, method: str, epoch: int, s
     recent = [_recent_rounds(one.canary, method, epoch, since) for one in reports]
     shared = set(recent[0]).intersection(*recent[1:])
     if not shared:
-        return Rehearsed([Obstacle("the switch was not rehearsed on the current state by all replicas yet")])
+        return Rehearsed(
+            [Unmet("not_rehearsed", "the switch was not rehearsed on the current state by all replicas yet")]
+        )
     request = max(shared)
     rounds = [found[request] for found in recent]
     # A failure of one replica in a later round must not hide behind the success of this one.
     problems = dict.fromkeys(
         one.problem for found in recent for one in (found[request], found[max(found)]) if one.problem
     )
-    obstacles = [Obstacle(problem, is_lasting=True) for problem in problems]
+    obstacles = [Unmet("conversion_failed", problem, is_lasting=True) for problem in problems]
     if not obstacles and len({one.digest for one in rounds}) > 1:
         digests = ", ".join(
             f"replica {report.replica} has {one.digest:#018x}"
             for report, one in zip(reports, rounds, strict=True)
         )
-        obstacles.append(
-            Obstacle(
-                f"the replicas convert the same state differently: {digests}",
-                "Make the methods with `@migrates` and `__init__` deterministic, and restart the replicas.",
-                is_lasting=True,
-            )
+        text = f"the replicas convert the same state differently: {digests}"
+        step = Step(
+            "Make the methods with `@migrates` and `__init__` deterministic, and restart the replicas."
         )
+        obstacles.append(Unmet("conversions_differ", text, {"position": request}, [step], is_lasting=True))
     lost = sorted({name for one in rounds for name in one.lost})
     pause_s = max(one.pause_s for one in rounds)
     return Rehearsed(obstacles, lost, request, None if problems else pause_s)
 
 
-def judge_return(
-    reports: Sequence[ReplicaReport], *, version: int, since: int, start_advice: str
-) -> Rehearsed:
+def judge_return(reports: Sequence[ReplicaReport], *, version: int, since: int, start: Step) -> Rehearsed:
     """Judge the trials in which the active replicas have returned to previous code in their own process."""
-    by_transfer = (
+    by_transfer = Step(
         f"A transfer lowers the schema versions of clients first. For that, stop all replicas of version {version}, "
-        f"and use neither --previous nor --recompute. {start_advice}"
+        f"and use neither --previous nor --recompute."
     )
     obstacles, trials = [], []
     for report in reports:
         canary = report.canary
         trial = None if canary is None else canary.way_back
         if canary is None or (trial is not None and trial.position < since):
-            reasons = [Unmet(NOT_TRIED, awaits_round=True)]
+            reasons = [Unmet("not_rehearsed", NOT_TRIED, awaits_round=True)]
         elif trial is not None and trial.version != version:
-            reasons = [Unmet(f"inside its process, it can return only to version {trial.version}")]
+            reasons = [
+                Unmet("no_return", f"inside its process, it can return only to version {trial.version}")
+            ]
         else:
             # While trials follow each other, the newest finished one began up to two durations ago.
             age_s_max = REPORT_AGE_S_MAX + (0.0 if trial is None else 2 * trial.seconds)
             reasons = list(find_unmet_for_rollback(canary, since=report.time_s - age_s_max))
         for why in reasons:
-            advice = by_transfer if Wording.WOULD_SKIP_MESSAGES.is_in(why.text) else ""
-            obstacles.append(Obstacle(f"replica {report.replica}: {why.text}", advice, not why.awaits_round))
+            steps = (by_transfer, start) if why.code == "would_skip_messages" else ()
+            obstacles.append(why.of_replica(report.replica, steps, is_lasting=not why.awaits_round))
         if trial is not None and not any(why.awaits_round for why in reasons):
             trials.append(trial)
     if len(trials) < len(reports):
         return Rehearsed(obstacles)
     lost = sorted({name for one in trials for name in one.lost})
-    return Rehearsed(obstacles, lost, min(one.position for one in trials))
+    messages = [name for one in trials for name in one.lost if concerns_messages(one, name)]
+    return Rehearsed(obstacles, lost, min(one.position for one in trials), lost_messages=messages)
 
 
 def _recent_rounds(canary: CanaryReport | None, method: str, epoch: int, since: int) -> dict[int, Round]:

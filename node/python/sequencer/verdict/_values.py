@@ -3,11 +3,12 @@
 Readers ignore unknown fields, and treat modes and methods as texts. So a node can read the reports of a later release.
 """
 
-from typing import Annotated, Final, NamedTuple
+from typing import Annotated, Final
 
 import msgspec
 from msgspec import Meta
 
+from sequencer._problems import Problem
 from sequencer._records._switch_records import SwitchKind, SwitchMethod
 from sequencer.canary._report import CanaryReport
 from sequencer.catalogue.contract import Conflict
@@ -184,6 +185,7 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
         is_ready: Whether the switch is allowed, that is, whether `unmet` is empty.
         unmet: What prevents the switch, as sentences without a full stop.
         advice: Next steps for a user of the command line, as sentences.
+        problems: Both as values: one for each entry of `unmet`. Empty from a leader up to release 0.3.0.
         is_blocked: Whether `unmet` contains an obstacle that does not go away by waiting, such as a failed conversion.
         may_rehearse: Whether only a new rehearsal is needed to know if the switch is allowed on the current state.
         lacks_reports: Whether replicas that would answer send no reports, like those of releases before 0.3.0.
@@ -209,6 +211,7 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     is_ready: bool
     unmet: tuple[str, ...]
     advice: tuple[str, ...] = ()
+    problems: tuple[Problem, ...] = ()
     is_blocked: bool = False
     may_rehearse: bool = False
     lacks_reports: bool = False
@@ -221,19 +224,3 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     catalogue_at: int | None = None
     is_stale: bool = False
     awaits_round: bool | None = None
-
-
-class Obstacle(NamedTuple):
-    """One reason against a switch.
-
-    Attributes:
-        text: The reason, as a sentence without a full stop.
-        advice: The next step on the command line, as a sentence; empty for none.
-        is_lasting: Whether somebody has to act; otherwise the reason may go away by waiting.
-        awaits_round: Whether the next round removes the reason, because it compares the state.
-    """
-
-    text: str
-    advice: str = ""
-    is_lasting: bool = False
-    awaits_round: bool = False

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from sequencer._native import decode_version
-from sequencer._problems import Step, step_of
+from sequencer._problems import Step, step_of, steps_of
 from sequencer._records._switch_records import SwitchMethod
 from sequencer.node.service_view import OfferReport, ServiceView, SwitchEntry, SwitchOutcome
 from sequencer.node.status import ConnectedReplica, ServiceStatus
@@ -141,6 +141,12 @@ def had_other_code(view: ServiceView, verdict: Verdict) -> str:
     return ""
 
 
+def advised_steps(verdict: Verdict) -> tuple[Step, ...]:
+    """Return the steps of a verdict. Only the advice of a released leader must be parsed."""
+    ways = dict.fromkeys(one.steps for one in verdict.problems) or map(steps_of, verdict.advice)
+    return tuple(one for steps in ways for one in steps)
+
+
 def free_number(service: ServiceStatus) -> int:
     """Return a replica number above those of all replicas that the leader knows."""
     numbers = [one.replica for one in service.connected or ()] + [one.replica for one in service.replicas]
@@ -168,11 +174,3 @@ def step(service: ServiceStatus, purpose: str, words: str) -> Step:
     """Build a `Step` from the arguments of `sequencer service`. NAME stands for the service."""
     given = [service.name if one == "NAME" else one for one in shlex.split(words + id_option(service))]
     return step_of(["service", *given], purpose)
-
-
-def command(service: ServiceStatus, words: str) -> str:
-    """Return `sequencer service` with these arguments, in backticks. NAME stands for the service."""
-    verb, is_named, rest = words.partition(" NAME")
-    words = f"{verb} {shlex.quote(service.name)}{rest}" if is_named and "MODULE:CLASS" not in verb else words
-    # `service status` selects by the name alone.
-    return f"`sequencer service {words}{'' if verb == 'status' else id_option(service)}`"

@@ -100,7 +100,7 @@ def find_waiting_code(service: ServiceStatus) -> Problem | None:
         f"({', '.join(map(str, numbers))}), because {first.text}."
     )
     facts = {"service": service.name, "replicas": numbers, "other": first.other}
-    return Problem("code_waits", text, facts, (Step(first.advice),))
+    return Problem("code_waits", text, facts, first.steps)
 
 
 def _find_waiting_check(service: ServiceStatus) -> Problem | None:

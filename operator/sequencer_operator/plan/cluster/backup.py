@@ -39,6 +39,7 @@ from sequencer_operator.plan.node_config import ADMIN_TOKEN_KEY, wildcard
 from sequencer_operator.plan.permissions import BACKUP, pod_tls
 from sequencer_operator.plan.pod_parts import add_settings, locked_down, unprivileged_pod, with_certificate
 from sequencer_operator.plan.references import changed_at, find_missing, is_too_recent, judge_references
+from sequencer_operator.plan.steps import Step
 from sequencer_operator.plan.store_variables import store_credentials, store_variables
 
 STATUS_PORT: Final = 9464
@@ -295,12 +296,15 @@ def backup_claims(facts: ClusterFacts) -> Iterator[Claim]:
     elif stranded := _stranded(facts, found):
         yield Claim("BackupReady", False, "NeedsEarlierCode", " ".join(stranded))
     elif overdue:
+        step = Step(
+            "Run {command}; if that fails, see the logs of the replicas.", "service snapshot", ("NAME",)
+        )
         yield Claim(
             "BackupReady",
             False,
             "SnapshotOverdue",
             f"The newest stored snapshot is missing or too old for {', '.join(overdue)}: a restore would take long. "
-            "Run `kubectl sequencer service snapshot NAME`; if that fails, see the logs of the replicas.",
+            f"{step.render(facts.place)}",
         )
     else:
         yield Claim("BackupReady", True, "Restorable", describe_window(found))
@@ -324,10 +328,9 @@ def _stranded(facts: ClusterFacts, found: BackupFacts) -> list[str]:
                 "manifest cannot bring back: deploy that code as a higher spec.version."
             )
         elif one.base_epoch < one.epoch and not has_snapshot:
+            step = Step("If this lasts", "service snapshot", (one.name,)).render(facts.place)
             sentences.append(
-                f"The stores have no state of version {one.version} of service {one.name} yet. If this lasts, run "
-                f"`kubectl sequencer service snapshot {one.name} --cluster {facts.owner.name} --namespace "
-                f"{facts.owner.namespace}`."
+                f"The stores have no state of version {one.version} of service {one.name} yet. {step}"
             )
     return sentences
 

@@ -197,11 +197,11 @@ def _why_stuck(facts: ClusterFacts, member: Member) -> str:
     return why and f"its node {machine.name} is among those that {why}"
 
 
-def why_not_replaced(facts: ClusterFacts, identity: Identity, health: Health) -> str:
-    """Explain why a replacement that is due cannot begin; empty if none is due, or it waits for another change."""
+def why_not_replaced(facts: ClusterFacts, identity: Identity, health: Health) -> tuple[int, str] | None:
+    """Return the member whose replacement cannot begin, and why; None if none is due, or another change runs."""
     due = _to_replace(facts, identity, health)
     if not due or is_changing(facts, identity):
-        return ""
+        return None
     member, evidence = due[0], why_lost(facts, due[0])
     if health.has_quorum:
         why = _replacement(facts, identity, health, member)
@@ -210,8 +210,9 @@ def why_not_replaced(facts: ClusterFacts, identity: Identity, health: Health) ->
     else:
         why = "a new member needs a healthy majority to copy the log from. See condition QuorumLost."
     if not isinstance(why, str):
-        return ""
-    return f"Member {member.id} cannot be replaced: {why}" + (evidence and f" It is lost: {evidence}.")
+        return None
+    text = f"Member {member.id} cannot be replaced: {why}" + (evidence and f" It is lost: {evidence}.")
+    return member.id, text
 
 
 def _why_not_in_place(facts: ClusterFacts, member: Member) -> str:

@@ -1,7 +1,6 @@
 """The condition `Restored`, and the advice for a cluster that needs its backup."""
 
 from collections.abc import Iterator
-from typing import Final
 
 from sequencer_operator.api.cluster import Restore
 from sequencer_operator.plan.cluster.causes import Cause
@@ -11,9 +10,8 @@ from sequencer_operator.plan.cluster.trial import trial_advice
 from sequencer_operator.plan.conditions import Claim
 from sequencer_operator.plan.facts import ClusterFacts, Identity
 from sequencer_operator.plan.names import members_name
-
-_WAITING: Final = ("it waits for cluster ", "has not closed within")
-"""Parts of a founder's step, and of the error with which it ends after the time limit."""
+from sequencer_operator.plan.steps import Step
+from sequencer_operator.plan.wordings import Wording
 
 
 def restore_claims(facts: ClusterFacts, identity: Identity, health: Health) -> Iterator[Claim]:
@@ -41,15 +39,17 @@ def restore_claims(facts: ClusterFacts, identity: Identity, health: Health) -> I
 def _progress(facts: ClusterFacts, identity: Identity, health: Health, restore: Restore) -> tuple[str, str]:
     pending = [one.id for one in identity.members if one.is_founder and not one.is_initialised]
     steps = {member: facts.restoring.get(member) or health.reasons.get(member, "") for member in pending}
-    if any(part in step for step in steps.values() for part in _WAITING):
+    if any(map(Wording.RESTORE_WAITS.is_in, steps.values())):
         waits = f"The members wait for cluster {restore.cluster} to close"
         if restore.assume_dead:
             return "WaitingForOldCluster", f"{waits}, for 15 s at most."
+        keep = Step(
+            "To keep it instead, delete this resource, and run {command} for that cluster.", "backup activate"
+        )
         return (
             "WaitingForOldCluster",
             f"{waits}, so that none of its messages is lost. If it runs, check its condition Archiving. If it is "
-            "dead, set bootstrap.restore.assumeDead to true. To keep it instead, delete this resource, and run "
-            "`kubectl sequencer backup activate` for that cluster.",
+            f"dead, set bootstrap.restore.assumeDead to true. {keep.render()}",
         )
     said = "; ".join(f"member {member}: {step.rstrip('.')}" for member, step in steps.items())
     ended = (facts.pods[one].trouble for one in pending if one in facts.pods and one not in facts.restoring)

@@ -11,7 +11,7 @@ from sequencer_operator.api.cluster_status import (
     RejectedImage,
     SequencerClusterStatus,
 )
-from sequencer_operator.api.common import Condition
+from sequencer_operator.api.common import Condition, ConditionFacts
 from sequencer_operator.plan.advice import DATA_LOST, Advice, advise_all, find_advice
 from sequencer_operator.plan.cluster.backup import backup_claims, backup_state
 from sequencer_operator.plan.cluster.causes import Cause
@@ -49,7 +49,7 @@ from sequencer_operator.plan.cluster.restore import quorum_advice, restore_claim
 from sequencer_operator.plan.cluster.rollout import lacks_identity
 from sequencer_operator.plan.cluster.search import why_not_founded
 from sequencer_operator.plan.cluster.tls_status import tls_claims, tls_status
-from sequencer_operator.plan.conditions import Claim, merge_conditions, write_time
+from sequencer_operator.plan.conditions import PLACED, Claim, merge_conditions, write_time
 from sequencer_operator.plan.facts import ClusterFacts, Identity
 from sequencer_operator.plan.names import CLUSTER_LABEL, PART_LABEL
 from sequencer_operator.plan.node_config import link_address
@@ -57,6 +57,7 @@ from sequencer_operator.plan.performance import judge_disks_and_clock
 from sequencer_operator.plan.progress import Gap, with_progress
 from sequencer_operator.plan.references import find_missing, judge_references, reference_claims
 from sequencer_operator.plan.refusal import applied_claim
+from sequencer_operator.plan.steps import Step
 
 Phase = Literal["Pending", "Forming", "Ready", "Degraded", "Restarting", "QuorumLost", "Paused", "Deleting"]
 _ROLES: dict[str, Literal["Leader", "Follower", "Candidate", "Learner"]] = {
@@ -71,12 +72,16 @@ _OF_MEMBERSHIP = {"Joining", "Leaving"}
 _REPLACE = {
     Cause.DATA_LOST: DATA_LOST,
     Cause.STATE_DIFFERS: Advice(
-        "StateDiffers", "Keep a copy of this member's data for analysis, and use `kubectl sequencer replace`."
+        "StateDiffers",
+        Step("Keep a copy of this member's data for analysis, and use {command}.", "replace").render(),
     ),
     Cause.ADDRESS_CHANGED: Advice(
         "AddressChanged",
-        "The others learn the new address only by restarts, which wait for this member. Use `kubectl sequencer "
-        "replace`; with spec.placement.replaceLost, the operator does that when an address changes.",
+        Step(
+            "The others learn the new address only by restarts, which wait for this member. Use "
+            "{command}; with spec.placement.replaceLost, the operator does that when an address changes.",
+            "replace",
+        ).render(),
     ),
 }
 """Causes that only a replacement of the member removes, with their advice."""
@@ -218,7 +223,7 @@ def _claims(
             operation.message if operation is not None else "No change is in progress.",
         ),
         _blocked(facts, identity, health, operation, rejected),
-        Claim("PlacementSatisfied", *_placement(facts, identity, health)),
+        _placement(facts, identity, health),
         Claim(
             "Paused",
             facts.spec.paused,
@@ -284,15 +289,18 @@ def _blocked(
 
 
 def _available(facts: ClusterFacts, health: Health, count: str, sick: str) -> Claim:
-    activate = f"`kubectl sequencer backup activate --cluster {facts.owner.name} --namespace {facts.owner.namespace}`"
     if any(node.is_replaced for node in facts.nodes.values()):
         why = (
             "The cluster refuses all messages: a restored one replaces it, or it was closed for its deletion."
         )
-        return Claim("Available", False, "Replaced", f"{why} {activate} opens it again.")
+        step = Step("{command} opens it again.", "backup activate")
+        return Claim("Available", False, "Replaced", f"{why} {step.render(facts.place)}")
     if health.has_quorum and health.leader is not None:
+        step = Step(
+            "It is a restored copy, so its gateways stay inactive until {command}.", "backup activate"
+        )
         gateways = (
-            f" It is a restored copy, so its gateways stay inactive until {activate}."
+            f" {step.render(facts.place)}"
             if any(node.are_gateways_off for node in facts.nodes.values())
             else ""
         )
@@ -358,27 +366,33 @@ def _ready(
     return Claim("Ready", True, "MembersWell", f"{count}.")
 
 
-def _placement(facts: ClusterFacts, identity: Identity, health: Health) -> tuple[bool, str, str]:
+def _placement(facts: ClusterFacts, identity: Identity, health: Health) -> Claim:
     if why := why_no_ports(facts, identity):
-        return False, "PortsTaken", why
-    if why := why_not_replaced(facts, identity, health):
-        return False, "ReplacementBlocked", why
+        return Claim(PLACED, False, "PortsTaken", why)
+    if blocked := why_not_replaced(facts, identity, health):
+        member, why = blocked
+        return Claim(PLACED, False, "ReplacementBlocked", why, ConditionFacts(member=member))
     if why := why_not_joining(facts, identity):
-        return False, "TooFewNodes", why
+        return Claim(PLACED, False, "TooFewNodes", why)
     if len(identity.members) < facts.spec.replicas and (why := why_no_machine(facts, identity)):
-        return False, "TooFewNodes", why
+        return Claim(PLACED, False, "TooFewNodes", why)
     lost = [one for one in identity.members if is_node_deleted(facts, one)]
     if not lost:
-        return True, "Placed", "Every member has its Kubernetes node."
+        return Claim(PLACED, True, "Placed", "Every member has its Kubernetes node.")
     names = ", ".join(f"{member.kube_node} (member {member.id})" for member in lost)
     missing = f"Kubernetes nodes with data of members are missing: {names}."
     if all(one.is_leaving for one in lost) or (replaces_lost(facts.spec, identity) and not facts.spec.paused):
-        return False, "Replacing", f"{missing} The operator replaces these members, one at a time."
-    return (
-        False,
-        "NodeGone",
-        f"{missing} Add them again with the same names, or replace the members, for example with `kubectl sequencer "
-        f"replace {lost[0].id}`. With spec.placement.replaceLost, the operator does that unless it is paused.",
+        return Claim(
+            PLACED, False, "Replacing", f"{missing} The operator replaces these members, one at a time."
+        )
+    step = Step(
+        "Add them again with the same names, or replace the members, for example with {command}. With "
+        "spec.placement.replaceLost, the operator does that unless it is paused.",
+        "replace",
+        (str(lost[0].id),),
+    )
+    return Claim(
+        PLACED, False, "NodeGone", f"{missing} {step.render(facts.place)}", ConditionFacts(member=lost[0].id)
     )
 
 

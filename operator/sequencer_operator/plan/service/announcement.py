@@ -13,6 +13,7 @@ from sequencer_operator.plan.conditions import Claim
 from sequencer_operator.plan.facts import ServiceFacts
 from sequencer_operator.plan.log_facts import VERSION_WITH_READERS
 from sequencer_operator.plan.permissions import logged_name, reader_name
+from sequencer_operator.plan.steps import Step
 
 
 def _is_due(facts: ServiceFacts) -> bool:
@@ -60,7 +61,8 @@ def announcement_outage(facts: ServiceFacts) -> dict[str, Claim]:
 def finalization_advice(facts: ServiceFacts) -> str:
     """Return the end of a sentence about a cluster whose version is too low, and the next step."""
     ref = facts.spec.cluster_ref
+    step = Step("wait for the finalization, or run {command}.", "finalize")
     return (
         f"cluster version {VERSION_WITH_READERS}, and SequencerCluster {ref} has {facts.cluster_version}. Once all "
-        f"members run release 0.3.0 or later, wait for the finalization, or run `kubectl sequencer finalize {ref}`."
+        f"members run release 0.3.0 or later, {step.render(facts.place)}"
     )

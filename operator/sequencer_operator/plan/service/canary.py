@@ -23,7 +23,7 @@ from sequencer_operator.plan.service.approvals import (
     is_withdrawn,
     why_approval,
 )
-from sequencer_operator.plan.service.halts import service_command
+from sequencer_operator.plan.service.halts import service_step
 from sequencer_operator.plan.service.images import LoggedImage, read_image
 from sequencer_operator.plan.service.inputs import inputs_of
 from sequencer_operator.plan.service.rollback import returning
@@ -194,14 +194,14 @@ def canary_claims(facts: ServiceFacts) -> list[Claim]:
 def _describe(facts: ServiceFacts, canary: CanaryStatus) -> str:
     assert facts.log is not None  # noqa: S101  # it names the active version
     version, active = canary.version, facts.log.version
-    approve = f"`kubectl sequencer approve {facts.owner.name}`"
+    approve = service_step(facts, "with {command}.", "approve")
     what = f"Version {version} runs beside the active version"
     match canary.phase:
         case "Withdrawn":
             return (
                 f"Version {active} answers. Version {version} of this resource was aborted or rolled back, so it is "
                 f"not started. Deploy corrected code, set the resource back to version {active}, or try version "
-                f"{version} again with {approve}."
+                f"{version} again {approve}"
             )
         case "Promoting" if canary.is_rollback:
             return f"The service is rolled back to version {version}."
@@ -211,7 +211,7 @@ def _describe(facts: ServiceFacts, canary: CanaryStatus) -> str:
             why = f" It needs an approval, because {canary.needs_approval}." if canary.needs_approval else ""
             verb = "Roll back to" if canary.is_rollback else "Promote"
             pause = "" if canary.pause_ms is None else " `status.canary.pauseMs` has the pause of the switch."
-            return f"{what}, and meets all conditions.{why}{pause} {verb} it with {approve}."
+            return f"{what}, and meets all conditions.{why}{pause} {verb} it {approve}"
         case _:
             why = canary.unmet[0].rstrip(".") if canary.unmet else "its replicas start"
             text = f"{what}, and is not ready: {why}."
@@ -242,7 +242,8 @@ def _problem(facts: ServiceFacts) -> tuple[str, str] | None:
         )
     failed = next((one for one in active.reports if one is not None and one.state == "failed"), None)
     running = {one.version for one in facts.others} | ({version} if facts.set is not None else set())
-    rewind = f"`{service_command(facts, 'rewind', '--wait', '0')}`, and then `{service_command(facts, 'take-over')}`"
+    rewind = service_step(facts, "{command}, ", "service rewind", ("--wait", "0"))
+    rewind += service_step(facts, "and then {command}", "service take-over")
     if log.lacks_source and active.pods and all(pod.fails for pod in active.pods):
         return "PromotionFailed", (
             f"Version {log.runner} has computed its own state from log that is trimmed now, and its pods do not "
@@ -261,7 +262,7 @@ def _problem(facts: ServiceFacts) -> tuple[str, str] | None:
             f"spec.canary.recompute needs cluster version {VERSION_WITH_TRANSFERS}. Upgrade SequencerCluster "
             f"{facts.spec.cluster_ref} to the current release, and let the operator finalize the upgrade."
         )
-    back = f"Return to the version before it with `kubectl sequencer rollback {facts.owner.name}`, or give"
+    back = service_step(facts, "Return to the version before it with {command}, or give", "rollback")
     return "VersionTooLow", (
         f"Version {log.version} answers, and version {version} of this resource is not started, because it is below "
         f"version {log.runner}. {back if log.run_by is None else 'Give'} its code a version above {log.runner}."

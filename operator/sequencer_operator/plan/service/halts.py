@@ -6,16 +6,16 @@ from sequencer_operator.plan.advice import CODE_MISSING, find_advice
 from sequencer_operator.plan.facts import PodFacts, ServiceFacts
 from sequencer_operator.plan.log_facts import Halt
 from sequencer_operator.plan.service.versions import can_transfer
+from sequencer_operator.plan.steps import Step
 from sequencer_operator.plan.wordings import Wording
 
 _ERROR_MAX: Final = 500
 _RUNBOOK: Final = "SequencerServiceStopped of docs/guides/alerts.md"
 
 
-def service_command(facts: ServiceFacts, command: str, *words: str) -> str:
-    """Return the plugin's command line for `sequencer service COMMAND` and this service."""
-    place = f"--cluster {facts.spec.cluster_ref} --namespace {facts.owner.namespace}"
-    return " ".join(("kubectl sequencer service", command, facts.owner.name, *words, place))
+def service_step(facts: ServiceFacts, purpose: str, command: str, arguments: tuple[str, ...] = ()) -> str:
+    """Return the text of a step whose command takes the name of this service first."""
+    return Step(purpose, command, (facts.owner.name, *arguments)).render(facts.place)
 
 
 def is_disputed(halt: Halt) -> bool:
@@ -30,12 +30,12 @@ def describe_divergence(facts: ServiceFacts, detail: str = "") -> str:
     numbers = ", ".join(map(str, log.diverged))
     detail = detail or f": these replicas differ from the log: {numbers}"
     runner = () if log.run_by is None else ("--run-by", str(log.run_by))
-    again = service_command(facts, "force-promote", "--version", str(log.version), *runner)
-    other = f" {_ways_with_transfer(facts, 'behind the last answer')}." if can_transfer(facts) else ""
-    return (
-        f"Version {log.version} has diverged{detail}. Keep its pods as they are.{other} If `kubectl sequencer replay` "
-        f"confirms the log, go on with `{again}`."
+    replay = Step("If {command} confirms the log,", "replay").render()
+    again = service_step(
+        facts, "go on with {command}.", "service force-promote", ("--version", str(log.version), *runner)
     )
+    other = f" {_ways_with_transfer(facts, 'behind the last answer')}." if can_transfer(facts) else ""
+    return f"Version {log.version} has diverged{detail}. Keep its pods as they are.{other} {replay} {again}"
 
 
 def describe_halt(facts: ServiceFacts, halt: Halt) -> str:
@@ -50,7 +50,7 @@ def describe_halt(facts: ServiceFacts, halt: Halt) -> str:
     elif can_transfer(facts) and (log.is_transferring or not log.is_switching):
         way = _ways_with_transfer(facts)
     elif log.is_switching and facts.spec.version > log.runner:
-        way = f"Let the promoted version continue with `{service_command(facts, 'take-over')}`"
+        way = service_step(facts, "Let the promoted version continue with {command}", "service take-over")
     elif log.run_by is not None:
         # This code is a copy from the image of its own version, so no other spec.image corrects it.
         way = f"Deploy corrected code as a spec.version above {log.runner}, and let it take over as in {_RUNBOOK}"
@@ -60,7 +60,7 @@ def describe_halt(facts: ServiceFacts, halt: Halt) -> str:
         way = f"Set spec.image to corrected code and set spec.version back to {log.runner}"
         if facts.spec.version > log.runner:
             way += f", or let version {facts.spec.version} take over as in {_RUNBOOK}"
-    skip = f", or skip the message with `{service_command(facts, 'skip', str(halt.position))}`"
+    skip = service_step(facts, ", or skip the message with {command}", "service skip", (str(halt.position),))
     return (
         f"Version {log.version} has stopped at the message at position {halt.position}: "
         f"{halt.error[:_ERROR_MAX].rstrip('.')}. {way}{'' if needs_code else skip}."
@@ -70,14 +70,12 @@ def describe_halt(facts: ServiceFacts, halt: Halt) -> str:
 def _ways_with_transfer(facts: ServiceFacts, where: str = "in front of that message") -> str:
     """Return how another version can continue in front of the message."""
     assert facts.log is not None  # noqa: S101  # it has the halt
-    log, name = facts.log, f"{facts.owner.name} --namespace {facts.owner.namespace}"
-    way = (
-        f"Deploy corrected code as a spec.version above {log.runner}, and let it continue {where} "
-        f"with `kubectl sequencer approve {name}`"
-    )
+    log = facts.log
+    way = f"Deploy corrected code as a spec.version above {log.runner}, and "
+    way += service_step(facts, f"let it continue {where} with {{command}}", "approve")
     last = log.last_switch
     if last is not None and last.is_transfer and not last.is_rollback and last.previous_image:
-        way += f", or return to version {last.continues} with `kubectl sequencer rollback {name}`"
+        way += service_step(facts, f", or return to version {last.continues} with {{command}}", "rollback")
     return way
 
 

@@ -15,7 +15,7 @@ policy of the StatefulSet. Only `readers` have something to release in the log.
 from dataclasses import replace
 from typing import Literal
 
-from sequencer_operator.api.common import JsonObject
+from sequencer_operator.api.common import ConditionFacts, JsonObject
 from sequencer_operator.api.service import ServiceKind, StateMachineServiceStatus
 from sequencer_operator.plan.actions import (
     Action,
@@ -49,7 +49,7 @@ from sequencer_operator.plan.service.halts import (
     describe_halt,
     find_stop,
     is_disputed,
-    service_command,
+    service_step,
 )
 from sequencer_operator.plan.service.image_canary import (
     image_canary_claim,
@@ -253,7 +253,7 @@ def _outage(facts: ServiceFacts) -> dict[str, Claim]:
     else:
         return {}
     return {
-        name: Claim(name, False, reason, text)
+        name: Claim(name, False, reason, text, ConditionFacts(version=log.version))
         for name in (("Ready", "Available") if is_total else ("Ready",))
     }
 
@@ -273,10 +273,8 @@ def _silence(facts: ServiceFacts) -> dict[str, Claim]:
     elif log is None:
         text = "The log has no registration of the service yet. If this lasts, see the logs of the replicas."
     else:
-        text = (
-            f"Too few working replicas of version {log.version} are connected to the leader. If this lasts, see "
-            f"`{service_command(facts, 'status')}`."
-        )
+        step = service_step(facts, "If this lasts, see {command}.", "service status")
+        text = f"Too few working replicas of version {log.version} are connected to the leader. {step}"
     return {name: Claim(name, False, NOT_ANSWERING, text) for name in ("Ready", "Available")}
 
 

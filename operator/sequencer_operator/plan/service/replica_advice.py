@@ -7,6 +7,7 @@ Tests make each error with its real source.
 from typing import Final
 
 from sequencer_operator.plan.advice import Advice
+from sequencer_operator.plan.steps import Step
 from sequencer_operator.plan.wordings import Wording
 
 VOLUME_LOST: Final = Advice(
@@ -17,12 +18,15 @@ VOLUME_LOST: Final = Advice(
 _STEPS: Final[dict[Wording, Advice]] = {
     Wording.UNHANDLED_CLIENT_SCHEMA: Advice(
         "WrongClientSchemas",
-        "Remove that id from spec.clientSchemas; `sequencer manifests` writes this field.",
+        Step("Remove that id from spec.clientSchemas; {command} writes this field.", "manifests").render(),
     ),
     Wording.SCHEMA_TAKEN: Advice(
         "SchemaTaken",
-        "If this code replaces that service, put its image and a higher spec.version into the resource of that name. "
-        "Then delete this resource, and its registration with `kubectl sequencer service delete`.",
+        Step(
+            "If this code replaces that service, put its image and a higher spec.version into the resource of that "
+            "name. Then delete this resource, and its registration with {command}.",
+            "service delete",
+        ).render(),
     ),
     Wording.NO_ENTRYPOINT: Advice(
         "NoEntrypoint",

@@ -24,7 +24,7 @@ from sequencer_operator.plan.facts import ServiceFacts
 from sequencer_operator.plan.log_facts import LoggedService, RollbackCheck
 from sequencer_operator.plan.names import RETURN_ANNOTATION, RETURN_OPTIONS_ANNOTATION
 from sequencer_operator.plan.service.approvals import image_of, is_first_after_restore, is_withdrawn
-from sequencer_operator.plan.service.halts import describe_halt
+from sequencer_operator.plan.service.halts import describe_halt, service_step
 from sequencer_operator.plan.service.images import read_image
 from sequencer_operator.plan.service.inputs import logged_spec
 from sequencer_operator.plan.service.verdicts import (
@@ -237,17 +237,15 @@ def _why_impossible(facts: ServiceFacts, log: LoggedService) -> str:
     if facts.spec.paused:
         return "The service is paused. Set spec.paused to false, and request the rollback again."
     if facts.spec.version > log.version and not is_withdrawn(facts):
-        return (
-            f"Version {facts.spec.version} is on trial. Remove it with `kubectl sequencer abort {facts.owner.name}`, "
-            "and request the rollback again."
-        )
+        step = service_step(facts, "Remove it with {command}, and request the rollback again.", "abort")
+        return f"Version {facts.spec.version} is on trial. {step}"
     return ""
 
 
 def _why_no_target(facts: ServiceFacts, log: LoggedService) -> str:
     """Return why the log names no image that the operator may start; empty if it names one."""
-    last, name = log.last_switch, facts.owner.name
-    by_manifest = f"apply its manifest, and run `kubectl sequencer approve {name}`"
+    last = log.last_switch
+    by_manifest = service_step(facts, "apply its manifest, and run {command}", "approve")
     if last is None:
         return f"The log names no version that version {log.version} has continued. {_FORWARD}"
     if last.is_rollback:
@@ -261,31 +259,32 @@ def _why_no_target(facts: ServiceFacts, log: LoggedService) -> str:
     if facts.spec.version == last.continues and not logged.is_of(facts.spec):
         return (
             f"The resource names version {last.continues} with other code than {logged.image}, which has answered. "
-            f"Return to that code with `kubectl sequencer approve {name}`, or correct the resource."
+            + service_step(facts, "Return to that code with {command}, or correct the resource.", "approve")
         )
     if _options(facts).epoch is None and is_first_after_restore(facts):
-        return f"The cluster was restored, so the request may be an old one. Use `kubectl sequencer rollback {name}`."
+        step = service_step(facts, "Use {command}.", "rollback")
+        return f"The cluster was restored, so the request may be an old one. {step}"
     return ""
 
 
 def _judge_standby(older: ServiceFacts, log: LoggedService) -> _RollbackCheck:
     """Judge the replicas of the older version, which the operator has started for the request."""
-    target, name, verdict = older.spec.version, older.owner.name, verdict_on(older)
+    target, verdict = older.spec.version, verdict_on(older)
     logged = read_image(log.last_switch.previous_image) if log.last_switch else None
     running = image_of(older).digest
     if logged is not None and logged.digest and running not in {"", logged.digest}:
         return _RollbackCheck(
             "Refused",
             f"{logged.image} is not the image any more with which version {target} has answered ({logged.digest}). "
-            f"Push that image again. Or apply a manifest of version {target}, and run "
-            f"`kubectl sequencer approve {name}`.",
+            f"Push that image again. Or apply a manifest of version {target}, "
+            + service_step(older, "and run {command}.", "approve"),
         )
     if _options(older).unchecked_to not in {None, target}:
         return _RollbackCheck(
             "Refused", f"Version {log.version} has continued version {target}. Omit --unchecked-to."
         )
     if verdict is not None and verdict.lost and not _options(older).may_lose:
-        return _RollbackCheck("Refused", _loss(name, target, list(verdict.lost)))
+        return _RollbackCheck("Refused", _loss(older, target, list(verdict.lost)))
     unmet = unmet_by_pods(older) + unmet_by_verdict(older)
     if is_released(older) or (verdict is not None and verdict.is_blocked):
         return _RollbackCheck("Refused", f"There is no way back: {'; '.join(unmet)}. {_FORWARD}")
@@ -295,16 +294,15 @@ def _judge_standby(older: ServiceFacts, log: LoggedService) -> _RollbackCheck:
     return _RollbackCheck("Returning", f"Version {target} answers once it has converted the state.", target)
 
 
-def _loss(name: str, target: int, lost: list[str]) -> str:
-    return (
-        f"Version {target} would lose {', '.join(lost)}. Accept this with `kubectl sequencer rollback {name} "
-        "--may-lose`, or deploy corrected code as a higher spec.version."
-    )
+def _loss(facts: ServiceFacts, target: int, lost: list[str]) -> str:
+    purpose = "Accept this with {command}, or deploy corrected code as a higher spec.version."
+    step = service_step(facts, purpose, "rollback", ("--may-lose",))
+    return f"Version {target} would lose {', '.join(lost)}. {step}"
 
 
 def _judge_reports(active: ServiceFacts, log: LoggedService) -> _RollbackCheck:
     """Combine the reports of the replicas of the active version."""
-    options, name = _options(active), active.owner.name
+    options = _options(active)
     checks: dict[str, RollbackCheck | None] = {}
     for pod, report in zip(active.pods, active.reports, strict=False):
         if report is not None and report.state == "failed":
@@ -330,12 +328,14 @@ def _judge_reports(active: ServiceFacts, log: LoggedService) -> _RollbackCheck:
         targets.add(options.unchecked_to)
     elif len(current) < len(checks):
         guess = str(carried[0]) if len(carried) == 1 else "VERSION"
+        step = service_step(
+            active, "Or return without the checks: {command},", "rollback", ("--unchecked-to", guess)
+        )
         return _RollbackCheck(
             "Refused",
             f"The replicas of version {log.version} are of a release that cannot check whether a rollback drops data "
             "or stops the service. Set spec.image to the same code on the current release, and request the rollback "
-            f"again. Or return without the checks: `kubectl sequencer rollback {name} --unchecked-to {guess}`, with "
-            f"the version that answered before version {log.version}.",
+            f"again. {step} with the version that answered before version {log.version}.",
         )
     target = min(targets)
     if len(targets) > 1 or target not in carried:
@@ -346,7 +346,7 @@ def _judge_reports(active: ServiceFacts, log: LoggedService) -> _RollbackCheck:
         )
     lost = sorted({one for check in current.values() for one in check.lost})
     if lost and not options.may_lose:
-        return _RollbackCheck("Refused", _loss(name, target, lost))
+        return _RollbackCheck("Refused", _loss(active, target, lost))
     return _RollbackCheck(
         "Returning", f"Version {target} answers once version {log.version} has sent its last output.", target
     )

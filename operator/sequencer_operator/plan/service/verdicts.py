@@ -4,6 +4,7 @@ The leader judges the reports of the replicas, for the operator as for the comma
 in Kubernetes: that all pods exist, and that they run one image.
 """
 
+from itertools import zip_longest
 from typing import Final
 from urllib.parse import urlencode
 
@@ -16,6 +17,7 @@ from sequencer_operator.plan.service.images import LoggedImage, image_ids, read_
 from sequencer_operator.plan.service.replica_advice import with_next_step
 from sequencer_operator.plan.service.stateful_set import service_template_hash
 from sequencer_operator.plan.service.versions import is_released
+from sequencer_operator.plan.steps import respell
 from sequencer_operator.plan.wordings import Wording
 
 ALL: Final = ("*",)
@@ -93,10 +95,11 @@ def unmet_by_verdict(trial: ServiceFacts) -> list[str]:
     if verdict is None:
         return ["the leader has given no verdict yet"]
     entry = r'`{message: "\1", field: "\2", reason: REASON}` in spec.canary.expected'
+    # A reason may quote the report of a replica, or its objection in the log.
     return [
-        Wording.EXPECT_FLAG.pattern.sub(entry, reason)
-        + (_WAY_BACK_ADVICE if Wording.NO_WAY_BACK.is_in(reason) else "")
-        for reason in verdict.unmet
+        Wording.EXPECT_FLAG.pattern.sub(entry, respell(reason, trial.place))
+        + _WAY_BACK_ADVICE * (code == "no_way_back" if code else Wording.NO_WAY_BACK.is_in(reason))
+        for reason, code in zip_longest(verdict.unmet, verdict.codes, fillvalue="")
     ]
 
 

@@ -4,47 +4,65 @@ Invariant: the plugin advises no command that it would refuse, unless it also sa
 command passes the same check as a command that the user runs.
 """
 
-import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any, NamedTuple
 
+from msgspec.structs import replace
+
 from sequencer._problems import Step, in_shell, respell
 from sequencer.errors import FailedError
+from sequencer.kubernetes._calls import on_kubernetes, with_suffix
 from sequencer.kubernetes._ownership import Ownership
 
 _INSTEAD = {
-    "member add": "kubectl scale seq/{cluster} --replicas NUMBER",
-    "member promote": "kubectl sequencer status {cluster}",
-    "member remove": "kubectl scale seq/{cluster} --replicas NUMBER",
-    "service run": "kubectl describe pods --selector sequencer.dev/service={service}",
-    "service canary start": "kubectl edit sms {service}",
-    "service canary promote": "kubectl sequencer approve {service}",
-    "service canary abort": "kubectl sequencer abort {service}",
-    "service canary rollback": "kubectl sequencer rollback {service}",
+    "member add": on_kubernetes("scale", "seq/{cluster}", "--replicas", "NUMBER"),
+    "member promote": on_kubernetes("sequencer status", "{cluster}"),
+    "member remove": on_kubernetes("scale", "seq/{cluster}", "--replicas", "NUMBER"),
+    "service run": on_kubernetes("describe", "pods", "--selector", "sequencer.dev/service={service}"),
+    "service canary start": on_kubernetes("edit", "sms", "{service}"),
+    "service canary promote": on_kubernetes("sequencer approve", "{service}"),
+    "service canary abort": on_kubernetes("sequencer abort", "{service}"),
+    "service canary rollback": on_kubernetes("sequencer rollback", "{service}"),
 }
 """Commands that replace refused ones. The others work after the step that their refusal names."""
 
-_STATUS = "`kubectl sequencer status {cluster}{suffix}`"
+
+def _status(purpose: str) -> Step:
+    return on_kubernetes("sequencer status", "{cluster}", purpose=purpose)
+
+
 _MEMBERS = (
-    f"{_STATUS} says why a member does not run. If its Kubernetes node or its disk is gone for good, see "
-    "docs/guides/kubernetes-members.md."
+    _status("{command} says why a member does not run."),
+    Step("If its Kubernetes node or its disk is gone for good, see docs/guides/kubernetes-members.md."),
 )
 _NETWORK = (
-    f"See {_STATUS}. If the members run, check the network between their pods, and all NetworkPolicies."
+    _status("See {command}."),
+    Step("If the members run, check the network between their pods, and all NetworkPolicies."),
 )
 _CERTIFICATES = (
-    "See the conditions CertificatesValid and Encrypted in `kubectl describe seq {cluster}{suffix}`, and check that "
-    "the operator runs; see docs/guides/certificates.md."
+    on_kubernetes(
+        "describe",
+        "seq",
+        "{cluster}",
+        purpose="See the conditions CertificatesValid and Encrypted in {command},",
+    ),
+    Step("and check that the operator runs; see docs/guides/certificates.md."),
 )
-_RECORDS = f"The plugin takes addresses and credentials from the resource and its Secrets: see {_STATUS}."
-_UPGRADE = "Upgrade all members with `kubectl sequencer upgrade {cluster} --image IMAGE{suffix}`."
+_RECORDS = (
+    _status("The plugin takes addresses and credentials from the resource and its Secrets: see {command}."),
+)
+_UPGRADE = (
+    on_kubernetes(
+        "sequencer upgrade", "{cluster}", "--image", "IMAGE", purpose="Upgrade all members with {command}."
+    ),
+)
 _ARCHIVER = (
-    "Check that spec.backup names this store, and read the log of the archiver with "
-    "`kubectl logs {cluster}-backup-0{suffix}`."
+    Step("Check that spec.backup names this store,"),
+    on_kubernetes("logs", "{cluster}-backup-0", purpose="and read the log of the archiver with {command}."),
 )
-FINDINGS = {
+FINDINGS: dict[str, tuple[Step, ...]] = {
     **dict.fromkeys(("unreachable", "admin_unreachable", "log_unreachable", "member_cut_off"), _NETWORK),
     **dict.fromkeys(("admin_refuses", "log_refuses", "no_log_credentials", "not_listed"), _RECORDS),
     **dict.fromkeys(("other_cluster", "wrong_address", "no_admin_endpoint", "no_address"), _RECORDS),
@@ -55,18 +73,28 @@ FINDINGS = {
     **dict.fromkeys(("store_empty", "store_of_other_cluster", "store_lags", "store_not_written"), _ARCHIVER),
     **dict.fromkeys(("old_release", "member_too_old"), _UPGRADE),
     **dict.fromkeys(
-        ("learner", "no_member"), f"The operator adds, promotes and removes members: see {_STATUS}."
+        ("learner", "no_member"),
+        (_status("The operator adds, promotes and removes members: see {command}."),),
     ),
     "member_down": _MEMBERS,
-    "no_majority": f"{_MEMBERS} If the disks of a majority are lost, see docs/guides/backup-kubernetes.md.",
-    "mixed_releases": f"The operator restarts one member after another. If {_STATUS} shows no upgrade, it says why.",
-    "storage_failed": (
-        "Read the reason with `kubectl sequencer logs {cluster} --level warning{suffix}`. If the disk is faulty, run "
-        "`kubectl sequencer replace {cluster} MEMBER{suffix}`."
+    "no_majority": (
+        *_MEMBERS,
+        Step("If the disks of a majority are lost, see docs/guides/backup-kubernetes.md."),
     ),
-    "no_tls": "Turn on TLS with `spec.tls`; see docs/guides/certificates.md.",
-    "plain_programs": "Give them certificates, and then set `spec.tls.plainPrograms` to false.",
-    "no_backup": "For a backup, set `spec.backup`; see docs/guides/backup-kubernetes.md.",
+    "mixed_releases": (
+        _status(
+            "The operator restarts one member after another. If {command} shows no upgrade, it says why."
+        ),
+    ),
+    "storage_failed": (
+        on_kubernetes(
+            "sequencer logs", "{cluster}", "--level", "warning", purpose="Read the reason with {command}."
+        ),
+        on_kubernetes("sequencer replace", "{cluster}", "MEMBER", purpose="If the disk is faulty"),
+    ),
+    "no_tls": (Step("Turn on TLS with `spec.tls`; see docs/guides/certificates.md."),),
+    "plain_programs": (Step("Give them certificates, and then set `spec.tls.plainPrograms` to false."),),
+    "no_backup": (Step("For a backup, set `spec.backup`; see docs/guides/backup-kubernetes.md."),),
 }
 """Advice for those findings of `doctor` whose own advice is about processes and files that the operator manages."""
 
@@ -79,7 +107,7 @@ class _Translation(NamedTuple):
         purpose: What the command does, if that differs from the purpose of the step.
     """
 
-    command: str
+    step: Step
     first: str = ""
     purpose: str = ""
 
@@ -100,10 +128,9 @@ class Advice:
     is_selected: bool = False
     service: str | None = None
 
-    def by_code(self) -> dict[str, str]:
-        """Return the advice that replaces that of findings, by their codes."""
-        names = {"cluster": self.owner.cluster.name, "suffix": self.owner.kubectl.suffix}
-        return {code: text.format(**names) for code, text in FINDINGS.items()}
+    def by_code(self) -> dict[str, tuple[Step, ...]]:
+        """Return the steps that replace those of findings, by their codes."""
+        return {code: tuple(map(self._here, steps)) for code, steps in FINDINGS.items()}
 
     def by_step(self) -> dict[Step, str]:
         """Return the sentences that replace single steps of findings."""
@@ -127,29 +154,34 @@ class Advice:
         if step.is_local:
             return in_shell()(step)
         if step.command == "backup archiver" and "--store" in step.arguments:
-            return (
-                f"`kubectl edit seq {self.owner.cluster.name}{self.owner.kubectl.suffix}` and set spec.backup"
-            )
+            return in_shell()(self._here(on_kubernetes("edit", "seq", "{cluster}"))) + " and set spec.backup"
         found = self._translate(step)
-        return f"`{found.command}` (not yet: {found.first})" if found.first else f"`{found.command}`"
+        return in_shell()(found.step) + (found.first and f" (not yet: {found.first})")
 
     def remedy(self, step: Step) -> str:
         """Return a step that repairs a service as one line, which ends with its command."""
         found = self._translate(step)
         note = found.first and f"  # Not yet: {found.first}"
-        return f"{found.purpose or step.purpose}: {found.command}{note}"
+        return f"{found.purpose or step.purpose}: kubectl {found.step.words}{note}"
+
+    def _here(self, step: Step, *flags: str, service: object = None) -> Step:
+        """Return a step of the tables with its names, further flags, and the namespace."""
+        named = (one.format(cluster=self.owner.cluster.name, service=service) for one in step.arguments)
+        return with_suffix(replace(step, arguments=(*named, *flags)), self.owner.kubectl.suffix)
 
     def _translate(self, step: Step) -> _Translation:
-        cluster, place = self.owner.cluster.name, self.owner.kubectl.suffix
-        suffix = f" --cluster {cluster}" * self.is_selected + place
+        place = ["--cluster", self.owner.cluster.name] * self.is_selected + self.owner.kubectl.command()[1:]
         if step.command == "status":
-            return _Translation(f"kubectl sequencer connect{suffix} -- sequencer {step.words}")
+            return _Translation(
+                on_kubernetes("sequencer connect", *place, "--", "sequencer", "status", *step.arguments)
+            )
         if step.command == "finalize":
-            return _Translation(f"kubectl sequencer finalize {cluster}{place}")
+            return _Translation(self._here(on_kubernetes("sequencer finalize", "{cluster}")))
         # The last --cluster counts, and that must be the stored cluster which the command names.
         at = (*step.arguments, "--cluster").index("--cluster")
-        start, rest = Step("", step.command, step.arguments[:at]), shlex.join(step.arguments[at:])
-        command = f"kubectl sequencer {start.words}{suffix} {rest}".rstrip()
+        command = on_kubernetes(
+            f"sequencer {step.command}", *step.arguments[:at], *place, *step.arguments[at:]
+        )
         if step.command not in self.checks or (given := self._values(step)) is None:
             return _Translation(command)
         try:
@@ -163,17 +195,16 @@ class Advice:
 
     def _instead(self, step: Step, service: object) -> _Translation:
         """Return the replacement for a command that the plugin refuses."""
-        place = self.owner.kubectl.suffix
-        command = _INSTEAD[step.command].format(cluster=self.owner.cluster.name, service=service)
+        command = self._here(_INSTEAD[step.command], service=service)
         if step.needs_change:
-            return _Translation(f"kubectl edit sms {service}{place}")
+            return _Translation(self._here(on_kubernetes("edit", "sms", str(service))))
         if step.command == "service run":
-            return _Translation(command + place, purpose="Find out why its pods do not answer")
+            return _Translation(command, purpose="Find out why its pods do not answer")
         if "--may-lose" not in step.arguments:
-            return _Translation(command + place)
+            return _Translation(command)
         if step.command == "service canary rollback":
-            return _Translation(f"{command} --may-lose{place}")
-        return _Translation(command + place, first="list status.canary.lost in spec.canary.mayLose")
+            return _Translation(self._here(_INSTEAD[step.command], "--may-lose", service=service))
+        return _Translation(command, first="list status.canary.lost in spec.canary.mayLose")
 
     def _values(self, step: Step) -> dict[str, Any] | None:
         """Return the values that the checks need; None if the advice does not say which service it means."""

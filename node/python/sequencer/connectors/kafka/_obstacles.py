@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from sequencer._problems import Problem, Step
 from sequencer.connectors.kafka._marks import Mark, Offsets, Run, TopicOffsets
 
 
@@ -14,24 +15,21 @@ class Obstacle(Exception):
         retry: When `sequencer reader retry` helps.
         skip: What `sequencer reader skip` does.
         remedy: The mark that does so.
+        first: Steps that a retry needs, which continue its sentence.
     """
 
-    def __init__(self, subject: str, sentence: str, *, retry: str, skip: str, remedy: Mark) -> None:
+    def __init__(
+        self, subject: str, sentence: str, *first: Step, retry: str, skip: str, remedy: Mark
+    ) -> None:
         super().__init__(sentence)
-        self.subject, self.sentence, self.retry, self.skip, self.remedy = (
-            subject,
-            sentence,
-            retry,
-            skip,
-            remedy,
-        )
+        self.subject, self.sentence, self.first = subject, sentence, first
+        self.retry, self.skip, self.remedy = retry, skip, remedy
 
-    def advice(self, name: str, ticket: int) -> str:
-        """Return the whole problem of the reader `name`."""
-        return (
-            f"{self.sentence} Run `sequencer reader retry {name}` {self.retry}, or `sequencer reader skip {name} "
-            f"{ticket}` to {self.skip}."
-        )
+    def as_problem(self, name: str, ticket: int) -> Problem:
+        """Return the problem of the reader `name`."""
+        retry = Step(f"Run {{command}} {self.retry},", "reader retry", (name,))
+        skip = Step(f"or {{command}} to {self.skip}.", "reader skip", (name, str(ticket)))
+        return Problem("source_blocked", self.sentence, {"subject": self.subject}, (retry, *self.first, skip))
 
 
 def bad_record(topic: tuple[str, str], partition: int, offset: int, why: str) -> Obstacle:
@@ -82,11 +80,12 @@ def missing_offsets(
     )
 
 
-def shared(beginnings: Mark, why: str, *, retry: str) -> Obstacle:
+def shared(beginnings: Mark, why: str, *first: Step, retry: str) -> Obstacle:
     """Return the obstacle for new topics of a source, if another source has read one of them."""
     return Obstacle(
         shared_subject(beginnings),
         f"{why}, so this source could publish the same commands a second time.",
+        *first,
         retry=retry,
         skip="begin where `begin` says, which repeats (earliest) or leaves out (latest) records",
         remedy=beginnings,

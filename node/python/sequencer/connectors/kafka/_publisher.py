@@ -10,6 +10,7 @@ from typing import Final, Self
 
 import msgspec
 
+from sequencer._problems import Step
 from sequencer.client import Positions
 from sequencer.client.messages import encoding_of
 from sequencer.connectors.kafka._history import find_sources, read_offsets
@@ -99,8 +100,10 @@ class Publisher:
                 raise shared(
                     mark,
                     f"The source {other.name} already reads topic {other.topic}",
-                    retry=f"to continue at the offsets of {other.name}, once you have stopped that source and run "
-                    f"`sequencer reader delete {other.name}`",
+                    Step(
+                        "once you have stopped that source and run {command},", "reader delete", (other.name,)
+                    ),
+                    retry=f"to continue at the offsets of {other.name}",
                 )
             offsets = await read_offsets(turn, other.name, other.summary, other.cursor, other.deleted_at)
             for topic in new.keys() & offsets.keys():
@@ -164,7 +167,7 @@ class Publisher:
             )
             self._note(self._turn.cursor)
         ticket = self._tickets[obstacle.subject]
-        return StopReading(obstacle.advice(self._turn.settings.name, ticket), position=ticket)
+        return obstacle.as_problem(self._turn.settings.name, ticket).error(StopReading, position=ticket)
 
     def _note(self, cursor: Position) -> None:
         """Give the turn the offsets as of a position, in front of which no batch is unfinished."""

@@ -20,6 +20,7 @@ import msgspec
 from confluent_kafka import KafkaError, KafkaException, Message, Producer, TopicPartition
 from confluent_kafka.admin import ConfigResource, NewTopic, ResourceType
 
+from sequencer._problems import Problem, Step
 from sequencer.connectors.kafka._connection import SLICE_S, Connection, Topic
 from sequencer.connectors.kafka._record import Record
 from sequencer.connectors.kafka._settings import TOPIC_NAME, TOPIC_RULE, SinkSettings
@@ -252,9 +253,11 @@ class Transactions(Connection):
         ids = {name: self._checked[name][0].id for name in names}
         if lost := sorted(name for name in names if known.get(name, ids[name]) != ids[name]):
             assert self._checkpoint is not None  # noqa: S101  # it has the known ids
-            raise StopReading(
-                f"Topic {lost[0]} was deleted and created again, so it lacks records that this sink has written. Run "
-                f"`sequencer reader rebuild {self._name}` to write all records since its start again, to all its "
-                f"topics, or add `--from {self._checkpoint.position}` to go on without them."
+            text = f"Topic {lost[0]} was deleted and created again, so it lacks records that this sink has written."
+            purpose = (
+                "Run {command} to write all records since its start again, to all its topics, or add "
+                f"`--from {self._checkpoint.position}` to go on without them."
             )
+            step = Step(purpose, "reader rebuild", (self._name,))
+            raise Problem("topic_recreated", text, {"topic": lost[0]}, (step,)).error(StopReading)
         return ids

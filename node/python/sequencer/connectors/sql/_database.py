@@ -4,7 +4,9 @@ from collections.abc import Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import Any, Final, Protocol
 
+from sequencer._problems import Problem, Step
 from sequencer.connectors.sql._statements import Run
+from sequencer.reader import StopReading
 
 BOOKKEEPING: Final = """
 CREATE TABLE IF NOT EXISTS sequencer_checkpoints (reader TEXT PRIMARY KEY, checkpoint TEXT NOT NULL);
@@ -44,3 +46,11 @@ class Database(Protocol):
 
     async def close(self) -> None:
         """Disconnect without waiting for a server."""
+
+
+def needs_person(text: str, reader: str) -> StopReading:
+    """Return the error for a statement that fails until somebody changes the database or the reader."""
+    purpose = "Correct the database and run {command}, or correct the code or the configuration and restart the reader."
+    return Problem("statement_refused", text, {}, (Step(purpose, "reader retry", (reader,)),)).error(
+        StopReading
+    )

@@ -21,7 +21,7 @@ from uuid import UUID
 import asyncpg
 
 from sequencer.connectors.sql._config import without_secrets
-from sequencer.connectors.sql._database import BOOKKEEPING
+from sequencer.connectors.sql._database import BOOKKEEPING, needs_person
 from sequencer.connectors.sql._statements import Run, regroup
 from sequencer.reader import EffectRefused, Retry, StopReading
 
@@ -166,10 +166,7 @@ class Postgres:
                 raise EffectRefused(text) from error
             if state.startswith(_NEEDS_PERSON):
                 detail = f" ({error.detail})" if error.detail else ""
-                raise StopReading(
-                    f"{text}{detail}. Correct the database and run `sequencer reader retry {self._reader}`, or correct "
-                    "the code or the configuration and restart the reader."
-                ) from error
+                raise needs_person(f"{text}{detail}.", self._reader) from error
             raise Retry(text) from error
         except asyncpg.ClientConfigurationError:
             raise

@@ -13,6 +13,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any, ClassVar, Final
 
+from sequencer._problems import Problem, Step
 from sequencer.connectors.sql._config import POSTGRES, SQLITE, ProjectionConfig
 from sequencer.connectors.sql._database import Database
 from sequencer.connectors.sql._sqlite import Sqlite
@@ -169,13 +170,17 @@ class Projection(Sink[Effect]):
         for name in sorted(names):
             if await database.has_table(name):
                 if owners.get(name, self.name) != self.name:
-                    raise self._foreign(database, name, owners[name], "retry")
+                    raise self._foreign(database, name, owners[name], is_new=True)
                 if not may_drop:
-                    raise StopReading(
-                        f"Table {name} exists in {database.place}, but no checkpoint says which messages it contains. "
-                        f"To delete its rows and fill it from the log, run `sequencer reader rebuild {self.name}`. To "
-                        f"keep it, rename the table in {type(self).__name__}.tables."
+                    text = (
+                        f"Table {name} exists in {database.place}, but no checkpoint says which messages it "
+                        "contains."
                     )
+                    steps = (
+                        Step("To delete its rows and fill it from the log", "reader rebuild", (self.name,)),
+                        Step(f"To keep it, rename the table in {type(self).__name__}.tables."),
+                    )
+                    raise Problem("table_exists", text, {"table": name}, steps).error(StopReading)
                 await database.fetch(f"DROP TABLE {quoted(name)}")
             await database.fetch("DELETE FROM sequencer_tables WHERE name = $1", name)
         for table in self.tables:
@@ -192,19 +197,24 @@ class Projection(Sink[Effect]):
         ):
             if (owner == self.name or name in declared) and await database.has_table(name):
                 if owner != self.name:
-                    raise self._foreign(database, name, owner, "rebuild")
+                    raise self._foreign(database, name, owner, is_new=False)
                 stored[name] = f"({form})"
         for name in sorted(stored.keys() | declared.keys()):
             if stored.get(name) != declared.get(name):
-                raise StopReading(
+                text = (
                     f"Table {name} is {stored.get(name, 'missing')} in {database.place}, but "
-                    f"{declared.get(name, 'missing')} in {type(self).__name__}.tables. To create the tables again and "
-                    f"fill them from the log, run `sequencer reader rebuild {self.name}`."
+                    f"{declared.get(name, 'missing')} in {type(self).__name__}.tables."
                 )
+                step = Step(
+                    "To create the tables again and fill them from the log", "reader rebuild", (self.name,)
+                )
+                raise Problem("table_differs", text, {"table": name}, (step,)).error(StopReading)
 
-    def _foreign(self, database: Database, table: str, owner: str, verb: str) -> StopReading:
-        return StopReading(
-            f"Table {table} in {database.place} belongs to the reader {owner}. Rename the table in "
-            f"{type(self).__name__}.tables, and restart the reader. If {owner} is no longer in use, drop the table, "
-            f"and run `sequencer reader {verb} {self.name}`."
+    def _foreign(self, database: Database, table: str, owner: str, *, is_new: bool) -> StopReading:
+        text = f"Table {table} in {database.place} belongs to the reader {owner}."
+        drop = f"If {owner} is no longer in use, drop the table, and run {{command}}."
+        steps = (
+            Step(f"Rename the table in {type(self).__name__}.tables, and restart the reader."),
+            Step(drop, "reader retry" if is_new else "reader rebuild", (self.name,)),
         )
+        return Problem("table_foreign", text, {"table": table, "owner": owner}, steps).error(StopReading)

@@ -15,7 +15,7 @@ from typing import Any, Final, TypeVar
 from uuid import UUID
 
 from sequencer._system import _paths
-from sequencer.connectors.sql._database import BOOKKEEPING
+from sequencer.connectors.sql._database import BOOKKEEPING, needs_person
 from sequencer.connectors.sql._sqlite_check import inexact_word
 from sequencer.connectors.sql._sqlite_decimals import add_decimals, to_text
 from sequencer.connectors.sql._statements import TOKEN, Arguments, Run, Statement
@@ -190,10 +190,7 @@ class Sqlite:
                     f"{self.place} is locked. If the process that writes to it hangs, end it."
                 ) from error
             if code in _NEEDS_PERSON:
-                raise StopReading(
-                    f"{self.place}: {error}. Correct the database and run `sequencer reader retry {self._reader}`, or "
-                    "correct the code or the configuration and restart the reader."
-                ) from error
+                raise needs_person(f"{self.place}: {error}.", self._reader) from error
             raise Retry(f"{self.place}: {error}") from error
 
 

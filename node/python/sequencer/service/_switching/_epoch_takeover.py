@@ -23,6 +23,7 @@ from typing import Final, NamedTuple
 
 from sequencer import _native
 from sequencer._native import successor_number
+from sequencer._problems import Step
 from sequencer._records._bodies import is_take_over, take_over_sequence
 from sequencer.hosting.service_frames import frames_of_service
 from sequencer.service._answer_differences import write_differences
@@ -180,9 +181,12 @@ class EpochTakeover:
             self._abandoned = epoch
         elif reply is not LOST and not self._is_told:
             self._is_told = True
+            step = Step(
+                "start replicas of the previous version, or end its epoch with {command}", "service take-over"
+            )
             _LOG.warning(
-                "the previous version has not ended its epoch, so this version cannot send outputs yet: start "
-                "replicas of the previous version, or end its epoch with `sequencer service take-over`",
+                "the previous version has not ended its epoch, so this version cannot send outputs yet: %s",
+                step.render(),
                 extra={"facts": {"epoch": epoch, "why": reply.get("message")}},
             )
 

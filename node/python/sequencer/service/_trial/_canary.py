@@ -395,6 +395,7 @@ class ReplicaCanary:
             newer=list(found.newer.values()),
             mismatches=list(trial.mismatches.values()),
             violations=trial.violations if recount is None else self._invariants.violations or [],
+            broken=list(trial.broken) if recount is None else [],
             overdue_at=trial.overdue_at,
             unreadable=0 if recount is None else sum(kernel.bad_input_counts[one] for one in _OTHER_VERSION),
             rehearsal=found.rehearsal,

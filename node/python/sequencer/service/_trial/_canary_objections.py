@@ -8,9 +8,8 @@ from typing import Final
 
 from sequencer._backoff import Backoff
 from sequencer._records._switch_records import Objection
-from sequencer._wordings import Wording
 from sequencer.canary import CanaryReport
-from sequencer.canary._findings import invariant_of
+from sequencer.canary._findings import broken_in
 
 UNACCEPTABLE: Final = 2**32 - 1
 """Count of a finding that no gate accepts."""
@@ -25,7 +24,7 @@ def objection_of(report: CanaryReport, code: str) -> Objection | None:
         return None
     if report.mismatches:
         count, cause, text = UNACCEPTABLE, report.mismatches[0].position, str(report.mismatches[0])
-    elif broken := [invariant_of(one) for one in filter(Wording.BROKEN_BY_NEW_CODE.is_in, report.violations)]:
+    elif broken := list(broken_in(report)):
         count, cause, text = UNACCEPTABLE, report.position, f"it violates the invariant {broken[0]}"
     elif report.differences:
         names = ", ".join(one.name for one in report.messages.values() if one.differing)

@@ -14,6 +14,7 @@ from typing import Final
 
 import msgspec
 
+from sequencer._problems import Step
 from sequencer._records._bodies import SchemaOwner
 from sequencer._system import _paths
 from sequencer.canary import WayBack
@@ -109,6 +110,7 @@ class WayBackChecks:
             epoch=kernel.epoch,
             position=kernel.position,
             copied_at=self._environment.clock.time(),
+            of_messages=[],
         )
 
         forks = self._environment.forks
@@ -119,8 +121,7 @@ class WayBackChecks:
             admitted |= dict.fromkeys(self._settings.client_schemas, _ANY_VERSION)
             messages = try_messages(self._machines, self._previous[version], version, admitted)
             state = try_state(kernel if forks else kernel.copy(), self._previous[version], version)
-            found = Findings(state.obstacles + messages.obstacles, state.lost + messages.lost)
-            outcome.result = msgspec.json.encode(found).decode()
+            outcome.result = msgspec.json.encode((state, messages)).decode()
 
         if version not in self._previous:
             self.newest = msgspec.structs.replace(begun, obstacles=[self._without_code(version)])
@@ -138,21 +139,26 @@ class WayBackChecks:
     def _without_code(self, version: int) -> str:
         name, own = self._settings.name, self._settings.version
         if not self._previous:
-            return (
-                f"version {own} has a state of its own, and so has the one before; return to that state with "
-                f"`sequencer service rewind {name}`"
-            )
+            step = Step("return to that state with {command}", "service rewind", (name,))
+            return f"version {own} has a state of its own, and so has the one before; {step.render()}"
         if 0 < version < own:
             return f"it lacks the code of version {version}; restart it with --previous {version}=DIRECTORY"
         return f"the epoch before the current one does not belong to a version below {own}"
 
     def _finish(self, begun: WayBack, outcome: CopyOutcome) -> None:
         if outcome.result:
-            obstacles, lost = msgspec.json.decode(outcome.result, type=Findings)
+            state, messages = msgspec.json.decode(outcome.result, type=tuple[Findings, Findings])
         else:
             why = (outcome.error or outcome.refused).strip()
             _LOG.error("the trial of a rollback has failed", extra={"facts": {"why": why}})
-            obstacles, lost = ["the trial of the rollback has failed: " + why.rpartition("\n")[2]], []
+            state = Findings(["the trial of the rollback has failed: " + why.rpartition("\n")[2]], [])
+            messages = Findings([], [])
         seconds = self._environment.clock.time() - begun.copied_at
         self._running = None
-        self.newest = msgspec.structs.replace(begun, seconds=seconds, obstacles=obstacles, lost=lost)
+        self.newest = msgspec.structs.replace(
+            begun,
+            seconds=seconds,
+            obstacles=state.obstacles + messages.obstacles,
+            lost=state.lost + messages.lost,
+            of_messages=messages.obstacles + messages.lost,
+        )
