@@ -5,7 +5,6 @@ halted version. Checked: what the reports and the log say, and how many rounds t
 """
 
 import contextlib
-import itertools
 import json
 import shutil
 
@@ -26,130 +25,26 @@ from sequencer.canary.report_file import REPORT
 from sequencer.service import echo, native, open_replica
 from sequencer.service._trial._canary_objections import UNACCEPTABLE
 from sequencer.service._trial._canary_page import canary_page
-from sequencer.state_machine import (
-    Context,
-    Moment,
-    StateMachine,
-    answers,
-    handles,
-    invariant,
-    message,
-    migrates,
-    on_timer,
-)
 from sequencer.types import FrameKind
-from support.machines.bank import SERVICE, Balance, Bank, Deposit
+from support.machines.bank import SERVICE, Bank, Deposit
+from support.machines.books import (
+    FATAL,
+    REMINDED,
+    Books,
+    Chiming,
+    Dearer,
+    Doubling,
+    Erratic,
+    Forgetting,
+    Fragile,
+    Leaking,
+    Retyped,
+    Strict,
+    WrongIndex,
+    WrongQuery,
+    WrongSign,
+)
 from support.stepped.cluster import SteppedCluster
-
-FATAL, REMINDED = 13, 1000
-
-
-@message(schema=406)
-class GetFees(msgspec.Struct, frozen=True): ...
-
-
-class Books(StateMachine):
-    def __init__(self) -> None:
-        self.cents = self.fees = 0
-
-    @handles(Deposit)
-    def deposit(self, deposit: Deposit, ctx: Context) -> None:
-        self.book(deposit.cents, ctx)
-        ctx.emit(Balance(self.cents))
-
-    def book(self, cents: int, ctx: Context) -> None:
-        self.cents += cents - 1
-        self.fees += 1
-        if cents == REMINDED:
-            ctx.schedule("remind", at=ctx.time_ns + 8 * 10**9, payload=cents)
-
-    @on_timer("remind")
-    def remind(self, cents: int, ctx: Context) -> None: ...
-
-    @answers(GetFees)
-    def get_fees(self, query: GetFees, moment: Moment) -> Balance:
-        return Balance(self.fees)
-
-
-class WrongSign(Books, name="Books"):
-    def book(self, cents: int, ctx: Context) -> None:
-        super().book(cents, ctx)
-        self.fees -= 2
-
-
-class WrongQuery(Books, name="Books"):
-    @answers(GetFees)
-    def get_fees(self, query: GetFees, moment: Moment) -> Balance:
-        return Balance(-self.fees)
-
-
-class WrongIndex(Books, name="Books"):
-    """Answers from a new attribute, which it converts correctly and then neglects."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.index = 0
-
-    @migrates(from_version=1)
-    def forward(self, before: Books) -> None:
-        self.index = before.fees
-
-    @answers(GetFees)
-    def get_fees(self, query: GetFees, moment: Moment) -> Balance:
-        return Balance(self.index)
-
-
-class Dearer(Books, name="Books"):
-    def book(self, cents: int, ctx: Context) -> None:
-        super().book(cents - 1, ctx)
-        self.fees += 1
-
-
-class Leaking(Dearer, name="Books"):
-    def book(self, cents: int, ctx: Context) -> None:
-        super().book(cents, ctx)
-        self.fees = -cents
-
-    @invariant
-    def has_fees(self) -> bool:
-        return self.fees >= 0
-
-
-class Strict(Books, name="Books"):
-    @invariant
-    def is_covered(self) -> bool:
-        return self.cents >= 0
-
-
-class Fragile(Books, name="Books"):
-    def book(self, cents: int, ctx: Context) -> None:
-        if cents == FATAL:
-            raise ZeroDivisionError
-        super().book(cents, ctx)
-
-
-class Retyped(Books, name="Books"):
-    @on_timer("remind")
-    def remind(self, text: str, ctx: Context) -> None: ...
-
-
-class Doubling(Books, name="Books"):
-    @migrates(from_version=1)
-    def forward(self, before: Books) -> None:
-        self.fees = 2 * before.fees
-
-
-NUMBERS = itertools.count()
-
-
-class Erratic(Books, name="Books"):
-    def __init__(self) -> None:
-        super().__init__()
-        self.salt = 0
-
-    @migrates(from_version=1)
-    def forward(self, before: Books) -> None:
-        self.salt = next(NUMBERS)
 
 
 class Stage(Bank):
@@ -332,15 +227,6 @@ def test_a_pending_timer_of_another_type_blocks_until_it_has_run(running):
     running.cluster.run_until(lambda: not reasons(host, min_messages=0), 10)
 
 
-class Chiming(Books, name="Books"):
-    def book(self, cents: int, ctx: Context) -> None:
-        ctx.schedule("remind", at=ctx.time_ns + 1, payload=cents)
-
-    @on_timer("remind")
-    def remind(self, cents: int, ctx: Context) -> None:
-        ctx.emit(Balance(cents))
-
-
 @only_standby
 def test_a_timer_is_not_counted_as_the_output_at_which_it_runs(stage):
     stage.start(Chiming, 1, 1)
@@ -455,14 +341,6 @@ def test_in_a_cluster_without_records_observers_share_snapshot_markers(tmp_path)
         markers = len(stage.log.frames(kind=FrameKind.SNAPSHOT_MARKER))
         stage.pay(seconds=8)
         assert (len(stage.log.frames(kind=FrameKind.SNAPSHOT_MARKER)), stage.records(object)) == (markers, [])
-
-
-class Forgetting(StateMachine, name="Books"):
-    def __init__(self) -> None:
-        self.cents = self.fees = 0
-
-    @handles(Deposit)
-    def deposit(self, deposit: Deposit, ctx: Context) -> None: ...
 
 
 def test_a_pending_timer_without_a_method_is_a_loss_or_an_obstacle_if_a_frame_may_switch(running):

@@ -13,7 +13,8 @@ from sequencer_operator.plan.actions import Reason
 from sequencer_operator.plan.backup_facts import BackupFacts
 from sequencer_operator.plan.names import CONFIRM_DELETE_ANNOTATION, FINALIZER
 from sequencer_operator.plan.refusal import Refusal
-from support.operator.world import World, owner, settled, words
+from support.operator.actions import words
+from support.operator.world import World, owner, settled
 
 
 @pytest.mark.parametrize(

@@ -22,7 +22,8 @@ from sequencer_operator.plan.cluster.member_set import member_set, template_hash
 from sequencer_operator.plan.cluster.objects import quorum
 from sequencer_operator.plan.cluster.placement import choose_machines, why_unfit
 from sequencer_operator.plan.names import covers
-from support.operator.world import BROKEN, World, machines, owner, settle, settled, spec, words
+from support.operator.actions import words
+from support.operator.world import BROKEN, World, machines, owner, settle, settled, spec
 
 
 def test_a_new_cluster_is_made_in_one_go() -> None:

@@ -13,8 +13,9 @@ from sequencer_operator.plan.backup_facts import BackupFacts, StoredSnapshot
 from sequencer_operator.plan.cluster.finalization import plan_finalization
 from sequencer_operator.plan.cluster.health import judge_health
 from sequencer_operator.plan.facts import PodFacts
+from support.operator.actions import words
 from support.operator.versions import LOG
-from support.operator.world import World, settle, settled, spec, words
+from support.operator.world import World, settle, settled, spec
 
 STORES = ["s3://bucket/folder?region=eu"]
 OLD = "5b69402d-9d4e-44c9-ab83-0aa5b559c043"

@@ -23,7 +23,8 @@ from sequencer_operator.plan.facts import PodFacts, ServiceFacts
 from sequencer_operator.plan.member_addresses import addresses_outdated_at
 from sequencer_operator.plan.names import REPLACE_ANNOTATION
 from sequencer_operator.plan.service.rollout import is_outdated
-from support.operator.world import BROKEN, CRASHING, START, World, machines, owner, settle, spec, words
+from support.operator.actions import words
+from support.operator.world import BROKEN, CRASHING, START, World, machines, owner, settle, spec
 
 ZONE = "topology.kubernetes.io/zone"
 VOLUMES = {"network": {"mode": "Pod"}, "storage": {"type": "Claim", "size": "1Gi"}}
@@ -168,7 +169,9 @@ def test_a_cluster_of_an_earlier_operator_replaces_nothing_until_the_field_is_se
     del world.record()["replaceLost"]
     world.destroy("kube-1")
     assert world.run() == []
-    assert world.condition("PlacementSatisfied").reason == "NodeGone"
+    placed = world.condition("PlacementSatisfied")
+    assert placed.reason == "NodeGone"
+    assert f"`kubectl sequencer replace main {placed.facts.member} --namespace " in placed.message
     before = uids(world)
     world.spec = spec(placement={"replaceLost": True})
     assert world.run() == ["Add member 4", "Promote member 4", "Remove member 1"]
@@ -285,6 +288,7 @@ def test_without_a_majority_nothing_is_replaced(replicas, lost, why):
     assert (world.run(), len(world.sets)) == ([], replicas)
     placed = world.condition("PlacementSatisfied")
     assert (placed.reason, why in placed.message) == ("ReplacementBlocked", True)
+    assert placed.message.startswith(f"Member {placed.facts.member} ")
 
 
 def test_a_new_member_that_is_lost_before_it_votes_is_given_up():

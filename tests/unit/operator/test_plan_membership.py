@@ -10,7 +10,8 @@ import pytest
 from sequencer_operator.plan import judge_cluster, plan_cluster
 from sequencer_operator.plan.actions import ChangeMember, DeleteObject, TransferLeadership
 from sequencer_operator.plan.names import REPLACE_ANNOTATION
-from support.operator.world import World, owner, settle, spec, words
+from support.operator.actions import words
+from support.operator.world import World, owner, settle, spec
 
 
 def run(world: World, rounds: int = 60) -> list[str]:

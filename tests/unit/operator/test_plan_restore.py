@@ -14,7 +14,8 @@ from sequencer_operator.plan.facts import PodFacts
 from sequencer_operator.plan.names import TEMPLATE_LABEL
 from sequencer_operator.plan.service.stateful_set import service_set
 from support.operator import versions
-from support.operator.world import START, World, owner, settle, settled, spec, words
+from support.operator.actions import words
+from support.operator.world import START, World, owner, settle, settled, spec
 
 OLD = "5b69402d-9d4e-44c9-ab83-0aa5b559c043"
 BACKUP = {"stores": ["s3://one"], "credentialsSecret": "keys"}

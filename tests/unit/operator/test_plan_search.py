@@ -15,7 +15,8 @@ from sequencer_operator.observe.search import search_facts
 from sequencer_operator.plan import judge_cluster, plan_cluster
 from support.fakes.search_pod import run_search, status_after
 from support.logs.stored import NEW, OLD, StoredLog, damage
-from support.operator.world import World, owner, settle, spec, words
+from support.operator.actions import words
+from support.operator.world import World, owner, settle, spec
 
 BACKUP = {"stores": ["s3://one", "s3://two"], "credentialsSecret": "keys"}
 NOTHING = json.dumps({"count": 0, "newest": {}})

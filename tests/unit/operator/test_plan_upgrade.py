@@ -13,6 +13,7 @@ from sequencer_operator.observe.objects import pod_facts
 from sequencer_operator.plan import judge_cluster, plan_cluster
 from sequencer_operator.plan.actions import DeletePod
 from sequencer_operator.plan.backup_facts import BackupFacts
+from support.operator.actions import words
 from support.operator.world import (
     BROKEN,
     CRASHING,
@@ -23,7 +24,6 @@ from support.operator.world import (
     settle,
     settled,
     spec,
-    words,
 )
 
 STORE = {"stores": ["s3://backups"]}

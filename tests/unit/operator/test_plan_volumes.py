@@ -4,7 +4,8 @@ from dataclasses import replace
 
 import pytest
 from sequencer_operator.plan import plan_cluster
-from support.operator.world import settled, spec, words
+from support.operator.actions import words
+from support.operator.world import settled, spec
 
 
 @pytest.mark.parametrize(

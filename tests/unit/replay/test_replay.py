@@ -4,15 +4,11 @@ Input: in-memory logs, written to disk like a node's log. Files, the native read
 runs. tests/process/cli/test_replay_command.py compares the digests of real progress frames.
 """
 
-import json
 import struct
 from pathlib import Path
-from uuid import UUID
 
 import msgspec
 import pytest
-from sequencer.cli.app import run
-from sequencer.cli.exits import ExitCode
 from sequencer.errors import ConfigError, CorruptionError, FailedError, StorageError
 from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
 from sequencer.local._code_check import check
@@ -20,108 +16,25 @@ from sequencer.replay import RecordedLog, Replayer, ReplayReport, What, choose_s
 from sequencer.service import load_python_machines
 from sequencer.state_machine import (
     BadInputPolicy,
-    Context,
     Kernel,
     PoisonError,
     StateMachine,
-    handles,
-    message,
-    on_timer,
 )
-from sequencer.testing import Incident, MemoryLog
-from sequencer.testing._frames import LoggedFrame
-from sequencer.types import FrameKind, Position, service_id
+from sequencer.testing import MemoryLog
+from sequencer.types import FrameKind, Position
 from support.logs.files import CLUSTER, LogWriter
-
-SERVICE = service_id("shop")
-COUNT = 200
-
-
-@message(schema=180)
-class Order(msgspec.Struct, frozen=True):
-    item: str
-    count: int
-
-
-@message(schema=181)
-class Total(msgspec.Struct, frozen=True):
-    item: str
-    count: int
-    chance: int
-
-
-class Shop(StateMachine):
-    totals: dict[str, int]
-
-    def __init__(self) -> None:
-        self.totals = {}
-
-    @handles(Order)
-    def order(self, order: Order, ctx: Context) -> None:
-        if order.count == 0:
-            raise RuntimeError("nothing was ordered")
-        self.totals[order.item] = self.totals.get(order.item, 0) + order.count
-        self.answer(order, ctx)
-        if order.count % 10 == 0:
-            ctx.schedule("late", at=ctx.time_ns + 1_000_000_000, payload=order.item)
-
-    @on_timer("late")
-    def late(self, item: str, ctx: Context) -> None:
-        ctx.emit(Total(item, -1, 0))
-
-    def answer(self, order: Order, ctx: Context) -> None:
-        ctx.emit(Total(order.item, self.totals[order.item], ctx.random.below(1000)))
-
-
-class Wrong(Shop, name="Shop"):
-    """Faulty version: one count is too high."""
-
-    def answer(self, order: Order, ctx: Context) -> None:
-        count = self.totals[order.item] + (order.count == 77)
-        ctx.emit(Total(order.item, count, ctx.random.below(1000)))
-
-
-class Silent(Shop, name="Shop"):
-    """Faulty version: one reply is missing."""
-
-    def answer(self, order: Order, ctx: Context) -> None:
-        chance = ctx.random.below(1000)
-        if order.count != 77:
-            ctx.emit(Total(order.item, self.totals[order.item], chance))
-
-
-class Chatty(Shop, name="Shop"):
-    """Faulty version: emits one additional reply."""
-
-    def answer(self, order: Order, ctx: Context) -> None:
-        super().answer(order, ctx)
-        if order.count == 77:
-            ctx.emit(Total("more", 0, 0))
-
-
-class Touchy(Shop, name="Shop"):
-    """Faulty version: fails at one message."""
-
-    def answer(self, order: Order, ctx: Context) -> None:
-        if order.count == 77:
-            raise ValueError("77 is too much")
-        super().answer(order, ctx)
-
-
-def fill(log: MemoryLog, first: int = 1, count: int = COUNT) -> None:
-    for number in range(first, first + count):
-        log.publish(Order(f"item {number % 7}", number))
-        if number % 20 == 0:
-            log.advance(0.3)
-
-
-def record(frames: list[LoggedFrame], directory: Path) -> LogWriter:
-    """Write a log to disk."""
-    writer = LogWriter(directory / "log")
-    for frame in frames:
-        writer.frame(frame)
-    writer.write()
-    return writer
+from support.logs.recorded_shop import (
+    COUNT,
+    SERVICE,
+    Chatty,
+    Order,
+    Shop,
+    Silent,
+    Touchy,
+    Wrong,
+    fill,
+    record,
+)
 
 
 def replay(
@@ -154,7 +67,7 @@ def test_the_same_code_gives_the_same_answers(recorded: LogWriter) -> None:
 
 
 def test_a_reload_names_the_inputs_that_the_code_cannot_decode(tmp_path: Path) -> None:
-    log, machines = MemoryLog(), [f"{__name__}:Shop"]
+    log, machines = MemoryLog(), [f"{Shop.__module__}:Shop"]
     log.start(Shop, bad_input=BadInputPolicy.SKIP)
     log.publish(Order("tea", 1))
     at = log.publish_raw(msgspec.msgpack.encode({"item": "tea"}), schema=(180, 1))
@@ -503,117 +416,6 @@ def test_a_progress_frame_with_another_digest_is_a_difference_of_its_own(tmp_pat
     assert found.difference.logged_digest == 1
     assert found.outputs > COUNT
     assert Replayer([Shop], service=SERVICE, digests=False).run(RecordedLog(tmp_path)).is_equal
-
-
-def test_the_command_says_whether_it_differs_by_its_exit_code(
-    recorded: LogWriter, capsys: pytest.CaptureFixture[str]
-) -> None:
-    def command(machine: str, *options: str) -> int:
-        arguments = [f"{__name__}:{machine}", "--log", str(recorded.directory.parent)]
-        return run(["replay", *arguments, "--service", str(SERVICE), *options])
-
-    assert command("Shop") == ExitCode.OK
-    assert "All equal." in capsys.readouterr().out
-    assert command("Wrong") == ExitCode.DIFFERENT
-    out = capsys.readouterr().out
-    assert "first difference: output at position" in out
-    assert "input: Order(item='item 0', count=77)" in out
-    assert any(line.split()[:2] == ["*", "count"] for line in out.splitlines())
-    assert command("Wrong", "-o", "json") == ExitCode.DIFFERENT
-    facts = json.loads(capsys.readouterr().out)
-    assert facts["difference"]["computed"]["name"] == "Total"
-    assert command("Shop", "--version", "2") == ExitCode.FAILED
-    assert "Nothing was compared" in capsys.readouterr().err
-    assert command("Wrong", "--version", "2", "--shadow") == ExitCode.OK
-    assert "1 of" in capsys.readouterr().out
-    assert command("Shop", "--from", "8") == ExitCode.OK
-    assert "digests of the state, from 8 on." in capsys.readouterr().out
-    assert run(["replay", "x:Y", "--log", "/nowhere", "--service", "1"]) == ExitCode.FAILED
-    assert "/nowhere contains no log" in capsys.readouterr().err
-
-
-class Other(Shop):
-    """The same code as another service."""
-
-
-class Third(Shop):
-    """A service that no log contains."""
-
-
-class Auditor(StateMachine):
-    """Reads only the outputs of the shop."""
-
-    @handles(Total)
-    def total(self, total: Total, ctx: Context) -> None:
-        pass
-
-
-def test_outputs_of_another_service_count_as_messages(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    log = MemoryLog()
-    log.start(Shop)
-    log.start(Auditor)
-    fill(log, count=5)
-    record(log.frames, tmp_path)
-    run(["replay", f"{__name__}:Auditor", "--log", str(tmp_path)])
-    assert "Replayed 5 messages of service auditor," in capsys.readouterr().out
-
-
-def test_the_command_finds_the_service_by_itself(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    log = MemoryLog()
-    log.start(Other)
-    fill(log)
-    record(log.frames, tmp_path / "one")
-    log.start(Shop)
-    fill(log)
-    record(log.frames, tmp_path / "several")
-
-    def command(machine: str, directory: str) -> int:
-        return run(["replay", f"{__name__}:{machine}", "--log", str(tmp_path / directory)])
-
-    # The name of a state machine seeds its random numbers.
-    assert command("Shop", "one") == ExitCode.DIFFERENT
-    assert f"Replayed {COUNT} messages of service other," in capsys.readouterr().out
-    assert command("Shop", "several") == ExitCode.OK
-    assert "messages of service shop," in capsys.readouterr().out
-    assert command("Third", "several") == ExitCode.CONFIGURATION
-    assert "several services" in capsys.readouterr().err
-
-
-@pytest.mark.parametrize("has_from", [False, True])
-def test_a_test_is_written_from_the_snapshot_before_its_input(tmp_path, monkeypatch, has_from):
-    log = MemoryLog()
-    service = log.start(Shop)
-    log.publish(Order("would stop the new code", 77))
-    head = SnapshotHead(
-        cluster=str(UUID(bytes=CLUSTER)), service=service.id, name="shop", version=1, position=log.end
-    )
-    with SnapshotDirectory(tmp_path / "state") as snapshots:
-        snapshots.save(head, service.snapshot())
-        at = log.publish(Order("the incident", 77))
-        snapshots.save(msgspec.structs.replace(head, position=log.end), service.snapshot())
-    record(log.frames, tmp_path)
-    monkeypatch.chdir(tmp_path)
-    words = ["replay", f"{__name__}:Touchy", "--log=.", "--state=state", f"--test-at={at}"]
-    assert run(words + [f"--from={at}"] * has_from) == ExitCode.OK
-    assert Incident.load(f"test_input_{at}.incident").run(Shop) == service.outputs[-1:]
-
-
-@pytest.mark.parametrize("suffix", ["py", "incident"])
-def test_a_written_test_replaces_no_file(tmp_path, monkeypatch, capsys, suffix):
-    log = MemoryLog()
-    log.start(Shop)
-    at = log.publish(Order("tea", 1))
-    record(log.frames, tmp_path)
-    monkeypatch.chdir(tmp_path)
-    (own := Path(f"test_input_{at}.{suffix}")).write_text("mine")
-    words = ["replay", f"{__name__}:Shop", "--log=.", f"--test-at={at}"]
-    assert run(words) == ExitCode.FAILED
-    assert f"{own} exists" in capsys.readouterr().err
-    assert {one: one.read_text() for one in Path().glob("test_*")} == {own: "mine"}
-    own.unlink()
-    assert run(words) == ExitCode.OK
 
 
 def test_a_replay_does_not_end_quietly_at_a_missing_segment(recorded):

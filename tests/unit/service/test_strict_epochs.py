@@ -6,17 +6,15 @@ node, hosts, kernels and files are real.
 """
 
 import random
-from contextlib import nullcontext, suppress
+from contextlib import nullcontext
 from datetime import timedelta
 from functools import partial
-from types import SimpleNamespace
 
 import msgspec
 import pytest
 from sequencer import _native
 from sequencer._problems import problem_of
 from sequencer._records._switch_records import Converted
-from sequencer.admin import Admin
 from sequencer.cli.trace import parse_within
 from sequencer.errors import FailedError, RefusedError
 from sequencer.monitoring import make_trace
@@ -24,32 +22,23 @@ from sequencer.node.gateway_status import gateway_problems
 from sequencer.replay import ClusterLog
 from sequencer.service import Mode, echo, native
 from sequencer.service._saving._snapshots import ReplicaSnapshots
-from sequencer.state_machine import Kernel, MisuseError, StateMachine, handles, message, on_timer
+from sequencer.state_machine import Kernel, MisuseError, StateMachine, handles, on_timer
 from sequencer.state_machine._snapshot import pack, unpack
-from sequencer.state_machine.notices import Notice, TimerNotice, read_notice
+from sequencer.state_machine.notices import Notice, TimerNotice
 from sequencer.types import FrameKind
 from support.machines.bank import SERVICE, Balance, Deposit
+from support.machines.strict_till import (
+    SKIPPED,
+    UNDECODABLE,
+    FragileTill,
+    Receipt,
+    Till,
+    admin_of,
+    codes,
+    wait_for_answers,
+)
 from support.machines.switching_bank import SwitchingBank
 from support.stepped.scheduler import ProgramFailedError
-
-
-class Till(StateMachine):
-    """Books every deposit, but answers none of 13 cents. So no output covers such a deposit."""
-
-    cents: int = 0
-
-    @handles(Deposit)
-    def deposit(self, deposit, ctx):
-        self.cents += deposit.cents
-        if deposit.cents != 13:
-            ctx.emit(Balance(self.cents))
-
-
-class FragileTill(Till, name="Till"):
-    @handles(Deposit)
-    def deposit(self, deposit, ctx):
-        assert deposit.cents != 13
-        super().deposit(deposit, ctx)
 
 
 @pytest.fixture
@@ -63,34 +52,6 @@ def make_bank(tmp_path):
     yield make
     for bank in banks:
         bank.kill()
-
-
-def answers(bank):
-    outputs = bank.log.frames(kind=FrameKind.OUTPUT)
-    return [
-        read_notice(one.schema_id, one.schema_version, one.payload)
-        or msgspec.msgpack.decode(one.payload, type=Balance).cents
-        for one in outputs
-    ]
-
-
-def wait_for_answers(bank, count):
-    bank.cluster.run_until(lambda: len(bank.log.frames(kind=FrameKind.OUTPUT)) >= count)
-    bank.cluster.run(3)
-    assert not bank.log.frames(kind=FrameKind.DIVERGENCE_REPORT)
-    return answers(bank)
-
-
-def admin_of(bank):
-    admin = Admin(bank.cluster.connection, environment=bank.cluster.environment)
-    return admin, admin.service("till", service_id=SERVICE)
-
-
-def codes(service):
-    return [one.code for one in service.health().warnings]
-
-
-UNDECODABLE, SKIPPED = Notice("undecodable", 401, 1), Notice("skipped", 401, 1)
 
 
 @pytest.mark.parametrize("by_frame", [False, True])
@@ -423,101 +384,6 @@ def test_a_trimmed_position_is_skipped_only_if_a_replica_has_halted_there(make_b
     assert problem_of(refusal.value).code == "skip_unchecked"
     assert not bank.log.frames(kind=FrameKind.SKIP)
     till.skip(at)
-
-
-@message(schema=499)
-class Receipt(msgspec.Struct, frozen=True):
-    text: str
-
-
-class WordyTill(Till, name="Till"):
-    @handles(Deposit)
-    def deposit(self, deposit, ctx):
-        ctx.emit(Balance(self.cents + deposit.cents))
-        self.cents += deposit.cents
-        with suppress(Exception):
-            if deposit.cents == 7:
-                ctx.emit(Receipt("x" * 70_000))
-
-
-class TrespassingTill(Till, name="Till"):
-    @handles(Deposit)
-    def deposit(self, deposit, ctx):
-        super().deposit(deposit, ctx)
-        with suppress(Exception):
-            if deposit.cents == 7:
-                ctx.emit(Receipt("of a client"))
-
-
-@pytest.mark.parametrize("is_registered_late", [False, True])
-def test_a_service_that_halts_at_the_schema_of_another_owner_continues_after_its_release(
-    make_bank, is_registered_late
-):
-    bank = make_bank()
-    admin, till = admin_of(bank)
-    if not is_registered_late:
-        bank.publish(b"\x80", 499)
-    bank.start_version(TrespassingTill, 1)
-    bank.publish(b"\x80", 499)
-    at = bank.deposit(7)
-    bank.cluster.run(5)
-    assert {(one.halted_at, "schema release 499" in one.reason) for one in till.status().connected} == {
-        (at, True)
-    }
-    assert not bank.log.frames(kind=FrameKind.OUTPUT)
-    admin.schemas.release(499)
-    bank.cluster.run_until(lambda: len(bank.log.frames(kind=FrameKind.OUTPUT)) == 2)
-    # Without its disk, a replica reads the registration for clients again.
-    bank.restart(10, loses_disk=True)
-    bank.cluster.run(3)
-    assert set(bank.modes().values()) == {Mode.RUNNING}
-    assert [one.schema_id for one in bank.log.frames(kind=FrameKind.OUTPUT)] == [402, 499]
-
-
-@pytest.mark.parametrize("way", ["skip", "switch"])
-@pytest.mark.parametrize("machine", [WordyTill, TrespassingTill])
-def test_an_output_that_the_leader_would_refuse_halts_the_service_in_front_of_its_input(
-    make_bank, machine, way
-):
-    bank = make_bank()
-    _, till = admin_of(bank)
-    if machine is TrespassingTill:
-        bank.publish(b"\x80", 499)
-    bank.start_version(machine, 1)
-    at = bank.deposit(7)
-    bank.deposit(1)
-    bank.cluster.run_until(lambda: set(bank.modes().values()) == {Mode.STOPPED})
-    bank.restart(10)
-    bank.cluster.run(3)
-    assert ({one.halted_at for one in till.status().connected}, answers(bank)) == ({at}, [])
-    if way == "skip":
-        till.skip(at)
-    else:
-        bank.start_version(Till, 2, standby=True)
-        bank.switch(2)
-    assert wait_for_answers(bank, 2) == ([SKIPPED, 1] if way == "skip" else [7, 8])
-
-
-def test_a_lower_limit_does_not_stop_a_replica_at_an_output_that_the_log_has(make_bank):
-    class ChattyTill(Till, name="Till"):
-        @handles(Deposit)
-        def deposit(self, deposit, ctx):
-            ctx.emit(Receipt("x" * 1000 * deposit.cents))
-
-    bank = make_bank()
-    bank.start(ChattyTill, 10)
-    bank.deposit(9)
-    bank.cluster.run_until(lambda: bank.log.frames(kind=FrameKind.OUTPUT))
-    bank.kill(loses_disk=True)
-    host = bank.start(ChattyTill, 10)
-    # The stepped node cannot change its configuration.
-    limits = host._follower.limits
-    limits._native = SimpleNamespace(payload_bytes_max=4096)
-    bank.deposit(1)
-    bank.cluster.run_until(lambda: len(bank.log.frames(kind=FrameKind.OUTPUT)) == 2)
-    at = bank.deposit(9)
-    bank.cluster.run(3)
-    assert host.kernel.stopped.position == at
 
 
 def test_the_leader_shows_the_trouble_of_a_gateway_until_it_ends_or_the_gateway_is_silent(make_bank):
