@@ -75,23 +75,9 @@ NO_ADVICE = {
 }
 """They name a program, in a message, a help text or a generated file."""
 IN_TEXT_FIELDS = {
-    "admin/_readiness.py": 1,
     "admin/_service_health.py": 2,
-    "admin/_service_routes.py": 1,
-    "analysis/_page.py": 1,
-    "analysis/_verdicts.py": 7,
-    "backup/_restorable.py": 2,
     "catalogue/check.py": 1,
     "catalogue/values.py": 1,
-    "cli/new.py": 1,
-    "cli/replay_report.py": 2,
-    "local/_devloop/_dev_project.py": 1,
-    "local/_devloop/_dev_schemas.py": 1,
-    "local/_devloop/_dev_service.py": 1,
-    "monitoring/doctor/_connection.py": 1,
-    "monitoring/doctor/_disks.py": 3,
-    "monitoring/doctor/_stores.py": 1,
-    "testing/_incident.py": 1,
 }
 """Their advice is a part of a longer text or of a field that is text, or does not have the form of a step."""
 

@@ -5,12 +5,14 @@ import re
 import shlex
 
 import pytest
+from sequencer.cli.exits import ExitCode
 from support.processes.dev_cluster import running, sequencer
 
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     with running(tmp_path_factory.mktemp("codes") / "cluster", "--nodes", "1") as found:
+        assert found.ask("wait", "cluster") == {"ok": True, "state": "ready"}
         assert found.run("publish", "hello").returncode == 0
         yield found
 
@@ -24,14 +26,40 @@ def cluster(tmp_path_factory):
         ("reader status nope", "no_such_reader"),
         ("trace 7", "no_frame"),
         ("log dump --from 7", "no_frame"),
+        ("subscribe --from 7", "no_frame"),
+        ("subscribe --from 99999999 --no-follow", "beyond_log"),
+        ("log dump --from 99999999", "beyond_log"),
+        ("trace 99999999", "beyond_log"),
+        ("trim 99999999", "beyond_log"),
+        ("schema show Nope", "no_such_message"),
+        ("query ledger Nope", "no_such_message"),
+        ("publish --type Nope {}", "no_such_message"),
+        ("schema forget nope", "no_such_program"),
+        ("leader transfer", "cannot_lead"),
+        ("leader transfer 9", "no_such_member"),
+        ("member remove 9", "no_such_member"),
+        ("finalize --to-version 2", "already_finalized"),
+        ("status --token-file nope", "path_unusable"),
+        ("backup status", "log_not_stored"),
+        ("wait service nope --timeout 2", "no_such_service"),
+        ("wait backup --timeout 2", "not_ready"),
     ],
 )
-def test_a_wrong_name_or_position_has_its_code(cluster, line, code):
+def test_a_mistake_has_its_code(cluster, line, code):
     done = cluster.run(*line.split(), "-o", "json")
     (printed,) = (one for one in (done.stdout + done.stderr).splitlines() if one.startswith("{"))
     assert json.loads(printed)["problem"]["code"] == code
 
 
-def test_the_advice_for_a_wrong_position_reads_the_same_cluster(cluster):
-    (advised,) = re.findall("`sequencer ([^`]+)`", cluster.run("trace", "7").stderr)
-    assert "hello" in sequencer(*shlex.split(advised)).stdout
+@pytest.mark.parametrize(
+    ("line", "kind"), [("leader transfer 9", "not_a_member"), ("trim 99999999", "trim_held")]
+)
+def test_a_refusal_with_advice_keeps_its_object_and_its_exit_code(cluster, line, kind):
+    done = cluster.run(*line.split(), "-o", "json")
+    assert (done.returncode, json.loads(done.stdout)["kind"]) == (ExitCode.REFUSED, kind)
+
+
+@pytest.mark.parametrize(("line", "shown"), [("trace 7", "hello"), ("leader transfer 9", "leader")])
+def test_the_advice_reads_the_same_cluster(cluster, line, shown):
+    (advised,) = re.findall("`sequencer ([^`]+)`", cluster.run(*line.split()).stderr)
+    assert shown in sequencer(*shlex.split(advised)).stdout

@@ -81,6 +81,10 @@ def until(cluster, name):
     return [one for one in cluster.events_until(name) if not one["event"].startswith("verdict")]
 
 
+def advised(event):
+    return re.search("`sequencer (.+)`", event["text"])[1].split()
+
+
 def named(events, kind):
     return sorted(one.get("service") or one["name"] for one in events if one["event"] == kind)
 
@@ -211,17 +215,17 @@ def test_clients_give_a_schema_back_to_a_service_that_is_written_later():
 
         billing = replica_of(cluster, "billing")
         edit("pyproject.toml", "services.billing]", "services.prices]")
-        advice = cluster.event("removed")["text"].rpartition("sequencer ")[2]
+        advice = advised(cluster.event("removed"))
         assert not is_running(billing)
-        assert until(cluster, "not_released")[-1]["text"].endswith(advice)
+        assert advised(cluster.event("not_released")) == advice
         assert "prices" in until(cluster, "not_ready")[-1]["text"]
-        assert sequencer(*advice.split()).returncode == 0
+        assert sequencer(*advice).returncode == 0
         assert any(one["event"] == "released" for one in until(cluster, "ready"))
 
         def rename(old, new):
             edit("pyproject.toml", f"services.{old}]", f"services.{new}]")
-            advice = until(cluster, "removed")[-1]["text"].rpartition("sequencer ")[2]
-            assert sequencer(*advice.split()).returncode == 0
+            advice = advised(cluster.event("removed"))
+            assert sequencer(*advice).returncode == 0
 
         def billed():
             done = sequencer("subscribe", "--class", "Billed", "--no-follow")

@@ -169,3 +169,15 @@ def test_a_rebuild_is_ordered_only_if_the_reader_can_get_the_log(stage, tmp_path
         stage.wait_for_lines(1, 2)
         stage.say(*rebuild, "--from", second)
         stage.wait_for_lines(2)
+
+
+def test_a_wait_for_the_stop_of_a_reader_without_an_instance_says_what_to_do(stage):
+    (stage.state / "broken-1").touch()
+    stage.publish(1)
+    words = ("wait", "reader", "journal", "--stopped", "-o", "json")
+    with stage.reading():
+        assert json.loads(stage.say(*words)) == {"ok": True, "state": "stopped"}
+    stage.wait_for_state("reader_absent")
+    problem = json.loads(stage.say(*words, "--timeout", 2, code=4).splitlines()[0])["problem"]
+    assert (problem["code"], problem["steps"][-1]["command"]) == ("reader_absent", "reader delete")
+    assert "only while the instance runs" in problem["text"]

@@ -38,7 +38,7 @@ def wait_for_replica(
         nonlocal why
         assert (code := poll()) is None, f"{what} has ended with {code}"
         try:
-            why = wait.lacks(read_view)
+            why = problem.render() if (problem := wait.lacks(read_view)) else ""
         except SequencerError as error:
             why = str(error)
         return not why

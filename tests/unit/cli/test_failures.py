@@ -15,6 +15,7 @@ from sequencer.cli.output import ItemsOption, Output, OutputOption, RefusableOpt
 from sequencer.cli.service.options import ServiceOptions
 from sequencer.errors import ConfigError, FailedError, RefusedError, SequencerError, UnavailableError
 from sequencer.kubernetes._calls import ForbiddenError
+from sequencer.local import write_project
 
 STEP = Step("To see why", "service status", ("risk",))
 DOWN = Problem("service_down", "It is down.", {"service": "risk"}, (STEP,))
@@ -120,3 +121,41 @@ def test_a_command_without_a_cluster_advises_to_start_one(tmp_path, capsys, comm
     assert run([*command.split(), "--dir", str(tmp_path), "-o", "json"]) == 1
     problem = json.loads(capsys.readouterr().err.splitlines()[0])["problem"]
     assert (problem["code"], problem["steps"][0]["command"]) == ("no_local_cluster", "dev")
+
+
+@pytest.mark.parametrize(
+    ("line", "count"),
+    [
+        ("status --nope -o json", 1),
+        ("trim x -ojson", 1),
+        ("trim --output=json", 1),
+        ("leader nope --output json", 1),
+        ("leader transfer 1 --to 2 -o json", 1),
+        ("subscribe --from 0 --from-end -o json", 1),
+        ("trim x", 0),
+        ("trim x -o json -o text", 0),
+        ("trim -- -o json", 0),
+    ],
+)
+def test_a_wrong_command_line_has_one_problem_if_it_selects_json(capsys, line, count):
+    assert run(line.split()) == 2
+    out, err = capsys.readouterr()
+    codes = [json.loads(one)["problem"]["code"] for one in err.splitlines() if one.startswith("{")]
+    assert (out, codes) == ("", ["usage"] * count)
+
+
+def test_a_project_that_exists_is_offered_to_run(tmp_path):
+    write_project(tmp_path / "shop")
+    with pytest.raises(FailedError) as refused:
+        write_project(tmp_path / "shop")
+    problem = problem_of(refused.value)
+    assert (problem.code, problem.steps[-1].command) == ("already_exists", "dev")
+
+
+@pytest.mark.parametrize(
+    ("name", "why"),
+    [("pay", "file pay.py"), ("transfer", "class Transfer"), ("json", "Python"), ("1st", "a letter")],
+)
+def test_the_refusal_of_a_name_for_a_project_says_why(tmp_path, name, why):
+    with pytest.raises(FailedError, match=why):
+        write_project(tmp_path / name)

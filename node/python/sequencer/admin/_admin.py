@@ -205,8 +205,10 @@ class Admin:
             with suppress(RefusedError, UnavailableError):
                 names = {one.id: one.name for one in self.leader().services}
         if name in names.values() and (other := names.get(service_id or 0, name)) != name:
-            raise FailedError(
-                f"Id {service_id} belongs to service {other}, not to {name}. Correct the name, or leave out the id."
+            text = f"Id {service_id} belongs to service {other}, not to {name}."
+            step = Step("Correct the name, or leave out the id.")
+            raise Problem("wrong_service_id", text, {"service": name, "id": service_id}, (step,)).error(
+                FailedError
             )
 
     @property
@@ -275,7 +277,8 @@ class Admin:
         if to == before.node:
             return LeadershipTransfer(leader=before.node, term=before.term, previous=before.node)
         if [one.id for one in before.members if one.role is MemberRole.VOTER] == [before.node] and to is None:
-            raise FailedError(f"Node {before.node} is the only voter, so no other node can lead.")
+            text = f"Node {before.node} is the only voter, so no other node can lead."
+            raise Problem("cannot_lead", text).error(FailedError)
         found = ClusterStatus(()) if before.disk.is_low else self.status()
         to = _successor_with_space(before, to, {one.node for one in found.statuses if one.disk.is_low})
         _send(endpoint, "POST", "/v1/leader/transfer", {"to": to}, take_lease=take_lease)
@@ -368,7 +371,16 @@ class Admin:
 
     def trim(self, floor: int, *, take_lease: bool = False) -> Change:
         """Delete the log before a position, on all nodes. Refused while a service, reader or archive needs it."""
-        return self.change("POST", "/v1/trim", {"floor": floor}, take_lease=take_lease)
+        leader, endpoint = self._nodes.leader(LEADER_WAIT_S)
+        try:
+            return _send(endpoint, "POST", "/v1/trim", {"floor": floor}, take_lease=take_lease)
+        except RefusedError as error:
+            if error.kind != "trim_held" or floor <= (end := leader.positions.end):
+                raise
+            text = f"The log ends at position {end}, before {floor}. Besides, {error}."
+            step = Step("Name the first position to keep; {command} prints the newest ones.", "log tail")
+            problem = Problem("beyond_log", text, {"position": floor, "end": end}, (step,))
+            raise problem.error(RefusedError, body=error.body) from error
 
     def finalize(self, version: int | None = None, *, take_lease: bool = False) -> Finalization:
         """Finalize an upgrade, once all members run the new release. They cannot be downgraded afterwards.
@@ -386,10 +398,11 @@ class Admin:
             # If the members support no higher version, the leader's refusal names the obstacle.
             version = min(max(supported, current + 1), newest)
         elif version < current:
-            raise FailedError(
+            text = (
                 f"Cluster version {current} is finalized already, and a cluster cannot return to version {version}. "
                 "Nothing was changed."
             )
+            raise Problem("already_finalized", text, {"version": current}).error(FailedError)
         done = _send(endpoint, "POST", "/v1/finalize", {"version": version}, take_lease=take_lease)
         return Finalization(outcome=done.outcome, facts=done.facts, version=version)
 
@@ -411,9 +424,9 @@ class Admin:
         if (url := found.endpoint_of(member)) is None:
             if not found.statuses:
                 raise found.why_no_leader()
-            raise FailedError(
-                f"Node {member} is not among the nodes that respond. Start it, and add its admin endpoint with --node."
-            )
+            text = f"Node {member} is not among the nodes that respond."
+            step = Step("Start it, and add its admin endpoint with --node.")
+            raise Problem("member_unreached", text, {"member": member}, (step,)).error(FailedError)
         return _change(
             self.endpoint(url).send("POST", "/v1/claim/give-up", {"term": term, "position": position})
         )
@@ -461,10 +474,9 @@ def _successor_with_space(leader: NodeStatus, wanted: int | None, full: set[int]
         running = [one for one in voters if one.is_alive or one.id in full]
         wanted = max(running, key=lambda one: (one.id not in full, one.matched or 0)).id
     if wanted in full:
-        raise FailedError(
-            f"The disk of node {wanted} has reached its reserve, so as the leader it would refuse all messages. Free "
-            "space there, or choose another node."
-        )
+        text = f"The disk of node {wanted} has reached its reserve, so as the leader it would refuse all messages."
+        step = Step("Free space there, or choose another node.")
+        raise Problem("cannot_lead", text, {"member": wanted}, (step,)).error(FailedError)
     return wanted
 
 
@@ -491,6 +503,10 @@ def _ask(leader: AdminClient, method: str, path: str, body: dict[str, Any] | Non
                 "Repeat the request once the cluster has a leader.",
                 retry_after_s=1.0,
             ) from error
+        if error.kind == "not_a_member":
+            step = Step("{command} lists the members and their roles.", "status")
+            problem = Problem("no_such_member", f"{error}.", error.facts, (step,))
+            raise problem.error(RefusedError, body=error.body) from error
         raise
 
 

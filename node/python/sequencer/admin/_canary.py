@@ -74,13 +74,14 @@ class Canary:
         except (UnavailableError, RefusedError) as error:
             if waits:
                 raise
-            return pages(lacking=f"the leader's verdict ({str(error).rstrip('.')})")
+            return pages(lacking=Problem("no_verdict", f"the leader's verdict ({str(error).rstrip('.')})."))
         if not verdict.lacks_reports or verdict.method is SwitchMethod.TRANSFER:
             return verdict
         if waits and verdict.is_withdrawn and not terms.reinstate:
             # The replicas do not know that, and would allow the switch.
             return verdict
-        return pages(lacking="replicas of release 0.3.0 or later: restart them with this release")
+        step = Step("Restart them with this release.")
+        return pages(lacking=Problem("no_verdict", "replicas of release 0.3.0 or later.", steps=(step,)))
 
     def _switch(self, request: SwitchRequest, by_pages: Callable[[PageCanary], Switch]) -> Switch:
         """Judge, rehearse and make a switch, or wait for it if it is pending."""
@@ -237,9 +238,9 @@ class Canary:
         version = self._version or newer or self._routes.verdict(Terms(), _DEFAULT_GATES).version
         name = self._log.name
         if self._version is None and version in (0, view.version, view.run_by):
-            raise FailedError(
-                f"No new version of {name} runs. Name one with --version to withdraw it nevertheless."
-            )
+            text = f"No new version of {name} runs."
+            step = Step("Name one with --version to withdraw it nevertheless.")
+            raise Problem("no_replica", text, {"service": name}, (step,)).error(FailedError)
         if version in (view.version, view.run_by):
             text = f"Version {version} is active, so it cannot be aborted."
             step = Step("Return to the previous version with {command}.", "service canary rollback", (name,))

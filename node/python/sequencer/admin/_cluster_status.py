@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from sequencer._problems import Problem, Step
 from sequencer.admin._verdicts import node_verdicts, reader_health, service_figures
 from sequencer.errors import CertificateRefusedError, FailedError, UnavailableError
 from sequencer.node.reader_health import ReaderHealth
@@ -105,10 +106,13 @@ class ClusterStatus:
                 return CertificateRefusedError(refusals[0])
             return UnavailableError(f"No node responds: {' '.join(errors)}", retry_after_s=1.0)
         if self.unreached_leader is not None and not errors:
-            return FailedError(
-                f"Node {self.unreached_leader} is the leader. Add its admin endpoint with --node, or to the profile. "
-                "The other nodes do not name it: that needs release 0.3.0, and `admin` in their `peers` if the ports "
-                "differ."
+            text = f"Node {self.unreached_leader} is the leader."
+            step = Step(
+                "Add its admin endpoint with --node, or to the profile. The other nodes do not name it: that needs "
+                "release 0.3.0, and `admin` in their `peers` if the ports differ."
+            )
+            return Problem("member_unreached", text, {"member": self.unreached_leader}, (step,)).error(
+                FailedError
             )
         if self.unreached_leader is not None:
             text = (

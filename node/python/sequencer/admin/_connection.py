@@ -175,9 +175,11 @@ def read_secret(path: Path) -> bytes:
     try:
         secret = read_small_file(path).strip()
     except OSError as error:
-        raise FailedError(f"The secret file {path} cannot be read: {error.strerror}.") from error
+        text = f"The secret file {path} cannot be read: {error.strerror}."
+        raise Problem("path_unusable", text, {"path": str(path)}).error(FailedError) from error
     if not secret:
-        raise FailedError(f"The secret file {path} is empty.")
+        text = f"The secret file {path} is empty."
+        raise Problem("path_unusable", text, {"path": str(path)}).error(FailedError)
     return secret
 
 

@@ -9,6 +9,7 @@ Invariants:
 from collections.abc import Callable, Sequence
 from uuid import UUID
 
+from sequencer._problems import Problem, Step
 from sequencer.admin._cluster_status import ClusterStatus, NodeReport
 from sequencer.admin._connection import Connection
 from sequencer.admin._waiting import wait_for
@@ -52,7 +53,9 @@ class Nodes:
         if self._is_resolved():
             return self._connection
         if any(one.status for one in reports):
-            raise FailedError("The nodes name no address of the log. Add one with --connect.")
+            text = "The nodes name no address of the log."
+            step = Step("Add one with --connect.")
+            raise Problem("address_needed", text, steps=(step,)).error(FailedError)
         raise ClusterStatus(tuple(reports)).why_no_leader()
 
     def status(self, *, only_leader: bool = False) -> ClusterStatus:

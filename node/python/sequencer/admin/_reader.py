@@ -96,15 +96,18 @@ class ReaderAdmin:
         leader = self._admin.leader()
         reader, commit = self._find(leader), leader.positions.commit
         if reader.status.is_source:
-            raise FailedError(
-                f"{self.name} is a source: a rebuild would publish all its commands a second time. To do that on "
-                "purpose, run it under a new name, and follow the advice with which it stops."
+            text = f"{self.name} is a source: a rebuild would publish all its commands a second time."
+            step = Step(
+                "To do that on purpose, run it under a new name, and follow the advice with which it stops."
             )
+            raise Problem("rebuild_of_source", text, {"reader": self.name}, (step,)).error(FailedError)
         if position is None:
             position = self._start(reader.status)
         if position > commit:
-            raise FailedError(
-                f"The log ends at position {commit}, before {position}. Name an earlier position."
+            text = f"The log ends at position {commit}, before {position}."
+            step = Step("Name an earlier position.")
+            raise Problem("beyond_log", text, {"position": position, "end": commit}, (step,)).error(
+                FailedError
             )
         if position < leader.retention.floor:
             self._check_stores(leader, reader.status, position)
@@ -151,14 +154,18 @@ class ReaderAdmin:
         """Return where the reader has begun. The checkpoint in its cursor record has that position."""
         if not reader.reported_ns:
             # Only its class knows whether it wants the history.
-            raise FailedError(f"Reader {self.name} has never run. Start it, or name a position with --from.")
+            text = f"Reader {self.name} has never run."
+            step = Step("Start it, or name a position with --from.")
+            raise Problem("rebuild_needs_start", text, {"reader": self.name}, (step,)).error(FailedError)
         facts = self._admin.log.lookup("reader", self.name) or {}
         try:
             data = bytes.fromhex(facts["data"])
             return int(msgspec.json.decode(data)["since"] if data else facts["cursor"])
         except (msgspec.DecodeError, KeyError, TypeError) as error:
-            raise FailedError(
-                f"The log does not say where reader {self.name} has begun. Name a position with --from."
+            text = f"The log does not say where reader {self.name} has begun."
+            step = Step("Name a position with --from.")
+            raise Problem("rebuild_needs_start", text, {"reader": self.name}, (step,)).error(
+                FailedError
             ) from error
 
     def _send(self, kind: OrderKind, position: int) -> "Change":

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable
 
+from sequencer._problems import Problem, Step
 from sequencer.admin._cluster_status import ClusterStatus
 from sequencer.node.service_view import ServiceView
 from sequencer.verdict.service_facts import Replica, read_replicas, trusted_replicas
@@ -28,13 +29,13 @@ class ServiceWait:
         self._first: tuple[float, int] | None = None
         """Time of the first look, and the end of the log then."""
 
-    def lacks(self, read_view: Callable[[], ServiceView]) -> str:
-        """Look once, and return what is still missing; empty if nothing is."""
+    def lacks(self, read_view: Callable[[], ServiceView]) -> Problem | None:
+        """Look once, and return what is still missing; None if nothing is."""
         asked_s, view = self._monotonic(), read_view()
         since_s, end = self._first = self._first or (self._monotonic(), view.commit)
         trusted = {one.replica for one in trusted_replicas(view)}
         found = [
-            _replica_lacks(one, age_s_max=asked_s - since_s, end=end)
+            _replica_lacks(view.name, one, age_s_max=asked_s - since_s, end=end)
             for one in read_replicas(view)
             if (
                 one.is_active and one.number in trusted
@@ -43,22 +44,28 @@ class ServiceWait:
             )
         ]
         needed = max(view.agree, 1) if self._number is None else 1
-        if found.count("") >= needed:
-            return ""
+        if found.count(None) >= needed:
+            return None
         few = [f"Connected replicas: {len(found)} of {needed}; see their logs."] * (len(found) < needed)
-        return " ".join([*few, *filter(None, found)])
+        problems = [one for one in found if one is not None]
+        steps = dict.fromkeys(step for one in problems for step in one.steps)
+        return not_ready(" ".join([*few, *(one.text for one in problems)]), *steps)
 
 
-def _replica_lacks(replica: Replica, *, age_s_max: float, end: int) -> str:
+def not_ready(text: str, *steps: Step) -> Problem:
+    """Return the problem of a wait whose obstacle has no code of its own."""
+    return Problem("not_ready", text, steps=steps)
+
+
+def _replica_lacks(service: str, replica: Replica, *, age_s_max: float, end: int) -> Problem | None:
     if (report := replica.report) is None or replica.is_stale or replica.age_s > age_s_max:
-        return f"Replica {replica.number} sends no reports."
+        return not_ready(f"Replica {replica.number} sends no reports.")
     is_ready = report.mode in ("running", "standby") if report.is_ready is None else report.is_ready
     if is_ready and report.position >= end:
-        return ""
+        return None
     if not (replica.is_active or report.problem or report.waits_for) and report.position >= end:
-        return (
-            f"Replica {replica.number} does not compare messages; `sequencer service canary status` says why."
-        )
+        step = Step("{command} says why.", "service canary status", (service,))
+        return not_ready(f"Replica {replica.number} does not compare messages.", step)
     behind = max(report.lag_bytes, end - report.position)
     why = report.problem or report.waits_for or f"its mode is {report.mode}, {behind:,} bytes behind"
-    return f"Replica {replica.number}: {why.rstrip('.')}."
+    return not_ready(f"Replica {replica.number}: {why.rstrip('.')}.")

@@ -3,6 +3,7 @@
 from typing import TYPE_CHECKING, Any
 
 from sequencer import _native
+from sequencer._problems import Problem
 from sequencer._records._reader_records import reader_group
 from sequencer.admin._log import WAIT_S, Appended
 from sequencer.catalogue.values import Catalogue, PartKind, read_pages
@@ -42,7 +43,8 @@ class SchemaAdmin:
             RejectedError: A service still emits the schema, or registers it for clients (`schema_in_use`).
         """
         if not 0 < schema < 2**16:
-            raise FailedError(f"No schema has the id {schema}.")
+            text = f"No schema has the id {schema}."
+            raise Problem("no_such_message", text, {"message": str(schema)}).error(FailedError)
         return self._send("schema_released", 0, schema=schema)
 
     def forget(self, kind: PartKind, name: str) -> Appended:

@@ -273,10 +273,12 @@ class Service:
         if not discard_state:
             if view is not None and to.runner > runner_of(view) and _has_standbys(view, to.runner):
                 if at or to.runner != version:
-                    raise FailedError(
+                    text = (
                         f"Version {version} is not promoted: its replicas are standbys, which get the state at once "
-                        "and run only their own code. Omit --at and --run-by."
+                        "and run only their own code."
                     )
+                    advice = Step("Omit --at and --run-by.")
+                    raise Problem("usage", text, steps=(advice,)).error(FailedError)
                 return self.canary(version)._force(may_lose=may_lose, wait_s=wait_s, on_progress=on_progress)
             harm = None if view is None else find_promotion_obstacle(view, to.runner)
             if harm is None and self._may_be_lower(to.runner):
@@ -309,12 +311,15 @@ class Service:
         mark = STANDBYS_CHECKED if discard_state else UNANSWERED if is_seen else 0
         if view is not None and to.version == to.runner > runner_of(view) and (is_seen or not allow_unseen):
             if not (is_seen or discard_state):
-                raise FailedError(
+                text = (
                     f"Version {to.version} is not promoted: its replicas have not all reported, so it is unknown "
-                    "whether they continue the present state. Start them, and repeat the command. With "
-                    "--discard-state, they must compute a state of their own from the log. Replicas of releases before "
-                    "0.3.0 never report, and need --allow-unseen."
+                    "whether they continue the present state."
                 )
+                advice = Step(
+                    "Start them, and repeat the command. With --discard-state, they must compute a state of their own "
+                    "from the log. Replicas of releases before 0.3.0 never report, and need --allow-unseen."
+                )
+                raise Problem("replicas_unseen", text, {"version": to.version}, (advice,)).error(FailedError)
             mark |= RECOMPUTED
         return send_frame(self._log, to, at=at, seen=None, mark=mark)
 
@@ -349,7 +354,8 @@ class Service:
         if not discard_state and (harm := find_rewind_harm(self._read_history())) is not None:
             raise _refusal(f"{self.name} is not rewound.", harm, "--discard-state rewinds regardless.")
         mark = STANDBYS_CHECKED if discard_state else UNANSWERED
-        request = self._log.send(FrameKind.ROLLBACK, rollback_body(at=at), epoch=mark)
+        hints = {"nothing_to_roll_back": _no_previous_version(self.name)}
+        request = self._log.send(FrameKind.ROLLBACK, rollback_body(at=at), epoch=mark, hints=hints)
         switch = read_switch(self._log, request, version=None, at=at)
         entries = () if view is None or (view := self._view(is_needed=False)) is None else view.history
         version = next((one.version for one in entries if one.epoch == switch.epoch), None)
@@ -476,6 +482,15 @@ class Service:
 
 def _refusal(what: str, why: Problem, regardless: str = "") -> FailedError:
     return why.within(f"{what} ", regardless).error(FailedError)
+
+
+def _no_previous_version(name: str) -> Problem:
+    text = f"{name} is not rewound: it has no version before the current one."
+    steps = (
+        Step("To change its code, start a higher version with {command}.", "service canary start"),
+        Step("If it has halted, {command} names the next step.", "service status", (name,)),
+    )
+    return Problem("no_previous_version", text, {"service": name}, steps)
 
 
 def _continues_state(view: ServiceView, to: LogVersion) -> bool:

@@ -5,6 +5,7 @@ from urllib.parse import urlencode
 
 import msgspec
 
+from sequencer._problems import Problem, Step
 from sequencer._records._switch_records import SWITCH_CLUSTER_VERSION
 from sequencer.admin._admin import LEADER_WAIT_S
 from sequencer.admin._log import Appended
@@ -29,25 +30,28 @@ class ServiceRoutes:
         self._path = f"/v1/services/{log.id}"
         self._leader: AdminClient | None = None
 
-    def why_unusable(self) -> str:
-        """Return what these routes need and do not have, with the next step; empty if they can be used.
+    def why_unusable(self) -> Problem | None:
+        """Return what these routes lack, with a text that continues "It needs"; None if they can be used.
 
         Raises:
             UnavailableError: There is no leader.
         """
         if not self._admin.connection.admin_endpoints:
-            return "the admin endpoint of a node: add one with --node"
-        if (version := self._admin.leader().cluster_version) < SWITCH_CLUSTER_VERSION:
-            return (
-                f"cluster version {SWITCH_CLUSTER_VERSION}, and this cluster has version {version}: upgrade all "
-                "nodes, and run `sequencer finalize`"
+            return Problem(
+                "address_needed", "the admin endpoint of a node.", steps=(Step("Add one with --node."),)
             )
-        return ""
+        if (version := self._admin.leader().cluster_version) < SWITCH_CLUSTER_VERSION:
+            text = f"cluster version {SWITCH_CLUSTER_VERSION}, and this cluster has version {version}."
+            step = Step("Upgrade all nodes, and run {command}.", "finalize")
+            return Problem(
+                "cluster_too_old", text, {"version": version, "needed": SWITCH_CLUSTER_VERSION}, (step,)
+            )
+        return None
 
     def require(self, what: str) -> None:
         """Raise `FailedError` if the routes cannot be used. `what` is the subject of its message."""
         if why := self.why_unusable():
-            raise FailedError(f"{what} needs {why}.")
+            raise why.within(f"{what} needs ").error(FailedError)
 
     def view(self) -> ServiceView:
         """Return the leader's view of the service, all of which is committed.

@@ -99,7 +99,7 @@ def _await_saves(log: ServiceLog, snapshot: ServiceSnapshot, wait_s: float) -> S
     routes = ServiceRoutes(log)
     try:
         if need := routes.why_unusable():
-            return replace(snapshot, why_unknown=f"The reports of replicas need {need}.")
+            return replace(snapshot, why_unknown=f"The reports of replicas need {need.render()}")
         saves = read_saves(routes.view(), snapshot.position)
     except (UnavailableError, RefusedError, FailedError) as error:
         return replace(snapshot, why_unknown=f"The reports of replicas cannot be read. {error}")

@@ -249,8 +249,24 @@ class VerdictSwitch:
                 "With --discard-state, the replicas compute a state of their own from the log instead."
             )
         steps = (*first, *(step for one in advice for step in steps_of(one)))
+        if not (steps or verdict.is_blocked):
+            steps = (_advice_to_wait(name, terms),)
         error = UnmetConditionsError(what, list(verdict.unmet), as_sentences(steps, in_shell()))
         return msgspec.structs.replace(problem_of(error), steps=steps).attach(error)
+
+
+def _advice_to_wait(name: str, terms: Terms) -> Step:
+    if terms.rollback:
+        return Step(
+            "Repeat this command once the replicas have caught up; see {command}.", "service status", (name,)
+        )
+    flags = ("--version", str(terms.version)) * bool(terms.version) + ("--reinstate",) * terms.reinstate
+    return Step(
+        "Repeat this command once its replicas have caught up and compared enough messages; {command} shows their "
+        "progress.",
+        "service canary status",
+        (name, *flags),
+    )
 
 
 def _awaits_round(verdict: Verdict) -> bool:

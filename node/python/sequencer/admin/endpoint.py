@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from sequencer._problems import Problem, Step
 from sequencer._system._tls import MEMBERS, own_directory
 from sequencer._system._wrong_protocol import speaks_no_http, speaks_no_tls
 from sequencer.environment import SYSTEM, Response, Transport
@@ -97,9 +98,8 @@ class AdminClient:
         try:
             return msgspec.json.decode(data, type=dict[str, Any])
         except msgspec.DecodeError as error:
-            raise FailedError(
-                f"{self.url} did not return JSON ({error}). Is it the admin endpoint of a node?"
-            ) from error
+            text = f"{self.url} did not return JSON ({error}). Is it the admin endpoint of a node?"
+            raise Problem("invalid_address", text, {"address": self.url}).error(FailedError) from error
 
     def _request(
         self, method: str, path: str, body: dict[str, Any] | None, *, timeout_s: float | None = None
@@ -150,7 +150,9 @@ def _origin(url: str, *, given: str) -> str:
         if parts.scheme in {"http", "https"} and re.fullmatch("[!-~]+", host) and parts.path in {"", "/"}:
             port = "" if parts.port is None else f":{parts.port}"
             return f"{parts.scheme}://[{host}]{port}" if ":" in host else f"{parts.scheme}://{host}{port}"
-    raise FailedError(f"{given!r} is not the address of an admin endpoint. Write http://host:port.")
+    text = f"{given!r} is not the address of an admin endpoint."
+    step = Step("Write http://host:port.")
+    raise Problem("invalid_address", text, {"address": given}, (step,)).error(FailedError)
 
 
 def _error(url: str, status: int, data: bytes) -> RefusedError | UnavailableError | FailedError:
@@ -161,7 +163,8 @@ def _error(url: str, status: int, data: bytes) -> RefusedError | UnavailableErro
     except (msgspec.DecodeError, KeyError):
         if status == 503:
             return UnavailableError(f"{url} is not ready.", retry_after_s=1.0)
-        return FailedError(f"{url} returned HTTP status {status}. Is it the admin endpoint of a node?")
+        text = f"{url} returned HTTP status {status}. Is it the admin endpoint of a node?"
+        return Problem("invalid_address", text, {"address": url}).error(FailedError)
     if kind == "unavailable":
         return UnavailableError(message, retry_after_s=1.0)
     if kind == "not_authorized":
@@ -180,4 +183,5 @@ def read_token(path: Path | None) -> str | None:
     try:
         return read_token_file(path)
     except (OSError, ValueError) as error:
-        raise FailedError(f"The token file {path} cannot be read: {error}.") from error
+        text = f"The token file {path} cannot be read: {error}."
+        raise Problem("path_unusable", text, {"path": str(path)}).error(FailedError) from error

@@ -16,6 +16,7 @@ from importlib.resources import files
 from pathlib import Path
 from typing import Final
 
+from sequencer._problems import Step, as_sentences, in_shell
 from sequencer._system import _paths
 from sequencer._text._plots import Panel, escape, inline
 from sequencer.analysis._text import count_text, ns_text, period_text, time_text
@@ -189,7 +190,8 @@ def _chains(analysis: Analysis) -> Iterator[_Html]:
             "Each frame has caused the next, or has made a timer due: the output of a timer follows whichever frame "
             "came at its time, even one that the service does not handle. Chains that waited together count as one. "
         )
-        yield _tag("p.dim", text, *_with_code("`sequencer trace POSITION` shows the causes of a frame."))
+        step = Step("{command} shows the causes of a frame.", "trace", ("POSITION",))
+        yield _tag("p.dim", text, *_with_code(as_sentences([step], in_shell())))
         yield from (_chain(analysis, one, is_open=index < 3) for index, one in enumerate(analysis.chains))
 
 

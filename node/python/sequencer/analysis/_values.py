@@ -4,6 +4,7 @@ from enum import StrEnum
 
 from msgspec import Struct
 
+from sequencer._problems import Step
 from sequencer.performance import PerformanceVerdict
 
 
@@ -168,6 +169,7 @@ class UnansweredInputs(Struct, frozen=True, kw_only=True):
         schemas: Number of these inputs, by the name of their schema.
         position: The oldest one. It is at least 5 s older than the last frame.
         time_ns: Its time.
+        steps: The advice for programs.
     """
 
     service: str
@@ -176,6 +178,7 @@ class UnansweredInputs(Struct, frozen=True, kw_only=True):
     time_ns: int
     text: str
     advice: str
+    steps: tuple[Step, ...] = ()
 
 
 class Unknown(Struct, frozen=True, kw_only=True):
@@ -184,11 +187,13 @@ class Unknown(Struct, frozen=True, kw_only=True):
     Attributes:
         kind: Kind of the verdict that is missing for this reason.
         advice: Where to learn it.
+        steps: That advice for programs.
     """
 
     kind: str
     text: str
     advice: str
+    steps: tuple[Step, ...] = ()
 
 
 class Analysis(Struct, frozen=True, kw_only=True):

@@ -6,7 +6,7 @@ from typing import Final
 from msgspec import convert
 from msgspec.structs import asdict, replace
 
-from sequencer._problems import Step
+from sequencer._problems import Step, as_sentences, in_shell
 from sequencer.analysis._measured import Measured, Periods, SampledPeriod, Service
 from sequencer.analysis._text import count_text, ns_text, period_text, time_text
 from sequencer.analysis._values import LogVerdict, Period, UnansweredInputs, Unknown
@@ -25,36 +25,41 @@ _SCHEMAS_MAX: Final = 3
 
 _HANDLERS: Final = Step("If it happens again, {command} names the handler that takes the most time.", "top")
 
+
+def _unknown(kind: VerdictKind, text: str, *steps: Step) -> Unknown:
+    return Unknown(kind=kind, text=text, advice=as_sentences(steps, in_shell()), steps=steps)
+
+
 UNKNOWN: Final = (
-    Unknown(
-        kind=VerdictKind.STUCK,
-        text="Whether a service is stuck at the end of the log: only a later output proves a wait.",
-        advice="`sequencer status` judges the running services by the reports of their replicas.",
+    _unknown(
+        VerdictKind.STUCK,
+        "Whether a service is stuck at the end of the log: only a later output proves a wait.",
+        Step("{command} judges the running services by the reports of their replicas.", "status"),
     ),
-    Unknown(
-        kind=VerdictKind.SLOWING_HANDLER,
-        text="The processing time of a handler: a round trip includes waiting, and rises with the load.",
-        advice="`sequencer top` shows the times that the replicas measure.",
+    _unknown(
+        VerdictKind.SLOWING_HANDLER,
+        "The processing time of a handler: a round trip includes waiting, and rises with the load.",
+        Step("{command} shows the times that the replicas measure.", "top"),
     ),
-    Unknown(
-        kind=VerdictKind.SLOW_REPLICA,
-        text="One slow replica: the log has only the outputs of the fastest.",
-        advice="`sequencer status` compares the replicas.",
+    _unknown(
+        VerdictKind.SLOW_REPLICA,
+        "One slow replica: the log has only the outputs of the fastest.",
+        Step("{command} compares the replicas.", "status"),
     ),
-    Unknown(
-        kind=VerdictKind.GROWING_STATE,
-        text="Growing state: the log does not record the memory of replicas.",
-        advice="`sequencer status` judges it by their samples.",
+    _unknown(
+        VerdictKind.GROWING_STATE,
+        "Growing state: the log does not record the memory of replicas.",
+        Step("{command} judges it by their samples.", "status"),
     ),
-    Unknown(
-        kind=VerdictKind.DISK_FILLING,
-        text="A filling disk: the log does not record free space.",
-        advice="`sequencer doctor` checks the disk of each node.",
+    _unknown(
+        VerdictKind.DISK_FILLING,
+        "A filling disk: the log does not record free space.",
+        Step("{command} checks the disk of each node.", "doctor"),
     ),
-    Unknown(
-        kind=VerdictKind.CLOCK_OFF,
-        text="Whether the log's clock was right: the log has no other clock to compare it with.",
-        advice="`sequencer doctor` compares it with the leader's wall clock.",
+    _unknown(
+        VerdictKind.CLOCK_OFF,
+        "Whether the log's clock was right: the log has no other clock to compare it with.",
+        Step("{command} compares it with the leader's wall clock.", "doctor"),
     ),
 )
 
@@ -109,9 +114,10 @@ def find_unanswered(
             f"{sum(one.answered for one in missed):,} such inputs before them. Its last output or progress was "
             f"{ns_text(measured.last_ns - heard_ns)} before the end."
         )
-        advice = (
-            "It may be stuck, stopped or behind, or these inputs may need no answer. Look at `sequencer status` and "
-            f"the logs of its replicas; `sequencer trace {oldest.position}` shows the oldest input."
+        steps = (
+            Step("It may be stuck, stopped or behind, or these inputs may need no answer."),
+            Step("Look at {command} and the logs of its replicas.", "status"),
+            Step("{command} shows the oldest input.", "trace", (str(oldest.position),)),
         )
         found.append(
             UnansweredInputs(
@@ -120,7 +126,8 @@ def find_unanswered(
                 position=oldest.position,
                 time_ns=oldest.time_ns,
                 text=text,
-                advice=advice,
+                advice=as_sentences(steps, in_shell()),
+                steps=steps,
             )
         )
     return sorted(found, key=lambda one: one.position)

@@ -21,6 +21,7 @@ from functools import partial
 import msgspec
 
 from sequencer._native import CoreState, decode_frames
+from sequencer._problems import Problem, Step, as_sentences, in_shell
 from sequencer.backup._archived_log import ArchivedLog
 from sequencer.backup._core_log import OnProgress, follow_log, newest_state, no_progress
 from sequencer.backup._log_archive import LogArchive
@@ -116,8 +117,8 @@ class StoredCluster:
             raise self._outside("The stored log ends before that time; `latest` restores all of it.")
         self._readers.check_keys(state)
         starts = self._starts(state, state.position, reads_all=reads_all)
-        if (why := self._stranded(state, starts)) is not None:
-            raise StorageError(f"{why} {self._advice()}")
+        if (lack := self._stranded(state, starts)) is not None:
+            raise lack.within("", self._advice()).error(StorageError)
         if reads_all:
             self._read_behind(starts, read_from, on_progress)
         return state
@@ -140,8 +141,8 @@ class StoredCluster:
             raise damage or StorageError(self._gap(state.position))
         self._readers.check_keys(state, of_all=True)
         starts = self._starts(state, position, reads_all=reads_all)
-        if (why := self._stranded(state, starts)) is not None:
-            raise StorageError(why)
+        if (lack := self._stranded(state, starts)) is not None:
+            raise lack.error(StorageError)
         if reads_all:
             self._read_behind(starts, read_from, no_progress)
         cursors = state.cursors().values()
@@ -163,7 +164,8 @@ class StoredCluster:
         ) < state.position or state.position > self.end:
             return self._gap(min(reach, self.end))
         self._readers.check_keys(state)
-        return self._stranded(state, self._starts(state, state.position)) or ""
+        lack = self._stranded(state, self._starts(state, state.position))
+        return "" if lack is None else lack.render()
 
     def missing_end(self) -> str:
         """Return what shows that the cluster has committed more log than is stored; empty if nothing does.
@@ -173,10 +175,11 @@ class StoredCluster:
         newest = self._readers.newest_behind(self.end)
         if newest is None:
             return ""
+        step = Step("If the cluster still runs, check its {command}.", "backup archiver")
         return (
             f"The stored log of {self._cluster} ends at {self.end}, but went on at least to {newest.position}, where "
-            f"a snapshot of {newest.name} was stored at {write_time(newest.stored_at)}. A restore lacks the rest. If "
-            "the cluster still runs, check its `sequencer backup archiver`."
+            f"a snapshot of {newest.name} was stored at {write_time(newest.stored_at)}. A restore lacks the rest. "
+            f"{as_sentences([step], in_shell())}"
         )
 
     def ranges(self, upto: Position | None = None) -> list[RestorableRange]:
@@ -302,7 +305,7 @@ class StoredCluster:
                 on_progress(min(position, end) - begin, end - begin)
         except (CorruptionError, StorageError) as error:
             needy = [reader for reader, start in starts.items() if start is not None and start <= position]
-            raise self._damaged(error, position, f" {_lacking(needy)}") from error
+            raise self._damaged(error, position, f" {_lacking(needy).render()}") from error
 
     # Refusals.
 
@@ -317,7 +320,7 @@ class StoredCluster:
             "of the core lies between the gap and the point to restore."
         )
 
-    def _stranded(self, state: CoreState, starts: dict[Reader, Position | None]) -> str | None:
+    def _stranded(self, state: CoreState, starts: dict[Reader, Position | None]) -> Problem | None:
         stranded = [reader for reader, start in starts.items() if start is None]
         bases = bases_of(state)
         lost = {
@@ -325,9 +328,13 @@ class StoredCluster:
         }
         for reader in stranded:
             if not reader.is_gateway and reader.name in lost:
-                return f"{lost[reader.name].problem} Copy it from another store if one has it. {_lacking([reader])}"
+                return _lacking([reader]).within(
+                    f"{lost[reader.name].problem} Copy it from another store if one has it. "
+                )
         return (
-            f"The stored log has a gap before {self._window.begin(state.position)}. {_lacking(stranded)}"
+            _lacking(stranded).within(
+                f"The stored log has a gap before {self._window.begin(state.position)}. "
+            )
             if stranded
             else None
         )
@@ -353,15 +360,20 @@ class StoredCluster:
         return f"It can be restored to {'; or to '.join(map(str, ranges))}."
 
 
-def _lacking(readers: Sequence[Reader]) -> str:
-    steps = {
-        "restart a gateway, which stores a snapshot as it stops"
-        if one.is_gateway
-        else "store a snapshot of a service with `sequencer service snapshot NAME`"
-        for one in readers
-    }
-    return (
+def _lacking(readers: Sequence[Reader]) -> Problem:
+    text = (
         f"No intact snapshot of {', '.join(map(str, readers))} lies between that and the point to restore, so the "
-        f"state would be lost. If the cluster still runs, {', and '.join(sorted(steps))}. "
-        "To restore the rest, use `--ignore-service NAME`."
+        "state would be lost."
     )
+    steps = dict.fromkeys(
+        Step("If the cluster still runs, restart a gateway, which stores a snapshot as it stops.")
+        if one.is_gateway
+        else Step(
+            "If the cluster still runs, store a snapshot of a service with {command}.",
+            "service snapshot",
+            ("NAME",),
+        )
+        for one in readers
+    )
+    rest = Step("To restore the rest, use `--ignore-service NAME`.")
+    return Problem("no_snapshot", text, {"names": [one.name for one in readers]}, (*steps, rest))

@@ -261,10 +261,12 @@ class BackupStores:
             line = {one.cluster for store in self.stores for one in line_of(store, descendant)}
             copies = [one for one in copies if one.cluster in line]
         if owners and len({one.cluster for one in copies}) != 1:
-            raise FailedError(
+            text = (
                 f"Nothing was deleted: a snapshot of {service} at {position} belongs to cluster "
-                f"{' and to cluster '.join(owners)}. Name the one that you mean with --cluster."
+                f"{' and to cluster '.join(owners)}."
             )
+            step = Step("Name the one that you mean with --cluster.")
+            raise Problem("ambiguous_name", text, steps=(step,)).error(FailedError)
         # The intact copy may be the only state of the service behind a gap in the log.
         doomed = [one for one in copies if len(copies) > 1 and one.is_damaged_at(at)] or copies
         deleted = tuple(str(one.store.location) for one in doomed if one.delete_at(at))

@@ -12,7 +12,7 @@ from typing import NoReturn
 
 from sequencer._system._stop_requests import end_process
 from sequencer.cli.exits import EPILOG, ExitCode, exit_code
-from sequencer.cli.failures import problem_of_failure
+from sequencer.cli.failures import problem_of_failure, report_wrong_usage
 from sequencer.cli.option_groups import Commands, program_options
 from sequencer.cli.output import print_note
 from sequencer.cli.streams import protect_streams
@@ -103,6 +103,8 @@ def run_app(app: Commands, arguments: list[str] | None = None, *, name: str | No
             app(arguments, prog_name=name)
         except SystemExit as end:
             code = end.code if isinstance(end.code, int) else ExitCode.OK
+            # `typer` exits while it handles the error of its parser.
+            report_wrong_usage(end.__context__, sys.argv[1:] if arguments is None else arguments)
         sys.stdout.flush()
     except SequencerError as error:
         print_note(str(error))

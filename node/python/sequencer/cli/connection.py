@@ -40,7 +40,8 @@ LeaseOption = Annotated[
 ]
 
 _WHOLE_COMMANDS = frozenset(
-    {"status", "doctor", "finalize", "service status", "schema list", "fix sessions", "log dump", "subscribe"}
+    {"status", "doctor", "finalize", "service status", "schema list", "fix sessions", "subscribe"}
+    | {"log dump", "log tail"}
 )
 """Advised commands that are complete without arguments. A text names others only to refer to them, or means another
 cluster, as with `backup activate` after a restore."""

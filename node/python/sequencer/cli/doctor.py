@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 from msgspec.structs import replace
 
-from sequencer._problems import Step
+from sequencer._problems import Step, as_sentences, in_shell
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import ExitCode
 from sequencer.cli.output import Output, OutputOption, Platform, current_platform, print_json, print_text
@@ -50,7 +50,9 @@ def doctor(
         command_options=options.flags(),
     )
     if (platform := current_platform()) is not None:
-        found = replace(found, findings=tuple(_adapted(one, platform) for one in found.findings))
+        found = replace(
+            found, findings=tuple(_adapted(one, platform, options.flags()) for one in found.findings)
+        )
     if output is Output.JSON:
         print_json(found)
     else:
@@ -59,16 +61,18 @@ def doctor(
         raise typer.Exit(ExitCode.FAILED)
 
 
-def _adapted(finding: Finding, platform: Platform) -> Finding:
+def _adapted(finding: Finding, platform: Platform, flags: str = "") -> Finding:
     if (advice := platform.by_code().get(finding.code)) is not None:
         return replace(finding, advice=advice, steps=(Step(advice),))
     if finding.code in REMEDIED and any(step.command for step in finding.steps):
         return replace(finding, advice="\n".join(map(platform.remedy, finding.steps)))
     advice, instead = finding.advice, platform.by_step()
     for step in instead.keys() & finding.steps:
-        advice = advice.replace(step.purpose, instead[step])
+        advice = advice.replace(as_sentences([step], in_shell(flags)), instead[step])
     steps = tuple(
-        step if step.command else Step(instead.get(step) or platform.adapt(step.purpose))
+        step
+        if step.command and step not in instead
+        else Step(instead.get(step) or platform.adapt(step.purpose))
         for step in finding.steps
     )
     return replace(finding, advice=platform.adapt(advice), steps=steps)

@@ -5,9 +5,10 @@ Invariant: a failure does not change the form of standard output. One object sta
 """
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from inspect import Parameter
+from itertools import pairwise, takewhile
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +22,8 @@ from sequencer.errors import RefusedError, SequencerError
 
 _CONTEXT = 60
 """Number of characters that an error shows in front of an invalid one."""
+_REPORTED = "_is_reported"
+"""Attribute of an exception whose problem was printed."""
 
 
 def usage_error(problem: Problem) -> typer.BadParameter:
@@ -69,6 +72,7 @@ def reporting_failure(parameters: Mapping[str, Parameter], given: Mapping[str, A
             if (problem := problem_of_failure(error)) is None:
                 raise
             field = {"problem": _encode(problem)}
+            setattr(error, _REPORTED, True)
             if option == RefusableOption and isinstance(error, RefusedError):
                 held.insert(0, bytes(_encode(error.body)))
             if held and held[-1].startswith(b"{"):
@@ -76,6 +80,22 @@ def reporting_failure(parameters: Mapping[str, Parameter], given: Mapping[str, A
             else:
                 print_json(field, stderr=True)
             raise
+
+
+def report_wrong_usage(error: BaseException | None, words: Sequence[str]) -> None:
+    """Print the problem of a command line that was refused before its command began, if its words select JSON."""
+    if isinstance(error, typer.TyperException) and not hasattr(error, _REPORTED) and _selects_json(words):
+        print_json({"problem": _encode(Problem("usage", error.format_message()))}, stderr=True)
+
+
+def _selects_json(words: Sequence[str]) -> bool:
+    chosen = ""
+    for word, following in pairwise((*takewhile(lambda one: one != "--", words), "")):
+        if word in ("-o", "--output"):
+            chosen = following
+        elif word.startswith(("-o", "--output=")):
+            chosen = word.removeprefix("-o").removeprefix("--output=")
+    return chosen == Output.JSON
 
 
 def _encode(value: object) -> msgspec.Raw:

@@ -6,6 +6,7 @@ from typing import Annotated
 import typer
 
 from sequencer._native import CLUSTER_VERSION
+from sequencer._problems import Problem, Step
 from sequencer.cli.connection import ConnectionOptions, LeaseOption
 from sequencer.cli.output import Output, RefusableOption, print_json, print_text
 from sequencer.errors import FailedError
@@ -48,7 +49,8 @@ def finalize(
     else:
         answer, text = {}, f"This release supports cluster versions up to {CLUSTER_VERSION}."
         if supports > CLUSTER_VERSION:
-            raise FailedError(f"{text} Use a newer release for version {supports}.")
+            step = Step(f"Use a newer release for version {supports}.")
+            raise Problem("command_too_old", text, {"version": supports}, (step,)).error(FailedError)
     if output is Output.JSON:
         print_json({"ok": True, **answer, "version": version})
     else:

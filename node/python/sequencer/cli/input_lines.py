@@ -5,6 +5,7 @@ import os
 import select
 from collections.abc import Iterable, Iterator
 
+from sequencer._problems import Problem, Step
 from sequencer._text._text_files import marked_encoding
 from sequencer.cli.json_messages import depths
 from sequencer.errors import FailedError
@@ -84,10 +85,9 @@ def join_objects(batches: Iterable[list[bytes]], *, name: str = _STDIN) -> Itera
 
 
 def _too_long(line: int, name: str, bytes_max: int) -> FailedError:
-    return FailedError(
-        f"The message in line {line} of {name} is longer than {bytes_max:,} bytes. Split it, or store it "
-        "elsewhere and publish a reference."
-    )
+    text = f"The message in line {line} of {name} is longer than {bytes_max:,} bytes."
+    step = Step("Split it, or store it elsewhere and publish a reference.")
+    return Problem("invalid_input", text, {"line": line}, (step,)).error(FailedError)
 
 
 def _read_available(descriptor: int, name: str) -> bytes:
@@ -101,7 +101,8 @@ def _read_available(descriptor: int, name: str) -> bytes:
             pieces.append(data)
             total += len(data)
     except OSError as error:
-        raise FailedError(f"{_capital(name)} cannot be read: {error.strerror}.") from error
+        text = f"{_capital(name)} cannot be read: {error.strerror}."
+        raise Problem("invalid_input", text).error(FailedError) from error
     return b"".join(pieces)
 
 
@@ -109,7 +110,8 @@ def _without_mark(data: bytes, name: str) -> bytes:
     encoding = marked_encoding(data)
     if encoding in (None, "UTF-8"):
         return data.removeprefix(codecs.BOM_UTF8)
-    raise FailedError(f"{_capital(name)} is {encoding}; save it as UTF-8. Nothing was published.")
+    text = f"{_capital(name)} is {encoding}; save it as UTF-8. Nothing was published."
+    raise Problem("invalid_input", text, {"encoding": encoding}).error(FailedError)
 
 
 def _capital(name: str) -> str:

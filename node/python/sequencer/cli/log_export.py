@@ -5,6 +5,7 @@ from typing import Annotated
 
 import typer
 
+from sequencer._problems import Problem
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.log_options import (
     FilterOptions,
@@ -77,7 +78,8 @@ def export(
             file, *filter(None, structs), begin=begin, until=to_position, decimal_places=places
         )
     except OSError as error:
-        raise FailedError(f"{file} cannot be written: {error.strerror or error}.") from error
+        text = f"{file} cannot be written: {error.strerror or error}."
+        raise Problem("path_unusable", text, {"path": str(file)}).error(FailedError) from error
     end = max(begin, history.committed) if to_position is None else to_position
     if output is Output.JSON:
         print_json({"file": str(file), "messages": rows, "start": begin, "end": end})

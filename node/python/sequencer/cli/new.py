@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from sequencer._problems import Step
 from sequencer.cli.output import print_text
 from sequencer.local import write_project
 
@@ -20,5 +21,6 @@ def new(
     Example: sequencer new ledger
     """
     write_project(directory)
-    steps = (f"cd {shlex.quote(str(directory))}", "python -m pytest", "sequencer dev --reload")
+    dev = Step("To start it", "dev", ("--reload",))
+    steps = (f"cd {shlex.quote(str(directory))}", "python -m pytest", f"{dev.program} {dev.words}")
     print_text(f"Wrote {directory}. Next:", *(f"  {step}" for step in steps))

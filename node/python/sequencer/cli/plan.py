@@ -67,7 +67,8 @@ def plan(
     else:
         catalogue = read_saved_catalogue(against, needs_all=True)
     if not catalogue.parts:
-        raise FailedError(f"Nothing can be planned, because the catalogue is empty. {catalogue.why_empty()}")
+        text = f"Nothing can be planned, because the catalogue is empty. {catalogue.why_empty()}"
+        raise Problem("not_in_catalogue", text).error(FailedError)
     backup, versions = None, {}
     if stored or options.selection.settings.stores:
         from sequencer.backup import BackupStores, only_cluster

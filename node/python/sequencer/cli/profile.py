@@ -5,7 +5,7 @@ from typing import Annotated
 import msgspec
 import typer
 
-from sequencer._problems import Step
+from sequencer._problems import Problem, Step
 from sequencer._system import _paths
 from sequencer.admin import Profile, Profiles
 from sequencer.admin._selection import check_stores
@@ -49,7 +49,9 @@ def save(
     """
     profiles, settings = Profiles(), options.selection.settings
     if _paths.exists(profiles.path(name)) and not overwrite:
-        raise FailedError(f"Profile {name} exists. Add --overwrite to replace it.")
+        text = f"Profile {name} exists."
+        step = Step("Add --overwrite to replace it.")
+        raise Problem("already_exists", text, {"profile": name}, (step,)).error(FailedError)
     if offline:
         check_stores(settings.stores)
     else:

@@ -8,6 +8,7 @@ import msgspec
 import typer
 
 from sequencer._native import PAYLOAD_BYTES_MAX
+from sequencer._problems import Problem, Step
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import ExitCode
 from sequencer.cli.frames import decoded
@@ -69,7 +70,9 @@ def publish(
     report = PublishReport(output)
     given = None if texts == ["-"] else [text.encode("utf-8", "surrogateescape") for text in texts]
     if given is None and sys.__stdin__ is None:
-        raise FailedError("Standard input is closed. Pass the messages as arguments, or a file with `<`.")
+        text = "Standard input is closed."
+        step = Step("Pass the messages as arguments, or a file with `<`.")
+        raise Problem("invalid_input", text, steps=(step,)).error(FailedError)
     batches: Iterable[Sequence[bytes | msgspec.Struct]]
     if struct is not None:
         batches = _typed_batches(struct, given)

@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from sequencer._problems import Problem, Step
 from sequencer._project import ServiceEntry, listed_services
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import EPILOG
@@ -195,12 +196,17 @@ def replay(
         print_replay(found, output)
         return
     if not isinstance(found.kernel, Kernel):
-        raise FailedError(f"The state of {found.name} cannot be shown: its state machine is in Rust.")
+        text = f"The state of {found.name} cannot be shown: its state machine is in Rust."
+        raise Problem("state_not_shown", text, {"service": found.name}).error(FailedError)
     if until is not None and found.kernel.stopped is None and found.kernel.position != until:
-        raise FailedError(
+        text = (
             f"The replay ends at {found.kernel.position}, where the version of {found.name} changes, and not at "
-            f"{until}. Use the code and the --version of the epoch there, and a position outside of the switch."
+            f"{until}."
         )
+        step = Step(
+            "Use the code and the --version of the epoch there, and a position outside of the switch."
+        )
+        raise Problem("state_not_shown", text, {"service": found.name}, (step,)).error(FailedError)
     if found.report.difference is not None:
         print_note(f"This code differs from the log at {found.report.difference.position}.")
     elif not found.is_active or not (

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import msgspec
 import typer
 
+from sequencer._problems import Problem
 from sequencer.cli.exits import ExitCode
 from sequencer.cli.json_messages import parse_message
 from sequencer.cli.output import Output, holding_json, print_json, print_note, print_text
@@ -75,7 +76,8 @@ class Inspection:
         from sequencer.replay.inspection import debug_input, write_failing_test
 
         if kernel.stopped is not None:
-            raise FailedError(f"The replay ends early: {kernel.stopped}.")
+            text = f"The replay ends early: {kernel.stopped}."
+            raise Problem("state_not_shown", text).error(FailedError)
         if self.ask is not None:
             # The answer must not wait for the end of the debugger.
             with holding_json(is_held=False):

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import typer
 
+from sequencer._problems import Problem, Step
 from sequencer.cli.exits import ExitCode
 from sequencer.cli.output import Output, make_table, print_json, print_table, print_text
 from sequencer.errors import FailedError, SequencerError
@@ -62,12 +63,12 @@ def print_replays(replays: Mapping[str, Callable[[], "ServiceReplay"]], output: 
     if names["different"]:
         raise typer.Exit(ExitCode.DIFFERENT)
     if names["not compared"]:
-        others = (
-            f" To replay only the others: sequencer replay {' '.join(names['equal'])}"
-            if names["equal"]
-            else ""
+        text, facts = (
+            f"Not compared: {', '.join(names['not compared'])}.",
+            {"services": names["not compared"]},
         )
-        raise FailedError(f"Not compared: {', '.join(names['not compared'])}.{others}")
+        steps = (Step("To replay only the others", "replay", (*names["equal"],)),) if names["equal"] else ()
+        raise Problem("not_compared", text, facts, steps).error(FailedError)
 
 
 def _check_outputs_compared(report: "ReplayReport", name: str) -> None:
@@ -75,10 +76,9 @@ def _check_outputs_compared(report: "ReplayReport", name: str) -> None:
     others = any(one.outputs for one in report.epochs if one.omission not in (None, "out_of_range"))
     is_shadowed = report.shadow is not None and report.shadow.causes and not report.shadow.differing
     if report.is_equal and not report.outputs and others and not is_shadowed:
-        raise FailedError(
-            f"No output was compared, because version {report.version} has sent none yet. To compare this code with "
-            f"the outputs of earlier versions: sequencer replay {name} --shadow"
-        )
+        text = f"No output was compared, because version {report.version} has sent none yet."
+        step = Step("To compare this code with the outputs of earlier versions", "replay", (name, "--shadow"))
+        raise Problem("not_compared", text, {"service": name}, (step,)).error(FailedError)
 
 
 def _needs_details(report: "ReplayReport") -> bool:

@@ -28,7 +28,7 @@ from sequencer.cli.output import (
     print_table,
     print_text,
 )
-from sequencer.cli.typed_messages import read_catalogue
+from sequencer.cli.typed_messages import find_schema, read_catalogue
 from sequencer.errors import FailedError
 
 app = Commands(help="Show the catalogue of messages, and check code against it.", no_args_is_help=True)
@@ -87,13 +87,12 @@ def show(
     Example: sequencer schema show Booked
     """
     catalogue = read_catalogue(options, log, stored=stored)
-    listing = to_listing(catalogue, [catalogue.find(message)])
+    listing = to_listing(catalogue, [find_schema(catalogue, message)])
     (found,) = listing.messages
     if as_schema:
         if not found.forms or found.forms[0].json_schema is None:
-            raise FailedError(
-                f"{message} has no JSON Schema: nobody has described it, or it has a field of `Ext`."
-            )
+            text = f"{message} has no JSON Schema: nobody has described it, or it has a field of `Ext`."
+            raise Problem("not_in_catalogue", text, {"message": message}).error(FailedError)
         _print_listing(found.forms[0].json_schema)
     elif output is Output.JSON:
         _print_listing(listing)
@@ -148,9 +147,8 @@ def check(
     report = check_parts(parts, catalogue, is_project=not machines)
     if not report.compared:
         why = "Select the cluster that runs this project." if catalogue.parts else catalogue.why_empty()
-        raise FailedError(
-            f"Nothing was checked, because the catalogue has none of the code's messages. {why}"
-        )
+        text = f"Nothing was checked, because the catalogue has none of the code's messages. {why}"
+        raise Problem("not_in_catalogue", text).error(FailedError)
     allowed = accepted_schemas(accepted or (), parts, catalogue)
     unchecked = without_accepted(report.unchecked, accepted or ())
     findings = [
@@ -193,8 +191,9 @@ def release(
     schemas = options.admin(changes=True).schemas
     catalogue = schemas.catalogue()
     if catalogue.cluster_version < CATALOGUE_CLUSTER_VERSION:
-        raise FailedError(f"No schema can be released yet. {catalogue.why_empty()}")
-    schema = catalogue.find(message)
+        text = f"No schema can be released yet. {catalogue.why_empty()}"
+        raise Problem("not_in_catalogue", text).error(FailedError)
+    schema = find_schema(catalogue, message)
     is_new = schemas.release(schema).position is not None
     if output is Output.JSON:
         print_json({"ok": True, "schema": schema, "owner": catalogue.owner_name(schema) if is_new else None})
@@ -220,7 +219,8 @@ def forget(
     parts = schemas.catalogue().parts
     if not (named := [one for one in parts if one.name == name]):
         known = ", ".join(sorted(one.name for one in parts)) or "none"
-        raise FailedError(f"The catalogue has no gateway, reader or service {name!r}. It has: {known}.")
+        text = f"The catalogue has no gateway, reader or service {name!r}. It has: {known}."
+        raise Problem("no_such_program", text, {"name": name}).error(FailedError)
     if not (ended := [one for one in named if one.kind != "service" or not one.is_current]):
         text = f"Service {name} is not deleted."
         step = Step("Run {command} first.", "service delete", (name,))

@@ -5,6 +5,7 @@ from typing import Annotated
 
 import typer
 
+from sequencer._problems import Problem, Step
 from sequencer.cli.connection import ConnectionOptions, LeaseOption
 from sequencer.cli.output import Output, RefusableOption, print_json, print_note, print_text
 from sequencer.errors import FailedError
@@ -35,12 +36,12 @@ def trim(
     admin = options.admin(changes=True)
     for found in check_bases_for_trim(admin, floor, command_options=options.flags()):
         if found.verdict is Verdict.FAILED:
-            raise FailedError(f"The log is not trimmed. {found.text} {found.advice}")
+            text, steps = f"The log is not trimmed. {found.text}", found.steps or (Step(found.advice),)
+            raise Problem(found.code, text, {"floor": floor}, steps).error(FailedError)
         if not unchecked:
-            raise FailedError(
-                f"The log is not trimmed. {found.text} If that state is lost, only the log can restore the service. "
-                "Name the stores of its replicas with --store, or accept the risk with --unchecked."
-            )
+            text = f"The log is not trimmed. {found.text} If that state is lost, only the log can restore the service."
+            step = Step("Name the stores of its replicas with --store, or accept the risk with --unchecked.")
+            raise Problem(found.code, text, {"floor": floor}, (step,)).error(FailedError)
         print_note(found.text)
     done = admin.trim(floor, take_lease=take_lease)
     if output is Output.JSON:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 import msgspec
 import typer
 
+from sequencer._problems import Problem, Step
 from sequencer._project import read_types
 from sequencer.admin import Admin
 from sequencer.cli.output import print_note
@@ -89,10 +90,10 @@ def find_message_class(name: str, options: "ConnectionOptions") -> type[msgspec.
     from sequencer.catalogue.decoding import CatalogueTypes
 
     catalogue = read_catalogue(options)
-    if (struct := CatalogueTypes(catalogue).classes.get(catalogue.find(name))) is None:
-        raise FailedError(
-            f"This release cannot build {name} from the catalogue. Name its class as MODULE:CLASS."
-        )
+    if (struct := CatalogueTypes(catalogue).classes.get(find_schema(catalogue, name))) is None:
+        text = f"This release cannot build {name} from the catalogue."
+        step = Step("Name its class as MODULE:CLASS.")
+        raise Problem("not_in_catalogue", text, {"message": name}, (step,)).error(FailedError)
     return struct
 
 
@@ -132,5 +133,15 @@ def load_message_class(name: str) -> type[msgspec.Struct]:
 
     _, found = load_class(name, path="message")
     if not issubclass(found, msgspec.Struct):
-        raise FailedError(f"{name} is not a message class, because it is not a msgspec.Struct.")
+        text = f"{name} is not a message class, because it is not a msgspec.Struct."
+        raise Problem("no_such_message", text, {"message": name}).error(FailedError)
     return found
+
+
+def find_schema(catalogue: "Catalogue", name: str) -> int:
+    """Return the schema id for an argument that names a message; raise `FailedError` unless exactly one matches."""
+    try:
+        return catalogue.find(name)
+    except FailedError as error:
+        code = "ambiguous_name" if name in catalogue.names().values() else "no_such_message"
+        raise Problem(code, str(error), {"message": name}).error(FailedError) from error

@@ -189,12 +189,8 @@ class Route:
             return TimedOutError(text, retry_after_s=1.0)
         fate = "may still enter the log" if position is None else f"is in the log at {position}"
         text = f"{self._what} within {timeout_s} s. The message {fate}."
-        step = Step(
-            "See {command}. If the service is running, it may have sent nothing for this message.",
-            "service status",
-        )
-        return Problem("call_timed_out", text, {"position": position}, (step,)).error(
-            NoAnswerError, position=position
+        return _timed_out(
+            text, "If the service is running, it may have sent nothing for this message.", position
         )
 
     def chain_ended(
@@ -211,13 +207,8 @@ class Route:
         if reason == "timed_out":
             late = dict.fromkeys(str(one) for index, one in enumerate(self.services) if behind >> index & 1)
             text = f"{self._what} within {timeout_s} s. {end} so far, and waits for {', '.join(late)}."
-            step = Step(
-                "See {command}. If all services are up to date, check that this identity may read their outputs.",
-                "service status",
-            )
-            return Problem("call_timed_out", text, {"position": position}, (step,)).error(
-                NoAnswerError, position=position
-            )
+            advice = "If all services are up to date, check that this identity may read their outputs."
+            return _timed_out(text, advice, position)
         steps: tuple[Step, ...] = ()
         if reason == "too_long":
             text = f"{end} so far, and is too long to follow. Check whether services answer each other in a loop."
@@ -446,3 +437,9 @@ def _error_of(
             return read_not_permitted()
     text = f"The log cannot be read from {'the message' if position is None else f'position {position}'} on ({reason})."
     return SubscriptionEndedError(text, reason=reason, position=position or Position(0))
+
+
+def _timed_out(text: str, advice: str, position: Position | None) -> NoAnswerError:
+    step = Step(f"See {{command}}. {advice}", "service status")
+    problem = Problem("call_timed_out", text, {"position": position}, (step,))
+    return problem.error(NoAnswerError, position=position)

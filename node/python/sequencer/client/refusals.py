@@ -77,6 +77,10 @@ def ended_error(at: Position | None, reason: str, position: Position) -> Sequenc
         text = f"The log cannot be read from position {at} on ({reason}): {where} {position}."
         if reason == "trimmed":
             text += " Give the object stores that contain the earlier part, if there are any."
+        elif reason == "no_such_position":
+            code = "beyond_log" if at is not None and at > position else "no_frame"
+            problem = Problem(code, text, {"position": at, "end": position})
+            return problem.error(SubscriptionEndedError, reason=reason, position=position)
     return SubscriptionEndedError(text, reason=reason, position=position)
 
 
@@ -86,7 +90,8 @@ def no_frame_at(position: Position) -> SubscriptionEndedError:
         f"The log cannot be read from position {position} on (no_such_position): no frame begins there. "
         "Use the position of a frame, or the end of a batch."
     )
-    return SubscriptionEndedError(text, reason="no_such_position", position=position)
+    problem = Problem("no_frame", text, {"position": position})
+    return problem.error(SubscriptionEndedError, reason="no_such_position", position=position)
 
 
 def refusal_error(why: "Why") -> SequencerError:

@@ -8,6 +8,8 @@ from collections.abc import Collection
 from importlib.metadata import version
 from pathlib import Path
 
+from sequencer._problems import Problem, Step
+from sequencer._system import _paths
 from sequencer.errors import FailedError
 
 LEDGER = "ledger"
@@ -20,7 +22,6 @@ _TAKEN = {
     "msgspec",
     "pytest",
     "conftest",
-    "pay",
     "main",
 }
 _IGNORED = {
@@ -46,15 +47,18 @@ def write_project(directory: Path) -> str:
     machine = module.title().replace("_", "")
     files = _read(_TEMPLATE)
     is_used = module != LEDGER and re.search(rf"\b{re.escape(machine)}[(),]", "".join(files.values()))
-    if (
-        not re.fullmatch(r"[a-z][a-z0-9_]{0,63}", module)
-        or module in _TAKEN
-        or is_used
-        or keyword.iskeyword(machine)
-    ):
-        raise FailedError(
-            f"{module!r} is taken or cannot be imported. Choose a name like `ledger` or `order_book`."
-        )
+    faults = {
+        "it must begin with a letter, and have up to 64 letters, digits, `_` or `-`": not re.fullmatch(
+            r"[a-z][a-z0-9_]{0,63}", module
+        ),
+        f"the project has another file {module}.py": module != LEDGER and f"{module}.py" in files,
+        f"the code of the project has another class {machine}": is_used,
+        "Python or a library uses that name": module in _TAKEN or keyword.iskeyword(machine),
+    }
+    if why := next((text for text, applies in faults.items() if applies), None):
+        text = f"{module!r} cannot name the module of the service: {why}."
+        step = Step("Choose a name like `ledger` or `order_book`.")
+        raise Problem("usage", text, {"name": module}, (step,)).error(FailedError)
     names = {LEDGER: module, LEDGER.title(): machine}
     written = {}
     for name, text in files.items():
@@ -84,11 +88,22 @@ def _write(directory: Path, files: dict[str, str]) -> None:
     try:
         directory.mkdir(parents=True, exist_ok=True)
         if any(directory.iterdir()):
-            raise FailedError(f"{directory} is not empty. Choose another name.")
+            raise _occupied(directory).error(FailedError)
         for name, text in (ignored | files).items():
             (directory / name).parent.mkdir(parents=True, exist_ok=True)
             (directory / name).write_text(
                 text.replace(":RELEASE", f":{version('sequencer-node')}"), encoding="utf-8"
             )
     except OSError as error:
-        raise FailedError(f"{directory} cannot be written: {error.strerror}.") from error
+        text = f"{directory} cannot be written: {error.strerror}."
+        raise Problem("path_unusable", text, {"path": str(directory)}).error(FailedError) from error
+
+
+def _occupied(directory: Path) -> Problem:
+    steps = [Step("Choose another name, or move its files away.")]
+    if _paths.exists(directory / "pyproject.toml"):
+        steps.append(
+            Step("To work on the project that it contains, run {command} there.", "dev", ("--reload",))
+        )
+    text = f"{directory} is not empty, so nothing was written."
+    return Problem("already_exists", text, {"path": str(directory)}, tuple(steps))

@@ -12,6 +12,7 @@ from typing import Final
 
 from sequencer._cluster_file import LocalCluster
 from sequencer._native import CLUSTER_VERSION
+from sequencer._problems import Problem, Step
 from sequencer._system import _tls
 from sequencer.admin import Admin, Connection, wait_for
 from sequencer.admin._readiness import nodes_behind
@@ -275,8 +276,12 @@ def _locked(directory: Path) -> Iterator[None]:
             lock = stack.enter_context((directory / "dev.lock").open("a"))
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
-            text = f"Another `sequencer dev` is running the cluster in {directory}. Stop it, or use another --dir."
-            raise FailedError(text) from error
+            text = f"Another `sequencer dev` is running the cluster in {directory}."
+            step = Step("Stop it, or use another --dir.")
+            raise Problem("directory_in_use", text, {"path": str(directory)}, (step,)).error(
+                FailedError
+            ) from error
         except OSError as error:
-            raise FailedError(f"{directory} cannot be used: {error}.") from error
+            text = f"{directory} cannot be used: {error}."
+            raise Problem("path_unusable", text, {"path": str(directory)}).error(FailedError) from error
         yield

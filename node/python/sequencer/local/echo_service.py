@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from sequencer._problems import Problem, Step
 from sequencer.errors import FailedError
 from sequencer.local._running import RunningCluster
 from sequencer.local.processes import Process
@@ -48,9 +49,12 @@ def echo_load(kind: Echo, size: int, chain: int = 1, *, early: bool = False) -> 
         FailedError: No message has this size, or there is no such chain.
     """
     if chain != 1 and (kind is not Echo.PYTHON or not 1 <= chain <= len(CHAIN)):
-        raise FailedError(f"A chain has up to {len(CHAIN)} services, and needs `--echo python`.")
+        text = f"A chain has up to {len(CHAIN)} services, and needs `--echo python`."
+        raise Problem("usage", text).error(FailedError)
     if early and kind is Echo.NONE:
-        raise FailedError("Only a service gives early answers. Add `--echo python`.")
+        text = "Only a service gives early answers."
+        step = Step("Add `--echo python`.")
+        raise Problem("usage", text, steps=(step,)).error(FailedError)
     if kind is Echo.NONE:
         return {}
     # The SDK loads slowly.
@@ -69,7 +73,9 @@ def echo_load(kind: Echo, size: int, chain: int = 1, *, early: bool = False) -> 
                     "is_early": early,
                 }
                 return {"prefix": list(whole[: size - data_bytes]), "echo": echo}
-    raise FailedError(f"The echo service has no message of exactly {size} bytes. Use one byte more or less.")
+    text = f"The echo service has no message of exactly {size} bytes."
+    step = Step("Use one byte more or less.")
+    raise Problem("usage", text, steps=(step,)).error(FailedError)
 
 
 def start_echo(

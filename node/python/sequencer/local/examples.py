@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final, NoReturn
 
 import sequencer
+from sequencer._problems import Problem, Step
 from sequencer._project import PROJECT_FILE
 from sequencer._system import _paths
 from sequencer.errors import FailedError
@@ -35,7 +36,8 @@ def example_project(name: str) -> str:
         FailedError: A library is missing, or the directory contains something else.
     """
     if missing := [one for one in _NEEDS.get(name, ()) if find_spec(one) is None]:
-        raise FailedError(f"The example needs more libraries. Run: pip install {' '.join(missing)}")
+        text = f"The example needs more libraries. Run: pip install {' '.join(missing)}"
+        raise Problem("example_unavailable", text, {"missing": missing}).error(FailedError)
     directory, source = Path(name), Path(__file__).with_name(name)
     is_new = not _paths.exists(directory / PROJECT_FILE)
     if name == LEDGER:
@@ -61,13 +63,13 @@ def find_example(name: str, *, below: Path | None = None) -> Path:
     found = Path(sequencer.__file__).parents[3] / "examples" if below is None else below
     names = sorted({path.parent.parent.name for module in MODULES for path in found.glob(f"*/*/{module}.py")})
     if not names:
-        raise FailedError(
-            "Except for `ledger` and `payments`, the examples are not part of the installed package. Clone the "
-            "repository, run `make setup` there, and use .venv/bin/sequencer."
-        )
+        text = "Except for `ledger` and `payments`, the examples are not part of the installed package."
+        step = Step("Clone the repository, run `make setup` there, and use .venv/bin/sequencer.")
+        raise Problem("example_unavailable", text, steps=(step,)).error(FailedError)
     if name not in names:
         known = ", ".join((*names, *PROJECTS))
-        raise FailedError(f"There is no example {name!r} in {found}. Available examples: {known}.")
+        text = f"There is no example {name!r} in {found}. Available examples: {known}."
+        raise Problem("example_unavailable", text, {"example": name}).error(FailedError)
     return found / name
 
 

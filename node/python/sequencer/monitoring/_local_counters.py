@@ -60,5 +60,6 @@ def _data_directories(directory: Path) -> list[Path]:
         raise Problem("no_local_cluster", text, {"path": str(directory)}, steps).error(FailedError)
     places = sorted(directory.glob(f"node-*/{COUNTERS_FILE}"), key=lambda one: (len(str(one)), one))
     if not places:
-        raise FailedError(f"No node in {directory} has run yet.")
+        text = f"No node in {directory} has run yet."
+        raise Problem("no_local_cluster", text, {"path": str(directory)}).error(FailedError)
     return [one.parent for one in places]

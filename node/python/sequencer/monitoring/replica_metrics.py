@@ -3,6 +3,7 @@
 import msgspec
 from prometheus_client.parser import text_string_to_metric_families
 
+from sequencer._problems import Problem, Step
 from sequencer.environment import Transport
 from sequencer.errors import FailedError, SequencerError
 
@@ -57,7 +58,9 @@ def metrics_url(place: str, *, is_tls: bool = False) -> str:
     if "/" not in url.partition("://")[2]:
         url += "/metrics"
     if not url.startswith(("http://", "https://")):
-        raise FailedError(f"{place!r} is not a metrics address. Write host:port or http://host:port/metrics.")
+        text = f"{place!r} is not a metrics address."
+        step = Step("Write host:port or http://host:port/metrics.")
+        raise Problem("invalid_address", text, {"address": place}, (step,)).error(FailedError)
     return url
 
 

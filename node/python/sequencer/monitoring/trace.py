@@ -6,6 +6,7 @@ from types import MappingProxyType
 from typing import Protocol
 
 from sequencer._native import Frame
+from sequencer._problems import Problem
 from sequencer._records._bodies import registered_names
 from sequencer.errors import FailedError
 from sequencer.monitoring.tree import Ended, Hop, Trace, Tracer, cause_of, to_hop
@@ -53,7 +54,8 @@ def make_trace(
     pieces = source.frames_from(position)
     first = next(pieces, None)
     if not first:
-        raise FailedError(f"No frame begins at {position}: the log ends there.")
+        text = f"No frame begins at {position}: the log ends there."
+        raise Problem("no_frame", text, {"position": position}).error(FailedError)
     root = first[0]
     causes, note = _causes(source, root, types)
     tracer = Tracer(root, types, within_ns=within_ns, effects_max=effects_max)

@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from sequencer._problems import Problem
 from sequencer._records._switch_records import ExportPlace, read_records
 from sequencer.canary.differences import Difference, What
 from sequencer.errors import FailedError
@@ -114,7 +115,7 @@ class Audit:
         outcomes, shadow = self._outcomes, None
         has_result = bool(outcomes or self._differences)
         if not has_result and (self._omitted or not self._has_origin):
-            raise FailedError(self._why_nothing_runs())
+            raise Problem("not_compared", self._why_nothing_runs()).error(FailedError)
         if self._has_origin and (self._has_shadow or not has_result):
             shadow = Run(self._scope, self._own_chain([]), self._snapshot, has_shadow=self._has_shadow)
             outcome = shadow.run()

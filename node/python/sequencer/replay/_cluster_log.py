@@ -124,10 +124,9 @@ class ClusterLog(LogHistory):
         end = self.committed if until is None else until
         for option, position in (("from", begin), ("to", end)):
             if position > self.committed:
-                raise ConfigError(
-                    f"The committed log {self.place} ends at {self.committed}, before {position}.",
-                    path=option,
-                )
+                text = f"The committed log {self.place} ends at {self.committed}, before {position}."
+                facts = {"position": position, "end": self.committed}
+                raise Problem("beyond_log", text, facts).error(ConfigError, path=option)
         try:
             for piece, _ in self._subscribe(begin, stores=self.earlier.stores):
                 part = EarlierPart.of(piece)

@@ -109,16 +109,14 @@ def run_drill(
         )
     found.check_compared()
     if found.report.is_equal and version is None and not found.is_active:
-        raise FailedError(
-            f"Version 1 of {service} is no longer active, so this says nothing about a restore. Run the drill with the "
-            "code of the active version, and name it with --version."
-        )
+        text = f"Version 1 of {service} is no longer active, so this says nothing about a restore."
+        step = Step("Run the drill with the code of the active version, and name it with --version.")
+        raise Problem("not_compared", text, {"service": service}, (step,)).error(FailedError)
     last = found.report.epochs[-1] if found.report.epochs else None
     if found.report.is_equal and last is not None and last.runner == tested and not last.is_own:
-        raise FailedError(
-            f"Epoch {last.epoch} of {service} is the one that a restore needs, but it was not compared. Name the code "
-            f"that the replicas of version {tested} have with --previous."
-        )
+        text = f"Epoch {last.epoch} of {service} is the one that a restore needs, but it was not compared."
+        step = Step(f"Name the code that the replicas of version {tested} have with --previous.")
+        raise Problem("not_compared", text, {"service": service}, (step,)).error(FailedError)
     return found
 
 

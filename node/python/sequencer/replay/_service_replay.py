@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from sequencer._problems import Problem, Step
 from sequencer.errors import ConfigError, FailedError
 from sequencer.hosting.snapshots import Snapshot
 from sequencer.replay._log_history import LogHistory
@@ -45,11 +46,12 @@ class ServiceReplay:
         report = self.report
         has_shadow = report.shadow is not None and report.shadow.causes > 0
         if report.is_equal and report.outputs == 0 and report.digests == 0 and not has_shadow:
-            raise FailedError(
+            text = (
                 f"Nothing was compared: from {report.compared_from} to {report.end}, the log contains no outputs of "
-                f"version {report.version} of {self.name}. Select another version with --version, or compare with "
-                "other versions by --shadow."
+                f"version {report.version} of {self.name}."
             )
+            step = Step("Select another version with --version, or compare with other versions by --shadow.")
+            raise Problem("not_compared", text, {"service": self.name}, (step,)).error(FailedError)
 
 
 def replay_service(

@@ -8,6 +8,7 @@ from types import FrameType
 
 import msgspec
 
+from sequencer._problems import Problem, Step
 from sequencer.errors import FailedError
 from sequencer.service.diverged_state import read_diverged_state
 from sequencer.state_machine import Kernel, StoppedError
@@ -71,9 +72,9 @@ def debug_input(kernel: Kernel, frame: bytes, on_halt: Callable[[StoppedError], 
             if error.__cause__ is not None and error.__cause__.__traceback__ is not None:
                 pdb.post_mortem(error.__cause__.__traceback__)
     if not entered:
-        raise FailedError(
-            f"No method of {kernel.name} runs at {at}. For an output, use the position of its cause."
-        )
+        text = f"No method of {kernel.name} runs at {at}."
+        step = Step("For an output, use the position of its cause.")
+        raise Problem("no_input", text, {"position": at}, (step,)).error(FailedError)
 
 
 def write_failing_test(kernel: Kernel, frame: bytes) -> tuple[Path, Path]:
@@ -115,7 +116,12 @@ def _create_all(files: dict[Path, bytes]) -> None:
                     undo.callback(path.unlink)
                     file.write(content)
             except FileExistsError as error:
-                raise FailedError(f"{path} exists. Rename or remove it, and repeat the command.") from error
+                text = f"{path} exists."
+                step = Step("Rename or remove it, and repeat the command.")
+                raise Problem("already_exists", text, {"path": str(path)}, (step,)).error(
+                    FailedError
+                ) from error
             except OSError as error:
-                raise FailedError(f"{path} cannot be written: {error.strerror}.") from error
+                text = f"{path} cannot be written: {error.strerror}."
+                raise Problem("path_unusable", text, {"path": str(path)}).error(FailedError) from error
         undo.pop_all()

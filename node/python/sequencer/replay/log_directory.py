@@ -14,7 +14,7 @@ from itertools import chain
 from pathlib import Path
 
 from sequencer._native import Frame, decode_frames, read_log, scan_log
-from sequencer._problems import Problem
+from sequencer._problems import Problem, Step
 from sequencer._system import _paths
 from sequencer.errors import ConfigError, CorruptionError, FailedError, SequencerError
 from sequencer.replay._earlier_log import EarlierLog
@@ -126,8 +126,9 @@ class LogDirectory:
             start = read_start(path)
             watermark = read_watermark(path)
         except OSError as error:
-            text = f"{path} contains no log ({error.strerror}). Pass the data directory of a node."
-            raise FailedError(text) from error
+            text = f"{path} contains no log ({error.strerror})."
+            step = Step("Pass the data directory of a node.")
+            raise Problem("path_unusable", text, {"path": str(path)}, (step,)).error(FailedError) from error
         if start is None:
             raise FailedError(
                 f"{path / 'logstart'} is damaged, so the start of the log is unknown. Use the data of another node."
@@ -234,7 +235,8 @@ class LogDirectory:
                 is_found = True
                 yield kept
         if not is_found and walk.position < wanted:
-            raise FailedError(f"The log in {self.path} ends at {walk.position}, before {wanted}.")
+            text = f"The log in {self.path} ends at {walk.position}, before {wanted}."
+            raise Problem("beyond_log", text, {"position": wanted, "end": walk.position}).error(FailedError)
 
     def check(self, verdict: LogCheck) -> None:
         """Raise a `FailedError` if acknowledged frames are damaged or missing."""
@@ -319,7 +321,8 @@ class LogDirectory:
         else:
             verdict = self.judge(walk, start)
         if verdict.health is Health.CLEAN and verdict.end < begin:
-            raise FailedError(f"The log in {self.path} ends at {verdict.end}, before {begin}.")
+            text = f"The log in {self.path} ends at {verdict.end}, before {begin}."
+            raise Problem("beyond_log", text, {"position": begin, "end": verdict.end}).error(FailedError)
         return replace(verdict, start=min(begin, start), frames=stored + verdict.frames)
 
     def segments_of(self, verdict: LogCheck) -> int:

@@ -5,6 +5,7 @@ from typing import Self
 
 import msgspec
 
+from sequencer._problems import Problem, Step
 from sequencer.errors import StorageError
 from sequencer.state_machine import BadInputPolicy, Kernel, StateMachine
 from sequencer.state_machine.message_types import MessageTypes
@@ -29,9 +30,9 @@ class Incident(msgspec.Struct, frozen=True, kw_only=True):
         try:
             return msgspec.msgpack.decode(Path(path).read_bytes(), type=cls)
         except (OSError, msgspec.MsgspecError) as error:
-            raise StorageError(
-                f"{path} is no incident ({error}). Write one with `sequencer replay --test-at`."
-            ) from error
+            step = Step("Write one with {command}.", "replay", ("MODULE:CLASS", "--test-at", "POSITION"))
+            problem = Problem("wrong_file", f"{path} is no incident ({error}).", {"path": str(path)}, (step,))
+            raise problem.error(StorageError) from error
 
     def run(self, *machines: type[StateMachine]) -> list[msgspec.Struct]:
         """Restore the state, handle the input with these state machines, and return their outputs.

@@ -8,6 +8,7 @@ replica must pass the same conditions as in a verdict, but the switch is a frame
 import math
 from typing import Final, NoReturn
 
+from sequencer._problems import Problem
 from sequencer.admin._frame_switch._canary_reports import Found, ReportReader, Reports
 from sequencer.admin._frame_switch._canary_switch import follow_frame, send_frame
 from sequencer.admin._log import Appended
@@ -34,10 +35,12 @@ class PageCanary:
         lacking: What the leader would need to give a verdict, with the next step.
     """
 
-    def __init__(self, log: ServiceLog, reader: ReportReader, version: int | None, *, lacking: str) -> None:
+    def __init__(
+        self, log: ServiceLog, reader: ReportReader, version: int | None, *, lacking: Problem
+    ) -> None:
         self._log, self._reader, self._version = log, reader, version
         self._lacking = lacking
-        self._needs = f"A canary without --previous or --recompute needs {lacking}."
+        self._needs = lacking.within("A canary without --previous or --recompute needs ")
 
     def status(self, gates: Gates) -> tuple[tuple[CanaryReport, ...], tuple[str, ...]]:
         """Return the reports, and what prevents the promotion."""
@@ -53,7 +56,7 @@ class PageCanary:
     def promote(self, request: SwitchRequest) -> Switch:
         """Promote the version if each of its replicas meets the conditions."""
         if request.code:
-            raise FailedError(f"Nothing is promoted: --code needs {self._lacking}.")
+            raise self._lacking.within("Nothing is promoted: --code needs ").error(FailedError)
         gates, allow_unseen, wait_s = request.gates, request.terms.allow_unseen, request.wait_s
         found: list[Found] = []
         reasons: list[str] = []
@@ -76,12 +79,12 @@ class PageCanary:
 
     def refuse_transfer(self) -> NoReturn:
         """Refuse a forced promotion, which only the leader can begin."""
-        raise FailedError(f"Version {self._version} is not promoted: that needs {self._lacking}.")
+        raise self._lacking.within(f"Version {self._version} is not promoted: that needs ").error(FailedError)
 
     def rollback(self, request: SwitchRequest, *, to: int | None, may_lose: bool) -> Switch:
         """Have the active replicas try the code of the previous version on their state, and then run it."""
         if to is not None:
-            raise FailedError(f"Nothing is rolled back: --to-version needs {self._lacking}.")
+            raise self._lacking.within("Nothing is rolled back: --to-version needs ").error(FailedError)
         allow_unseen, wait_s = request.terms.allow_unseen, request.wait_s
         found = self._of(self._read_all(allow_unseen=allow_unseen), self._version)
         version = found[0].report.version
@@ -116,9 +119,9 @@ class PageCanary:
         try:
             found = reports.of(version)
         except FailedError as error:
-            raise FailedError(f"{error} {self._needs}") from error
+            raise FailedError(f"{error} {self._needs.render()}") from error
         if any(one.report.is_standby for one in found):
-            raise FailedError(self._needs)
+            raise self._needs.error(FailedError)
         return found
 
     def _switch(self, found: list[Found], to: LogVersion, request: SwitchRequest) -> Switch:

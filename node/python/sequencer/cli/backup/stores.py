@@ -16,7 +16,7 @@ from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.failures import usage_error
 from sequencer.cli.old_spellings import old_option
 from sequencer.cli.output import print_note, print_text
-from sequencer.errors import FailedError, UnavailableError
+from sequencer.errors import ConfigError, FailedError, UnavailableError
 
 if TYPE_CHECKING:
     from sequencer.backup import BackupStores
@@ -106,10 +106,11 @@ def require_log(stores: "BackupStores", cluster: str | None, found: Iterable[tup
     having = {store for store, one in found if one == cluster}
     lacking = [url for store in stores.stores if (url := str(store.location)) not in having]
     if cluster is not None and lacking:
-        raise FailedError(
-            f"There is no log of the selected cluster {cluster} in {', '.join(lacking)}. Check the URL, and that its "
-            "archiver runs. To check another stored cluster, name it with --cluster."
+        text = f"There is no log of the selected cluster {cluster} in {', '.join(lacking)}."
+        step = Step(
+            "Check the URL, and that its archiver runs. To check another stored cluster, name it with --cluster."
         )
+        raise Problem("log_not_stored", text, {"cluster": cluster}, (step,)).error(FailedError)
 
 
 def open_stores(
@@ -127,10 +128,24 @@ def open_stores(
     if options.store:
         return BackupStores(without_skipped(options.store, skipped))
     options = replace(options, cluster=None)
+    _require_backup(options)
     stores = BackupStores(without_skipped(options.stores(), skipped))
     if changes and (profile := options.selection.profile):
         print_note(f"This command is for {stores} (profile {profile}).")
     return stores
+
+
+def _require_backup(options: ConnectionOptions) -> None:
+    """Refuse the default store of `sequencer dev` until an archiver has created it."""
+    path = (options.local_directory() / "store").absolute()
+    is_default = not options.selection.settings.stores and options.stores() == (path.as_uri(),)
+    if is_default and not _paths.exists(path):
+        text = f"There is no backup in {path}: the directory does not exist."
+        steps = (
+            Step("To begin one", "backup archiver", ("--store", str(path))),
+            Step("If the backup is elsewhere, name its store with --store."),
+        )
+        raise Problem("log_not_stored", text, {"store": str(path)}, steps).error(ConfigError, path="store")
 
 
 def make_key() -> None:

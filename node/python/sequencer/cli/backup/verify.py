@@ -57,7 +57,8 @@ def status(options: ConnectionOptions, output: ItemsOption = Output.TEXT) -> Non
                 f"Cluster {restored}, restored from {origin.cluster}: no archiver has stored its log yet."
             )
     else:
-        raise FailedError(f"No log{'' if cluster is None else ' of this cluster'} in {stores}.")
+        text = f"No log{'' if cluster is None else ' of this cluster'} in {stores}."
+        raise Problem("log_not_stored", text).error(FailedError)
     require_log(stores, expected, ((one.store, one.cluster) for one in found))
 
 
@@ -289,4 +290,4 @@ def ranges(
     if must_verify:
         errors = [one.error for one in stores.verify_logs(cluster) if one.error]
         if errors or not found:
-            raise FailedError("\n".join(errors) or f"No log in {stores}.")
+            raise Problem("backup_not_intact", "\n".join(errors) or f"No log in {stores}.").error(FailedError)

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from sequencer._problems import Step
+from sequencer._problems import Problem, Step
 from sequencer.admin import Reaction, ReaderAdmin
 from sequencer.admin._reader import REACTION_WAIT_S
 from sequencer.cli.connection import ConnectionOptions
@@ -144,7 +144,9 @@ def _confirm(warning: str, question: str) -> None:
         print_note("")
         is_confirmed = False
     if not is_confirmed:
-        raise FailedError("Nothing was changed. Answer with y, or add --yes.")
+        text = "Nothing was changed."
+        step = Step("Answer with y, or add --yes.")
+        raise Problem("not_confirmed", text, steps=(step,)).error(FailedError)
 
 
 def _print(

@@ -12,14 +12,13 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import ClassVar, Final, Generic, TypeVar
 
-from sequencer._problems import as_sentences, in_shell
 from sequencer._project import EdgeEntry, ProgramEntry, expand_variables
 from sequencer._records._reader_records import reader_group
 from sequencer._system import _paths
 from sequencer._text._printable import printable
 from sequencer.errors import ConfigError, FailedError
 from sequencer.hosting.imports import Sources, imported_sources, named_modules
-from sequencer.local._devloop._dev_service import directory_option
+from sequencer.local._devloop._dev_service import advice_in
 from sequencer.local._devloop._dev_settings import REPLICAS_MAX, RunOptions
 from sequencer.local._devloop._dev_snapshots import delete_stored_snapshots, has_whole_log
 from sequencer.local._restarts import SupervisedProcess
@@ -117,7 +116,7 @@ class EdgeSupervisor(ABC, Generic[_E]):
         must_wait = leader.retention.are_gateways_off and isinstance(self.entry, EdgeEntry)
         if must_wait and not self._must_wait:
             why, steps = why_off(leader.retention)
-            advice = as_sentences(steps, in_shell(directory_option(self._cluster.directory)))
+            advice = advice_in(self._cluster.directory, *steps)
             self._notify("inactive", f"{self._title('')} {why} {advice}")
         self._must_wait = must_wait
         for instance, one in self._processes.items():

@@ -17,6 +17,7 @@ import time
 from collections.abc import Callable
 from typing import Any, Final
 
+from sequencer._problems import Step
 from sequencer._project import PROJECT_FILE, EdgeEntry, ProgramEntry, Project, read_project
 from sequencer.errors import ConfigError, RefusedError, RejectedError, RetryableError
 from sequencer.local._devloop._dev_edges import (
@@ -26,7 +27,7 @@ from sequencer.local._devloop._dev_edges import (
     ReaderSupervisor,
 )
 from sequencer.local._devloop._dev_schemas import SchemaKeeper
-from sequencer.local._devloop._dev_service import ServiceSupervisor, directory_option
+from sequencer.local._devloop._dev_service import ServiceSupervisor, advice_in
 from sequencer.local._devloop._dev_settings import RunOptions
 from sequencer.local._running import RunningCluster
 from sequencer.local.events import DevEvent, ProjectNotice, ProjectNoticeKind
@@ -187,9 +188,13 @@ class ProjectSupervisor:
 
     def _report_removal(self, kind: str, name: str) -> None:
         text = f"{kind} {name} has left the list in {PROJECT_FILE}, and is stopped."
-        if kind in ("Service", "Reader"):
-            command = f"sequencer {kind.lower()} delete {name}{directory_option(self._cluster.directory)}"
-            text += f" It continues if you list it again. To remove it from the cluster: {command}"
+        purpose = "It continues if you list it again. To remove it from the cluster"
+        steps = {
+            "Service": Step(purpose, "service delete", (name,)),
+            "Reader": Step(purpose, "reader delete", (name,)),
+        }
+        if kind in steps:
+            text += f" {advice_in(self._cluster.directory, steps[kind])}"
         self._notify("removed", text, name)
 
     def _report_readiness(self) -> None:

@@ -8,11 +8,12 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
+from sequencer._problems import Step
 from sequencer._project import PROJECT_FILE
 from sequencer.catalogue.values import Catalogue
 from sequencer.errors import RejectedError
 from sequencer.local._client_schemas import SchemaChoice, SchemaUse, choose_client_schemas
-from sequencer.local._devloop._dev_service import ServiceSupervisor, directory_option
+from sequencer.local._devloop._dev_service import ServiceSupervisor, advice_in
 from sequencer.local._devloop._dev_settings import RunOptions
 from sequencer.local._running import RunningCluster
 from sequencer.local.events import DevEvent, NoticeKind, ProjectNotice
@@ -135,8 +136,9 @@ class SchemaKeeper:
         for one in services:
             if one.id in emitting and one.is_deleted and one.last_cause < answered:
                 return f"{one.name} cannot return: it would repeat the answers of {name}. List its code as {name}."
-        command = f"sequencer service delete {name}{directory_option(self._cluster.directory)}"
-        return f"If {name} is no longer needed, delete it: {command}"
+        return advice_in(
+            self._cluster.directory, Step(f"If {name} is no longer needed", "service delete", (name,))
+        )
 
     def _explain(self, service: ServiceSupervisor, choice: SchemaChoice, proved: set[int]) -> None:
         for schema, why in choice.refused.items():

@@ -19,6 +19,7 @@ from typing import Final
 import msgspec
 
 from sequencer._cluster_file import DEFAULT_DIRECTORY
+from sequencer._problems import Step, as_sentences, in_shell
 from sequencer._project import ServiceEntry
 from sequencer._text._printable import printable
 from sequencer.admin import judge_services, wait_for
@@ -41,6 +42,11 @@ _ANSWERS_S_MAX: Final = 5.0
 def directory_option(directory: Path) -> str:
     """Return the end of an advised command, which selects the cluster."""
     return "" if directory == DEFAULT_DIRECTORY else f" --dir {shlex.quote(str(directory))}"
+
+
+def advice_in(directory: Path, *steps: Step) -> str:
+    """Return steps as sentences whose commands select the cluster in a directory."""
+    return as_sentences(steps, in_shell(directory_option(directory)))
 
 
 class ServiceSupervisor:
@@ -145,10 +151,14 @@ class ServiceSupervisor:
         if differences and leader.retention.restores and not self.code.version and not self._options.reload:
             if not self.is_rejected:
                 active = max(one.run_by or one.version for one in self._own(leader))
+                step = Step(
+                    "To keep the restored state, start the cluster with --no-project, and its replicas with {command}.",
+                    "service run",
+                    ("MODULE:CLASS", "--name", code.name, "--version", str(active)),
+                )
                 self._reject(
                     f"This code would replace the restored state of {code.name} by one that it computes from the log, "
-                    "with other answers. To keep the restored state, start the cluster with --no-project, "
-                    f"and its replicas with `sequencer service run --version {active}`."
+                    f"with other answers. {advice_in(self._cluster.directory, step)}"
                 )
             return
         has_timers = self.code.has_timers or code.has_timers

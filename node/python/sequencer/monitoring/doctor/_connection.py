@@ -236,11 +236,15 @@ def _coverage(seen: Observations, down: list[int]) -> Iterator[Finding]:
                 f"Name those of all members with {flag}.",
             )
     if strangers := admins - {one.id for one in seen.members}:
-        yield Finding(
+        yield advised(
             Verdict.WARNING,
             "no_member",
             f"The cluster does not list {nodes_text(strangers)} as a member.",
-            "Stop a node that was removed, and drop its address. Add a new one with `sequencer member add`.",
+            [
+                Step("Stop a node that was removed, and drop its address."),
+                Step("Add a new one with {command}.", "member add", (str(min(strangers)), "--data", "UUID")),
+            ],
+            options=seen.options,
         )
 
 

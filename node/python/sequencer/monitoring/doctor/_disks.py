@@ -14,11 +14,11 @@ from sequencer.performance.values import VerdictKind
 
 # The plugin for kubectl replaces these steps, because the operator manages the settings and the archiver.
 SET_LIMIT: Final = Step("Set `limits.retain_bytes`, so that the leader trims the log that nobody holds.")
-CHECK_ARCHIVER: Final = Step("Check that `sequencer backup archiver` runs.")
-CHECK_STORE: Final = Step("Check that `sequencer backup archiver` runs, and reaches this store.")
+CHECK_ARCHIVER: Final = Step("Check that {command} runs.", "backup archiver")
+CHECK_STORE: Final = Step("Check that {command} runs, and reaches this store.", "backup archiver")
 START_ARCHIVER: Final = Step(
-    "To let the archive keep this log instead, run `sequencer backup archiver`, and give its --store to the replicas "
-    "too."
+    "To let the archive keep this log instead, run {command}, and give its --store to the replicas too.",
+    "backup archiver",
 )
 
 _SPACE = {

@@ -139,11 +139,12 @@ def _judge_lag(seen: Observations, store: StoreProbe, leader: NodeStatus) -> Fin
             "store, and take a snapshot of each service.",
         )
     if end < (leader.retention.archived or 0):
-        return Finding(
+        return advised(
             Verdict.FAILED,
             "store_not_written",
             f"{has}, but the cluster counts it as archived up to {leader.retention.archived}, and may trim it.",
-            "Add this store to the --store options of the running `sequencer backup archiver`.",
+            [Step("Add this store to the --store options of the running {command}.", "backup archiver")],
+            options="",
         )
     if store.waiting_since_s is None:
         return Finding(
