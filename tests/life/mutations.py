@@ -95,12 +95,12 @@ MUTATIONS = {
     "version-is-promoted-unseen": _mutation(
         55,
         "force promote unseen",
-        ("sequencer.admin._service:Service._send_promotion", "", "allow_unseen = True"),
+        ("sequencer.admin._forced_switch:ForcedSwitch._send_promotion", "", "allow_unseen = True"),
     ),
     "replica-continues-a-discarded-state": _mutation(
         199,
         "force promote discarding",
-        ("sequencer.admin._service:Service._send_promotion", "mark |= RECOMPUTED", "pass"),
+        ("sequencer.admin._forced_switch:ForcedSwitch._send_promotion", "mark |= RECOMPUTED", "pass"),
     ),
     "replica-without-the-old-code-answers-for-it": _mutation(
         151,

@@ -165,7 +165,9 @@ class SteppedGround:
     def __enter__(self):
         self.listen_to(logging.getLogger("sequencer"), logging.WARNING)
         self._stack.enter_context(mock.patch("sequencer.cli.service.run.start_logging"))
-        self._stack.enter_context(mock.patch("sequencer.admin._service.rollback_body", self._delay_rewind))
+        self._stack.enter_context(
+            mock.patch("sequencer.admin._forced_switch.rollback_body", self._delay_rewind)
+        )
         for patch in (*chaining_small_tables(), ignoring_real_time()):
             self._stack.enter_context(patch)
         if self.setting.has_small_limits:

@@ -1,63 +1,27 @@
 """Administers one service: its status, snapshots and versions."""
 
 import contextlib
-import dataclasses
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from sequencer._problems import Problem, Step
-from sequencer._records._bodies import (
-    RECOMPUTED,
-    STANDBYS_CHECKED,
-    UNANSWERED,
-    deletion_body,
-    registered_body,
-    rollback_body,
-    take_over_sequence,
-)
-from sequencer._records._switch_records import SwitchMethod
-from sequencer.admin._canary import FIRST_REPORT_S, Canary
-from sequencer.admin._frame_switch._canary_reports import Found, ReportReader, Reports
-from sequencer.admin._frame_switch._canary_switch import send_frame
-from sequencer.admin._frame_switch._rewind_check import (
-    History,
-    find_promotion_harm,
-    find_promotion_obstacle,
-    find_rewind_harm,
-    find_rewind_obstacle,
-    read_history,
-)
+from sequencer._records._bodies import deletion_body, take_over_sequence
+from sequencer.admin._canary import Canary
+from sequencer.admin._forced_switch import ForcedSwitch
+from sequencer.admin._frame_switch._canary_reports import ReportReader
 from sequencer.admin._log import Appended
-from sequencer.admin._own_state import OwnState
-from sequencer.admin._repeated_promotion import advice_for_repeated_promotion, check_repeated_promotion
 from sequencer.admin._service_health import ServiceHealth, judge_service
 from sequencer.admin._service_log import ServiceLog, check_numbers
 from sequencer.admin._service_routes import ServiceRoutes
 from sequencer.admin._service_snapshot import ServiceSnapshot, take_snapshot
-from sequencer.admin._switch import (
-    Switch,
-    TakeOver,
-    advice_for_previous_replicas,
-    ignore,
-    read_switch,
-    wait_for_change,
-)
-from sequencer.admin._waiting import wait_for
-from sequencer.errors import (
-    ConfigError,
-    FailedError,
-    RefusedError,
-    RetryableError,
-    SequencerError,
-    SubscriptionEndedError,
-    UnavailableError,
-)
-from sequencer.node.service_view import BuildEntry, ServiceView, SwitchEntry
+from sequencer.admin._switch import Switch, TakeOver, ignore, wait_for_change
+from sequencer.errors import FailedError, RetryableError, SubscriptionEndedError
+from sequencer.node.service_view import BuildEntry, SwitchEntry
 from sequencer.node.status import ServiceStatus
-from sequencer.state_machine.versions import VERSION_MAX, LogVersion
+from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind, service_id
-from sequencer.verdict.service_facts import RECORD_METHODS, read_replicas, runner_of, step
+from sequencer.verdict.service_facts import RECORD_METHODS
 from sequencer.verdict.unhandled import check_skip, check_trimmed_skip
 
 if TYPE_CHECKING:
@@ -110,9 +74,7 @@ class Service:
         Raises:
             FailedError: The service is not registered.
         """
-        if (found := self._log.status_in(self._admin.leader())) is None:
-            raise self._log.unknown().error(FailedError)
-        return found
+        return self._log.status()
 
     def health(self, options: str = "") -> ServiceHealth:
         """Return whether the service answers. If it does not, the result says why, and which commands repair it.
@@ -120,7 +82,7 @@ class Service:
         Args:
             options: Text to append to each advised command, such as ` --profile prod`.
         """
-        return judge_service(self._view() or self.status(), options)
+        return judge_service(self._routes.find_view() or self.status(), options)
 
     def history(self) -> list[SwitchEntry]:
         """Return the service's last 128 switches of versions, oldest first, including void and pending ones.
@@ -146,7 +108,7 @@ class Service:
         Raises:
             FailedError: The service is not registered.
         """
-        view = self._view()
+        view = self._routes.find_view()
         status = view or self.status()
         numbers = [status.version, status.run_by, *(one.version for one in status.connected or ())]
         if view is not None:
@@ -201,7 +163,7 @@ class Service:
             RefusedError: The service is strict, and has already handled the input.
         """
         check_numbers(position=position, timer=timer)
-        view = self._view(is_needed=False)
+        view = self._routes.find_view(is_needed=False)
         if view is not None and (problem := check_skip(view, position, timer or 0)) is not None:
             raise problem.error(FailedError)
         try:
@@ -258,70 +220,9 @@ class Service:
                 cannot convert the state; it is unknown whether the replicas continue it; or the version is active, and
                 none of its replicas computes the answers in the log.
         """
-        check_numbers(version=version, run_by=run_by, at=at)
-        to = LogVersion(version, run_by or version)
-        if to.runner != version and not version < to.runner <= VERSION_MAX:
-            raise ConfigError(
-                f"Replicas of version {to.runner} cannot run version {version}: they run only lower versions, and "
-                f"only up to version {VERSION_MAX}.",
-                path="run_by",
-            )
-        view = self._view_with_reports(to.runner, is_needed=not discard_state)
-        is_active = view is not None and to == (view.version, runner_of(view))
-        if view is not None and is_active:
-            check_repeated_promotion(view, discard_state=discard_state)
-        if not discard_state:
-            if view is not None and to.runner > runner_of(view) and _has_standbys(view, to.runner):
-                if at or to.runner != version:
-                    text = (
-                        f"Version {version} is not promoted: its replicas are standbys, which get the state at once "
-                        "and run only their own code."
-                    )
-                    advice = Step("Omit --at and --run-by.")
-                    raise Problem("usage", text, steps=(advice,)).error(FailedError)
-                return self.canary(version)._force(may_lose=may_lose, wait_s=wait_s, on_progress=on_progress)
-            harm = None if view is None else find_promotion_obstacle(view, to.runner)
-            if harm is None and self._may_be_lower(to.runner):
-                harm = find_promotion_harm(self._read_history(), to.runner)
-            if harm is not None:
-                raise _refusal(
-                    f"Version {version} is not promoted.", harm, "--discard-state promotes it regardless."
-                )
-        elif view is not None and _has_standbys(view, to.runner):
-            case = "To hand its standbys the present state"
-            instead = step(view, case, f"force-promote NAME --version {version}")
-            if (lack := OwnState(self._admin, view).find_lack(to.runner, instead)) is not None:
-                raise _refusal(f"Version {version} is not promoted.", lack)
-        request = self._send_promotion(view, to, at, discard_state=discard_state, allow_unseen=allow_unseen)
-        switch = read_switch(self._log, request, version=version, at=at)
-        advice = advice_for_repeated_promotion(self.name) if is_active else None
-        return self._follow(switch, wait_s, on_progress, advice)
-
-    def _send_promotion(
-        self, view: ServiceView | None, to: LogVersion, at: int, *, discard_state: bool, allow_unseen: bool
-    ) -> Appended:
-        """Append a `promote` frame.
-
-        Invariant: the frame says whether a higher version continues the state, and replicas that would do otherwise
-        stop. Only `allow_unseen`, or the lack of a view, leaves that open.
-        """
-        if view is not None and _continues_state(view, to):
-            return send_frame(self._log, to, at=at, seen=view.newest_epoch)
-        is_seen = view is not None and _have_reported(view, to.runner)
-        mark = STANDBYS_CHECKED if discard_state else UNANSWERED if is_seen else 0
-        if view is not None and to.version == to.runner > runner_of(view) and (is_seen or not allow_unseen):
-            if not (is_seen or discard_state):
-                text = (
-                    f"Version {to.version} is not promoted: its replicas have not all reported, so it is unknown "
-                    "whether they continue the present state."
-                )
-                advice = Step(
-                    "Start them, and repeat the command. With --discard-state, they must compute a state of their own "
-                    "from the log. Replicas of releases before 0.3.0 never report, and need --allow-unseen."
-                )
-                raise Problem("replicas_unseen", text, {"version": to.version}, (advice,)).error(FailedError)
-            mark |= RECOMPUTED
-        return send_frame(self._log, to, at=at, seen=None, mark=mark)
+        return ForcedSwitch(self._log, self._routes, discard_state, wait_s, on_progress).promote(
+            version, run_by=run_by, at=at, may_lose=may_lose, allow_unseen=allow_unseen
+        )
 
     def rewind(
         self,
@@ -345,21 +246,7 @@ class Service:
             FailedError: The active version has continued the state or has taken over, and has run since; or the log
                 and the replicas cannot rule that out.
         """
-        check_numbers(at=at)
-        view = self._view(is_needed=not discard_state)
-        if view is not None and (
-            why := find_rewind_obstacle(view, OwnState(self._admin, view), discard_state=discard_state)
-        ):
-            raise _refusal(f"{self.name} is not rewound.", why)
-        if not discard_state and (harm := find_rewind_harm(self._read_history())) is not None:
-            raise _refusal(f"{self.name} is not rewound.", harm, "--discard-state rewinds regardless.")
-        mark = STANDBYS_CHECKED if discard_state else UNANSWERED
-        hints = {"nothing_to_roll_back": _no_previous_version(self.name)}
-        request = self._log.send(FrameKind.ROLLBACK, rollback_body(at=at), epoch=mark, hints=hints)
-        switch = read_switch(self._log, request, version=None, at=at)
-        entries = () if view is None or (view := self._view(is_needed=False)) is None else view.history
-        version = next((one.version for one in entries if one.epoch == switch.epoch), None)
-        return self._follow(dataclasses.replace(switch, version=version), wait_s, on_progress)
+        return ForcedSwitch(self._log, self._routes, discard_state, wait_s, on_progress).rewind(at)
 
     def cancel(self, epoch: int | None = None) -> Appended:
         """Cancel a switch of versions that has not taken effect yet. The active version then goes on.
@@ -371,7 +258,7 @@ class Service:
             FailedError: No epoch is named, and no switch is pending.
         """
         check_numbers(epoch=epoch)
-        view = self._view(is_needed=False)
+        view = self._routes.find_view(is_needed=False)
         if epoch is None:
             status = view or self.status()
             if status.switch is None and status.until is None:
@@ -410,105 +297,6 @@ class Service:
         """
         body = deletion_body(name=self.name)
         return self._log.send(FrameKind.SERVICE_REGISTRATION, body, hints=_DELETE_HINTS)
-
-    def _follow(
-        self, switch: Switch, wait_s: float, on_progress: Callable[[Switch], None], advice: Step | None = None
-    ) -> Switch:
-        on_progress(switch)
-        if not wait_s:
-            return switch
-        advice = advice or advice_for_previous_replicas(self.name)
-        return wait_for_change(self._log, switch, wait_s=wait_s, advice=advice, on_progress=on_progress)
-
-    def _view(self, *, is_needed: bool = True) -> ServiceView | None:
-        """Return the leader's view of the service; None if this cluster or these credentials do not give one.
-
-        Args:
-            is_needed: Whether to raise `UnavailableError` if no leader answers at its admin endpoint.
-        """
-        try:
-            return None if self._routes.why_unusable() else self._routes.view()
-        except UnavailableError:
-            if is_needed:
-                raise
-        except (RefusedError, FailedError):
-            # The caller goes on with the log alone, where the leader refuses an unknown service too.
-            pass
-        return None
-
-    def _view_with_reports(self, version: int, *, is_needed: bool) -> ServiceView | None:
-        """Return the view, after giving the replicas of a higher version the time for their first report."""
-        view = None
-
-        def is_known() -> bool:
-            nonlocal view
-            view = self._view(is_needed=is_needed)
-            return view is None or version <= runner_of(view) or _have_reported(view, version)
-
-        wait_for(is_known, clock=self._admin.environment.clock, timeout_s=FIRST_REPORT_S)
-        return view
-
-    def _may_be_lower(self, runner: int) -> bool:
-        """Return False if the leader's status shows that no higher version runs; that saves reading the log."""
-        try:
-            status = self.status()
-        except SequencerError:
-            return True
-        return runner < (status.run_by or LogVersion.read(status.version).runner)
-
-    def _read_history(self) -> History:
-        registered_at = self._log.send(FrameKind.SNAPSHOT_MARKER, registered_body()).last or 0
-        return read_history(
-            self._admin.log.read_to_end,
-            name=self.name,
-            service=self.id,
-            registered_at=registered_at,
-            read_reports=self._read_reports,
-        )
-
-    def _read_reports(self) -> Reports:
-        """Return the canaries' reports. If the leader lacks the report of a replica, ask the replicas directly."""
-        view = self._view(is_needed=False)
-        replicas = [] if view is None else read_replicas(view)
-        if not any(one.is_active for one in replicas) or any(one.report is None for one in replicas):
-            return ReportReader(self._log).read(wait_for_leader=True)
-        found = [
-            Found(one.report.canary, "leader", one.age_s)
-            for one in replicas
-            if one.report and one.report.canary
-        ]
-        return Reports(self.name, found)
-
-
-def _refusal(what: str, why: Problem, regardless: str = "") -> FailedError:
-    return why.within(f"{what} ", regardless).error(FailedError)
-
-
-def _no_previous_version(name: str) -> Problem:
-    text = f"{name} is not rewound: it has no version before the current one."
-    steps = (
-        Step("To change its code, start a higher version with {command}.", "service canary start"),
-        Step("If it has halted, {command} names the next step.", "service status", (name,)),
-    )
-    return Problem("no_previous_version", text, {"service": name}, steps)
-
-
-def _continues_state(view: ServiceView, to: LogVersion) -> bool:
-    """Return whether the replicas of a higher version compute the present state with the active version's code."""
-    reports = [one.report for one in read_replicas(view) if one.version == to.runner and one.report]
-    return to.version == to.runner and any(view.version in one.previous for one in reports)
-
-
-def _have_reported(view: ServiceView, version: int) -> bool:
-    """Return whether a version has replicas, and the leader knows of each whether it is a standby."""
-    reports = [one.report for one in read_replicas(view) if one.version == version]
-    return bool(reports) and all(reports)
-
-
-def _has_standbys(view: ServiceView, version: int) -> bool:
-    """Return whether a version has replicas that wait for a transfer of the state."""
-    reports = [one.report for one in read_replicas(view) if one.version == version and one.report]
-    return any(one.mode == "standby" and SwitchMethod.TRANSFER in one.methods for one in reports)
 
 
 def _find_name(admin: "Admin", service: int) -> str:

@@ -123,6 +123,12 @@ class ServiceLog:
             problem = Problem("change_unconfirmed", str(error), {"service": self.name}, advice)
             raise problem.error(UnavailableError, retry_after_s=error.retry_after_s) from error
 
+    def status(self) -> ServiceStatus:
+        """Ask the leader for the status of the service; raise `FailedError` if it is not registered."""
+        if (found := self.status_in(self.admin.leader())) is None:
+            raise self.unknown().error(FailedError)
+        return found
+
     def status_in(self, leader: NodeStatus) -> ServiceStatus | None:
         """Return the service's part of the leader's status; None if it is not registered."""
         return next((one for one in leader.services if one.id == self.id), None)

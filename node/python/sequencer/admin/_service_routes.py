@@ -62,6 +62,22 @@ class ServiceRoutes:
         """
         return self._get("", ServiceView)
 
+    def find_view(self, *, is_needed: bool = True) -> ServiceView | None:
+        """Return the leader's view of the service; None if this cluster or these credentials do not give one.
+
+        Args:
+            is_needed: Whether to raise `UnavailableError` if no leader answers at its admin endpoint.
+        """
+        try:
+            return None if self.why_unusable() else self.view()
+        except UnavailableError:
+            if is_needed:
+                raise
+        except (RefusedError, FailedError):
+            # The caller goes on with the log alone, where the leader refuses an unknown service too.
+            pass
+        return None
+
     def verdict(self, terms: Terms, gates: Gates) -> Verdict:
         """Return the leader's verdict on a switch; the errors are those of `view`."""
         query = {name: _as_text(value) for one in (terms, gates) for name, value in as_fields(one).items()}
