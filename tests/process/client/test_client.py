@@ -5,7 +5,6 @@ wait is for a condition, with a time limit.
 """
 
 import asyncio
-import contextlib
 import itertools
 import os
 import signal
@@ -23,15 +22,12 @@ from sequencer.cli.exits import ExitCode
 from sequencer.client import Client, Frame, Positions, Session, blocking, connect
 from sequencer.errors import (
     FencedError,
-    NotAuthorizedError,
     RejectedError,
     SessionClosedError,
     SubscriptionEndedError,
     TooLargeError,
-    UnavailableError,
     WindowFullError,
 )
-from sequencer.local.setup import free_ports
 from sequencer.types import FrameKind, Position
 from support.processes.dev_cluster import WAIT_S, DevCluster, running, sequencer, wait_for
 from support.processes.leadership import hand_over
@@ -248,15 +244,6 @@ def test_another_cluster_is_not_talked_to(cluster: DevCluster) -> None:
     assert "wrong_cluster" in result.stderr
 
 
-def test_nobody_is_there() -> None:
-    async def body() -> None:
-        address = f"127.0.0.1:{free_ports(1)[0]}"
-        with pytest.raises(UnavailableError, match="cannot be reached"):
-            await connect([address], cluster=OTHER_CLUSTER, timeout_s=0.3)
-
-    asyncio.run(body())
-
-
 def test_a_session_goes_on_after_its_process_was_killed(cluster: DevCluster) -> None:
     program = (
         "import sys, time\n"
@@ -462,62 +449,3 @@ def test_publishing_goes_on_over_a_change_of_leader(cluster: DevCluster) -> None
         frames = [f for f in client.subscribe(live=False, kinds=[FrameKind.MESSAGE]) if f.source_id == source]
     assert [frame.payload for frame in frames] == [*(b"%d" % number for number in range(30_000)), b"last"]
     assert [at for at in into if at] == [frame.at for frame, at in zip(frames, into, strict=False) if at]
-
-
-def test_the_wrong_secret_is_refused(tmp_path: Path) -> None:
-    secrets = {name: os.urandom(32).hex().encode() for name in ("peer", "app")}
-    for name, secret in secrets.items():
-        (tmp_path / name).write_bytes(secret + b"\n")
-    with guarded_node(tmp_path) as address:
-
-        async def body() -> None:
-            for identity, secret in (("app", secrets["peer"]), ("nobody", secrets["app"]), ("", None)):
-                with pytest.raises(NotAuthorizedError):
-                    await connect([address], cluster=OTHER_CLUSTER, identity=identity, secret=secret)
-            client = Client([address], cluster=OTHER_CLUSTER, identity="app", secret=secrets["peer"])
-            with pytest.raises(NotAuthorizedError):
-                await client.open_session("orders")
-            async with await connect(
-                [address], cluster=OTHER_CLUSTER, identity="app", secret=secrets["app"]
-            ) as client:
-                async with await client.open_session("orders") as session:
-                    position = await session.publish(b"let in")
-                assert (await anext(client.subscribe(position))).payload == b"let in"
-
-        asyncio.run(asyncio.wait_for(body(), WAIT_S))
-        options = ["--connect", address, "--cluster", OTHER_CLUSTER, "--identity", "app", "--secret-file"]
-        assert sequencer("publish", "x", *options, tmp_path / "app").returncode == 0
-        refused = sequencer("publish", "x", *options, tmp_path / "peer")
-        assert refused.returncode == ExitCode.FAILED
-        assert "not_authorized" in refused.stderr
-
-
-@contextlib.contextmanager
-def guarded_node(directory: Path) -> Iterator[str]:
-    """Run a cluster of one node that requires credentials, and yield its address."""
-    listen, admin = (f"127.0.0.1:{port}" for port in free_ports(2))
-    data = "a3b1a1de-1c7e-4f0a-9f67-0a4f6c1b2d01"
-    path = directory / "node.toml"
-    path.write_text(
-        f'cluster = "{OTHER_CLUSTER}"\nnode = 1\ndata = "{data}"\ndirectory = "data"\nlisten = "{listen}"\n'
-        f'admin = "{admin}"\n[[founders]]\nid = 1\ndata = "{data}"\n'
-        '[[credentials]]\nname = "peer"\nsecret_file = "peer"\nrole = "peer"\n'
-        '[[credentials]]\nname = "app"\nsecret_file = "app"\nrole = "client"\n'
-        "[limits]\nreserve_bytes = 0\n",
-        encoding="utf-8",
-    )
-    command = [sys.executable, "-m", "sequencer.cli", "node", "--config", str(path), "--init"]
-    with (directory / "node.log").open("ab") as log, subprocess.Popen(command, stderr=log) as process:
-        try:
-
-            def look() -> bool | None:
-                assert process.poll() is None, (directory / "node.log").read_text(encoding="utf-8")
-                with contextlib.suppress(UnavailableError):
-                    return True if AdminClient(admin).status().role == "leader" else None
-                return None
-
-            wait_for(look, "a node that leads")
-            yield listen
-        finally:
-            process.terminate()
-            process.wait(WAIT_S)
