@@ -8,7 +8,6 @@ import contextlib
 import itertools
 import json
 from collections.abc import Iterator, Sequence
-from functools import partial
 
 import aiohttp
 import msgspec
@@ -24,8 +23,8 @@ from sequencer.types import FrameKind
 from sequencer_operator.node_admin import NodeAdmin
 from sequencer_operator.plan.facts import NodeFacts
 from support.machines.typed import Divide, Doubled, Quotient, Rest
+from support.processes.cluster import with_patient_leader
 from support.processes.dev_cluster import WAIT_S, wait_for
-from support.processes.leadership import hand_over
 from support.processes.services import ReplicaProcess
 
 MESSAGES = 500
@@ -34,7 +33,10 @@ MESSAGES = 500
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory, builds: Sequence[Build]) -> Iterator[MixedCluster]:
     """Run one member of each build, oldest first."""
-    with MixedCluster(tmp_path_factory.mktemp("mixed"), dict(enumerate(builds, 1))) as cluster:
+    cluster = MixedCluster(tmp_path_factory.mktemp("mixed"), dict(enumerate(builds, 1)))
+    for config in list(cluster.configs.values()):
+        cluster.configure(with_patient_leader(config))
+    with cluster:
         yield cluster
 
 
@@ -54,8 +56,7 @@ def test_commands_of_each_build_are_carried_out_by_the_others(
     published: list[str] = []
     for leader, build in ((1, CURRENT), (3, first), (2, CURRENT), (3, second), (1, latest)):
         cluster.wait_until_all_agree()
-        transfer = partial(run, build, "leader", "transfer", "--to", str(leader), *admin)
-        assert hand_over(cluster.leader, leader, transfer)
+        assert run(build, "leader", "transfer", "--to", str(leader), *admin)
         cluster.wait_until_all_agree()
         status = json.loads(run(build, "status", "-o", "json", *admin))
         assert (status["leader"], len(status["nodes"])) == (leader, 3)

@@ -20,7 +20,6 @@ from sequencer.errors import NotAuthorizedError, RefusedError
 from sequencer.local.setup import free_ports
 from sequencer.monitoring import Monitor
 from support.processes.dev_cluster import WAIT_S, wait_for
-from support.processes.leadership import hand_over
 from support.processes.secure_cluster import SecureCluster
 
 GUIDE = Path(__file__).parents[3] / "docs/guides/admin-api.md"
@@ -92,7 +91,7 @@ def test_the_cluster_commands(cluster, ask, credentials, new):
     assert ask("finalize", *options)[0]["version"] == cluster.status(leader).cluster_version
 
     other = 6 - known.node - leader
-    moved, _ = hand_over(cluster.leader, other, lambda: ask("leader", "transfer", other, *options))
+    moved, _ = ask("leader", "transfer", other, *options)
     assert (moved["leader"], moved["previous"], cluster.leader()) == (other, leader, other)
 
 
@@ -160,16 +159,11 @@ def test_a_profile_serves_commands_programs_and_the_script_of_the_guide(cluster,
         with Monitor(connection, replicas=[metrics]) as monitor:
             assert monitor.report().errors == ()
         before = cluster.leader()
-
-        def maintain():
-            result = subprocess.run(
-                [sys.executable, "-c", script], capture_output=True, text=True, timeout=WAIT_S, check=False
-            )
-            printed = re.fullmatch(r"ledger 1 up\nsnapshot at (\d+)\nnew leader: (\d)\n", result.stdout)
-            assert printed, result.stdout + result.stderr
-            return printed
-
-        printed = hand_over(cluster.leader, None, maintain)
+        result = subprocess.run(
+            [sys.executable, "-c", script], capture_output=True, text=True, timeout=WAIT_S, check=False
+        )
+        printed = re.fullmatch(r"ledger 1 up\nsnapshot at (\d+)\nnew leader: (\d)\n", result.stdout)
+        assert printed, result.stdout + result.stderr
         assert int(printed[2]) == cluster.leader() != before
         wait_for(
             lambda: next((one for one in Path("store").rglob("*") if printed[1] in one.name), None),

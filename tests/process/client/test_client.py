@@ -30,7 +30,6 @@ from sequencer.errors import (
 )
 from sequencer.types import FrameKind, Position
 from support.processes.dev_cluster import WAIT_S, DevCluster, running, sequencer, wait_for
-from support.processes.leadership import hand_over
 
 T = TypeVar("T")
 
@@ -440,7 +439,7 @@ def test_publishing_goes_on_over_a_change_of_leader(cluster: DevCluster) -> None
         thread = threading.Thread(target=lambda: session.publish_many(numbers, into=into))
         thread.start()
         wait_for(lambda: len(into) or None, "the first acknowledgement")
-        assert hand_over(cluster.leader, None, lambda: cluster.ask("leader", "transfer"))
+        assert cluster.ask("leader", "transfer")
         thread.join(WAIT_S)
         assert len(into) == 30_000
         # The load may have ended before the leader did, so one more message is needed.

@@ -22,7 +22,6 @@ from sequencer.admin import Admin, Connection
 from sequencer.client.blocking import Client
 from sequencer.local.setup import free_ports
 from support.processes.dev_cluster import WAIT_S, running, wait_for
-from support.processes.leadership import hand_over
 from support.processes.readiness import wait_for_replica
 from support.shown_output import PAGES, ROOT, Guide, blocks, compare
 
@@ -195,7 +194,7 @@ def test_real_processes_export_only_metrics_of_the_reference(admin, replicas):
 
 def test_doctor_with_a_node_that_is_down(cluster, directory, admin):
     # This test is the last one, because the node stays down.
-    hand_over(cluster.leader, 1, lambda: admin.transfer_leadership(to=1))
+    admin.transfer_leadership(to=1)
     os.kill(cluster.pids[3], signal.SIGKILL)
     cluster.event("ended")
     wait_for(lambda: [one.id for one in admin.leader().members if not one.is_alive] == [3], "the loss")

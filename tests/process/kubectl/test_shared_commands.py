@@ -23,7 +23,6 @@ from sequencer.node.config import Credential, CredentialRole, Timing
 from support.operator.plugin_stage import WAIT_S, member, plugin_stage
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import wait_for
-from support.processes.leadership import hand_over
 from support.processes.s3_server import BUCKET, KEY, SECRET, S3Server, build
 from support.processes.secure_cluster import SecureCluster
 from support.processes.services import TESTS, ReplicaProcess
@@ -162,7 +161,7 @@ def test_a_command_outlives_the_leader_and_the_pod_of_its_tunnel(stage, tmp_path
             os.kill(pid, signal.SIGKILL)
             publish("two")
             other = max(set(cluster.configs) - {relay, cluster.leader()})
-            lines = hand_over(cluster.leader, other, lambda: stage.lines("transfer", "--to", str(other)))
+            lines = stage.lines("transfer", "--to", str(other))
             assert lines[0].startswith(f"Node {other} is the leader")
             publish("three")
             publisher.communicate(timeout=WAIT_S)

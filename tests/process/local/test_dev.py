@@ -23,7 +23,6 @@ from sequencer.local.cluster import config_path, data_path
 from sequencer.local.setup import free_ports
 from sequencer.node.config_file import config_to_toml, parse_config
 from support.processes.dev_cluster import WAIT_S, DevCluster, is_running, running, sequencer, wait_for
-from support.processes.leadership import hand_over
 
 
 @pytest.fixture(scope="module")
@@ -67,7 +66,7 @@ def test_probes_and_metrics(shared: DevCluster) -> None:
 def test_leadership_is_handed_over(shared: DevCluster) -> None:
     before = shared.wait_until_all_agree()[1].leader
     target = next(node for node in shared.pids if node != before)
-    answer = hand_over(shared.leader, target, lambda: shared.ask("leader", "transfer", "--to", str(target)))
+    answer = shared.ask("leader", "transfer", "--to", str(target))
     assert (answer["leader"], answer["previous"]) == (target, before)
     shared.wait_until_all_agree()
 

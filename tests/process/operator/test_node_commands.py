@@ -14,9 +14,8 @@ from sequencer.types import FrameKind, Position
 from sequencer_operator.apply.orders import Leases, Orders
 from sequencer_operator.node_admin import NodeAdmin, OrderRefusedError
 from sequencer_operator.plan.actions import ChangeMember, MemberChange, Reason
-from support.processes.cluster import Cluster
-from support.processes.dev_cluster import WAIT_S
-from support.processes.leadership import hand_over
+from support.processes.cluster import Cluster, with_patient_leader
+from support.processes.dev_cluster import WAIT_S, wait_for
 
 
 def test_all_commands_go_on_under_one_lease_whoever_leads(tmp_path: Path) -> None:
@@ -41,13 +40,10 @@ def test_all_commands_go_on_under_one_lease_whoever_leads(tmp_path: Path) -> Non
                                 raise
 
             async def transfer(to: int) -> None:
-                loop = asyncio.get_running_loop()
-
-                def ask() -> None:
-                    order = orders.transfer(leader=cluster.leader(), to=to)
-                    asyncio.run_coroutine_threadsafe(order, loop).result()
-
-                await asyncio.to_thread(hand_over, cluster.leader, to, ask)
+                await orders.transfer(leader=cluster.leader(), to=to)
+                await asyncio.to_thread(
+                    wait_for, lambda: cluster.leader() == to, f"the election of node {to}"
+                )
 
             data = {4: str(uuid4()), 5: str(uuid4())}
             first = cluster.leader()
@@ -70,7 +66,7 @@ def test_all_commands_go_on_under_one_lease_whoever_leads(tmp_path: Path) -> Non
             await orders.finalize(leader=first, version=nodes[first].supported_version)
             assert (await NodeAdmin(session).read_all(admin, token=""))[first].cluster_version == 5
 
-    with Cluster(tmp_path) as cluster:
+    with Cluster(tmp_path, change=with_patient_leader) as cluster:
         asyncio.run(story(cluster))
 
 
@@ -93,6 +89,6 @@ def test_commands_go_on_after_the_lease_has_expired_in_a_quiet_time(
             await orders.finalize(leader=leader, version=2)
             assert (await NodeAdmin(session).read_all(admin, token=""))[leader].cluster_version == 2
 
-    with Cluster(tmp_path) as cluster:
+    with Cluster(tmp_path, change=with_patient_leader) as cluster:
         cluster.wait_until_all_agree()
         asyncio.run(story(cluster))

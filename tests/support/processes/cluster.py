@@ -18,18 +18,18 @@ from uuid import uuid4
 
 import msgspec
 from sequencer import _native
+from sequencer.admin import Admin, Connection
 from sequencer.admin.endpoint import AdminClient
 from sequencer.counters import Counters, read_counters
 from sequencer.errors import CorruptionError, UnavailableError
 from sequencer.local.cluster import config_path, data_path, log_path
 from sequencer.local.setup import ClusterSettings, free_ports, plan
-from sequencer.node.config import MIB, Durability, Limits, NodeConfig
+from sequencer.node.config import MIB, Durability, Limits, NodeConfig, Timing
 from sequencer.node.config_file import config_to_toml, read_config
 from sequencer.node.native import init_node
 from sequencer.node.status import NodeStatus, Role
 from sequencer.types import Position, Term
-from support.processes.dev_cluster import wait_for
-from support.processes.leadership import hand_over
+from support.processes.dev_cluster import WAIT_S, wait_for
 from support.processes.program import Program
 
 STATUS_WAIT_S = 1.0
@@ -80,6 +80,8 @@ class Cluster:
     """
 
     has_reports = True
+    _operator: str | None = None
+    """Directory with the certificate of the administrator, if the nodes require TLS."""
 
     def __init__(
         self,
@@ -181,12 +183,14 @@ class Cluster:
 
     def hand_over(self, to: int) -> None:
         """Make a node the leader, once it has caught up."""
-
-        def ask() -> None:
-            if (status := self.status(to)) and status.role is Role.FOLLOWER and status.is_caught_up:
-                self.start_transfer(to=to)
-
-        hand_over(self.leader, to, ask)
+        wait_for(
+            lambda: (status := self.status(to)) and status.is_caught_up, f"node {to}, which has caught up"
+        )
+        self.leader()
+        endpoints = [self.configs[node].admin for node in self.running]
+        Admin(Connection(admin_endpoints=endpoints, tls=self._operator)).transfer_leadership(
+            to, wait_s=WAIT_S
+        )
 
     def finalize(self) -> None:
         """Finalize the newest cluster version, which switches by typed records need."""
@@ -312,6 +316,11 @@ def frozen(cluster: Cluster, node: int) -> Iterator[None]:
         yield
     finally:
         cluster.thaw(node)
+
+
+def with_patient_leader(config: NodeConfig) -> NodeConfig:
+    """Give a transfer seconds instead of 0.3 s, for tests of programs that request it only once."""
+    return msgspec.structs.replace(config, timing=Timing(election_timeout_ms=4000))
 
 
 def change_limits(cluster: Cluster, node: int, **changes: int) -> None:

@@ -7,9 +7,10 @@ exceptions. Nothing here prints. See docs/guides/admin-api.md.
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from sequencer.admin._admin import AddedMember, Admin, Change, Finalization, LeadershipTransfer, Lease
+from sequencer.admin._admin import AddedMember, Admin, Change, Finalization, Lease
 from sequencer.admin._cluster_status import ClusterStatus, NodeReport
 from sequencer.admin._connection import Connection
+from sequencer.admin._leadership import LeadershipTransfer
 from sequencer.admin._profiles import Profile, Profiles
 from sequencer.admin._reader import Reaction, ReaderAdmin
 from sequencer.admin._service_health import ServiceHealth, judge_services

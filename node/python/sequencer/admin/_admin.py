@@ -12,11 +12,11 @@ from sequencer._problems import Problem, Step
 from sequencer._records._starts import announcements
 from sequencer.admin._cluster_status import ClusterStatus
 from sequencer.admin._connection import Connection
+from sequencer.admin._leadership import LeadershipTransfer, choose_successor, follow_transfer
 from sequencer.admin._nodes import STATUS_TIMEOUT_S, Nodes
 from sequencer.admin._reader import ReaderAdmin
 from sequencer.admin._service_health import ServiceHealth
 from sequencer.admin._verdicts import reader_health
-from sequencer.admin._waiting import wait_for
 from sequencer.admin.endpoint import AdminClient
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import FailedError, RefusedError, UnavailableError
@@ -70,21 +70,6 @@ class Finalization(Change):
     """
 
     version: int
-
-
-@dataclass(frozen=True, kw_only=True)
-class LeadershipTransfer:
-    """A finished transfer of the leadership.
-
-    Attributes:
-        leader: Id of the new leader.
-        term: Its term.
-        previous: Id of the previous leader; equal to `leader` if that node has led already.
-    """
-
-    leader: int
-    term: int
-    previous: int
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -265,6 +250,8 @@ class Admin:
     ) -> LeadershipTransfer:
         """Transfer the leadership, and wait until the new leader accepts messages. If `to` leads, do nothing.
 
+        If the leader gives the transfer up although the successor runs, it is asked again, after pauses that double.
+
         Args:
             to: Id of the new leader; None for the voter with the longest log among those with disk space.
             wait_s: Longest wait for the new leader.
@@ -274,42 +261,14 @@ class Admin:
                 or another node than `to` was elected.
         """
         before, endpoint = self._nodes.leader(LEADER_WAIT_S)
+
+        def ask(leader: AdminClient, successor: int | None) -> None:
+            _send(leader, "POST", "/v1/leader/transfer", {"to": successor}, take_lease=take_lease)
+
         if to == before.node:
             return LeadershipTransfer(leader=before.node, term=before.term, previous=before.node)
-        if [one.id for one in before.members if one.role is MemberRole.VOTER] == [before.node] and to is None:
-            text = f"Node {before.node} is the only voter, so no other node can lead."
-            raise Problem("cannot_lead", text).error(FailedError)
-        found = ClusterStatus(()) if before.disk.is_low else self.status()
-        to = _successor_with_space(before, to, {one.node for one in found.statuses if one.disk.is_low})
-        _send(endpoint, "POST", "/v1/leader/transfer", {"to": to}, take_lease=take_lease)
-
-        def successor() -> tuple[int, int] | None:
-            nonlocal found
-            found = self._nodes.status(only_leader=True)
-            if found.leader is not None and found.leader.term > before.term:
-                return found.leader.node, found.leader.term
-            # Without the admin endpoint of the new leader, a follower that has caught up with it is the witness.
-            witnesses = (one for one in found.statuses if one.term > before.term and one.is_caught_up)
-            elsewhere = found.unreached_leader
-            return next(
-                ((one.leader, one.term) for one in witnesses if one.leader and one.leader == elsewhere), None
-            )
-
-        elected = wait_for(successor, clock=self.environment.clock, timeout_s=wait_s, every_s=0.02)
-        if elected is None:
-            if found.leader is None:
-                raise found.why_no_leader()
-            text = f"No new leader was elected within {wait_s:g} s, so the old one continues."
-            step = Step(
-                "Check with {command} that the other node runs and has caught up, and try again.", "status"
-            )
-            raise Problem("leader_unchanged", text, {"wait_s": wait_s}, (step,)).error(FailedError)
-        leader, term = elected
-        if leader == before.node or to not in (None, leader):
-            raise FailedError(
-                f"Node {leader} became the leader instead, in term {term}. See the logs of the nodes, and try again."
-            )
-        return LeadershipTransfer(leader=leader, term=term, previous=before.node)
+        ask(endpoint, to := choose_successor(self._nodes, before, to))
+        return follow_transfer(self._nodes, before, to, ask, clock=self.environment.clock, wait_s=wait_s)
 
     def add_member(self, member: int, *, data: UUID | None = None, take_lease: bool = False) -> AddedMember:
         """Add a learner with a new id. It receives the log and does not vote.
@@ -465,19 +424,6 @@ class Admin:
             role=role,
             tls=found.tls,
         )
-
-
-def _successor_with_space(leader: NodeStatus, wanted: int | None, full: set[int]) -> int | None:
-    """Return the node that may lead next; None lets the leader choose, which knows nothing of the others' disks."""
-    voters = [one for one in leader.members if one.role is MemberRole.VOTER and one.id != leader.node]
-    if wanted is None and any(one.id in full for one in voters):
-        running = [one for one in voters if one.is_alive or one.id in full]
-        wanted = max(running, key=lambda one: (one.id not in full, one.matched or 0)).id
-    if wanted in full:
-        text = f"The disk of node {wanted} has reached its reserve, so as the leader it would refuse all messages."
-        step = Step("Free space there, or choose another node.")
-        raise Problem("cannot_lead", text, {"member": wanted}, (step,)).error(FailedError)
-    return wanted
 
 
 def _send(leader: AdminClient, method: str, path: str, body: dict[str, Any], *, take_lease: bool) -> Change:
