@@ -1,7 +1,6 @@
 """Takes the bank from version 1 to version 2, which continues the state and charges a fee, and back."""
 
 import contextlib
-from collections import Counter
 from collections.abc import Callable, Sequence
 
 from released.build import CURRENT, Build
@@ -9,8 +8,6 @@ from released.mixed_cluster import SERVICE, MixedCluster, run_command, start_rep
 from sequencer.cli.exits import ExitCode
 from support.processes.dev_cluster import wait_for
 from support.processes.services import ReplicaProcess
-
-_STARTED = "following the log"
 
 
 def second_version(previous: str = "Bank") -> tuple[str, ...]:
@@ -44,7 +41,6 @@ class Rollout:
         self._builds = builds
         self._first = first
         self._options = options or {}
-        self._starts: Counter[int] = Counter()
         self.old: list[ReplicaProcess] = []
         self.new: list[ReplicaProcess] = []
 
@@ -99,9 +95,8 @@ class Rollout:
             )
             for number, build in enumerate(self._builds, first_number)
         ]
-        self._starts[first_number] += 1
         for replica in replicas:
-            replica.wait_for_text(f"(?s)(?:{_STARTED}.*){{{self._starts[first_number]}}}ready: ")
+            replica.wait_until_ready()
         return replicas
 
 

@@ -11,7 +11,6 @@ import msgspec
 from released.build import Build
 from released.mixed_cluster import MixedCluster, running
 from released.shop import ASK_TOTAL, SELL, SET_ALARMS, AskTotal, Sell, Total
-from released.tellers import IN_LINE
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import RejectedError
 from sequencer.local.setup import free_ports
@@ -148,7 +147,7 @@ class ShopFloor:
         gateway = GatewayProcess(
             self._cluster, "released.shop:Counter", "fix", name, *options, python=build.python
         )
-        self._stack.enter_context(gateway).wait_for_text(IN_LINE)
+        self._stack.enter_context(gateway).wait_until_in_line()
         return gateway
 
     def log_on(self, next_out: int) -> tuple[Peer, Message]:

@@ -10,7 +10,6 @@ from support.processes.dev_cluster import wait_for
 from support.processes.gateways import GatewayProcess
 
 GROUP = "tellers"
-IN_LINE = "ready: in line"
 
 
 class Tellers:

@@ -1,7 +1,7 @@
 """FIX gateways of the latest release and of this build form one group, and number the reject for a notice equally."""
 
 from support.fix.fussy import ACME, order
-from support.fix.operation import log_on, receive
+from support.fix.operation import log_on, receive, wait_for_session
 from support.fix.venue import run_venue
 from support.processes.dev_cluster import wait_for
 
@@ -12,7 +12,7 @@ def test_this_build_passes_as_a_canary_and_rejects_an_order_of_the_release(tmp_p
     options = {"gateway": GATEWAY, "machine": DESK, "options": ("--timeout", "60")}
     with run_venue(tmp_path, ACME, names=("old",), pythons={"old": latest.python}, **options) as venue:
         old = venue.active()
-        old.wait_for_text("FIX session acme: has new terms")
+        wait_for_session(venue, "acme", lambda one: one.mapping, "with its terms")
         with log_on(venue, "acme") as peer:
             peer.send(order("unread", 101))
             new = venue.start("new", "--check-code", "--check-messages", "1", gateway=GATEWAY)

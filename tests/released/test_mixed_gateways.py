@@ -15,7 +15,7 @@ from released.bank import PAY
 from released.build import CURRENT, LATEST, SECOND, Build
 from released.log_audit import check_log
 from released.mixed_cluster import MixedCluster, read_metrics, start_replica, with_each_release
-from released.tellers import IN_LINE, Tellers
+from released.tellers import Tellers
 from sequencer.cli.exits import ExitCode
 from sequencer.local.setup import free_ports
 from sequencer.types import FrameKind
@@ -65,13 +65,13 @@ def test_a_canary_beside_a_gateway_of_a_release_needs_a_snapshot_of_it(
         with tellers.start(second, "old", *store) as old:
             tellers.wait_until_active(old)
             with tellers.start(CURRENT, "new", "--check-code") as unproved:
-                unproved.wait_for_text("canary")
+                unproved.wait_for_state("canary")
                 assert old.stop() == ExitCode.OK
                 old.again()
                 tellers.wait_until_active(old)
-                assert unproved.stop() == ExitCode.OK and IN_LINE not in unproved.text()
+                assert (unproved.session_count(), unproved.stop()) == (0, ExitCode.OK)
             with tellers.start(CURRENT, "new", "--check-code", *store) as new:
-                new.wait_for_text(IN_LINE)
+                new.wait_until_in_line()
                 assert old.stop() == ExitCode.OK
                 tellers.wait_until_active(new)
                 assert new.stop() == ExitCode.OK
@@ -103,9 +103,9 @@ def test_gateways_of_a_release_and_of_this_build_relay_to_each_other(tmp_path, r
         return None
 
     with MixedCluster(tmp_path, dict.fromkeys((1, 2, 3), CURRENT)) as cluster, start(released) as old:
-        old.wait_for_text(IN_LINE)
+        old.wait_until_in_line()
         with start(CURRENT) as new:
-            new.wait_for_text(IN_LINE)
+            new.wait_until_in_line()
             wait_for(lambda: is_answered(CURRENT, by=old), "an answer of the release through this build")
             old.hand_over()
             wait_for(lambda: is_answered(released, by=new), "an answer of this build through the release")
@@ -116,10 +116,10 @@ def take_turns(tellers: Tellers, released: Build, ends: Sequence[str]) -> None:
     with tellers.start(released, f"old-{released.name}") as old:
         tellers.wait_until_active(old)
         with tellers.start(CURRENT, f"new-{released.name}") as new:
-            new.wait_for_text(IN_LINE)
+            new.wait_until_in_line()
             active, warm = old, new
             for end in ends:
-                lined_up = active.text().count(IN_LINE)
+                lined_up = active.session_count()
                 match end:
                     case "killed":
                         active.kill()
@@ -130,7 +130,7 @@ def take_turns(tellers: Tellers, released: Build, ends: Sequence[str]) -> None:
                 tellers.wait_until_active(warm)
                 if end != "handed over":
                     active.again()
-                active.wait_for_text(IN_LINE, lined_up + 1)
+                active.wait_until_in_line(lined_up + 1)
                 active, warm = warm, active
             assert not read_metrics(tellers.metrics[old.name]) - read_metrics(tellers.metrics[new.name])
             assert (warm.stop(), active.stop()) == (ExitCode.OK, ExitCode.OK)

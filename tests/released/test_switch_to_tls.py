@@ -10,6 +10,7 @@ import pytest
 from released.build import CURRENT, FIRST, Build
 from released.mixed_cluster import MixedCluster, run_command
 from sequencer.admin.endpoint import AdminClient
+from sequencer.errors import RefusedError
 from support.processes.dev_cluster import wait_for
 from support.processes.load import Load
 from support.processes.secure_cluster import Certificates
@@ -42,7 +43,14 @@ def test_members_switch_first_and_programs_when_the_administrator_says_so(
     def allow(rules: str) -> None:
         certificates.write("members", rules)
         for node in (1, 2):
-            cluster.wait_for_log(node, certificates.digest)
+            cluster.wait_for_certificates(node, certificates.digest)
+
+    def requires_tls(node: int) -> bool:
+        try:
+            cluster.status(node)
+        except RefusedError as error:
+            return error.kind == "not_authorized"
+        return False
 
     def has_plain_members(count: int) -> bool | None:
         found = [
@@ -71,6 +79,6 @@ def test_members_switch_first_and_programs_when_the_administrator_says_so(
         cluster.start(1, 2, 3)
         cluster.wait_until_all_agree()
         assert run_command(released, publish).returncode == 0
-        allow("[identities]")
-        cluster.wait_for_log(3, certificates.digest)
+        certificates.write("members", "[identities]")
+        wait_for(lambda: all(map(requires_tls, cluster.configs)), "the new rules on all members")
         assert "requires TLS" in run_command(released, publish).stderr

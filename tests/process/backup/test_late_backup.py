@@ -17,7 +17,7 @@ def test_a_replica_starts_from_its_registration_in_the_store(tmp_path):
         site.lose("replica")
         site.start_programs(["replica"])
         site.wait_until_stored(site.deposit(20))
-        site.wait_for_log("archiver", "can be restored from here on")
+        site.wait_for_page("archiver", "/v1/backup", lambda page: page["stores"][0]["is_restorable"])
         assert "No snapshots" in site.run("sequencer backup list").stdout
 
         site.lose("archiver", "replica", "node-1")

@@ -23,6 +23,7 @@ from support.machines.typed import Divide, Doubled, Quotient, Rest
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import WAIT_S, wait_for
 from support.processes.needs import need
+from support.processes.probes import free_address, read_page
 from support.processes.services import ReplicaProcess
 
 
@@ -235,10 +236,18 @@ def test_a_timeout_says_where_the_message_is(cluster, session):
 def test_the_first_call_of_a_session_learns_that_the_service_has_sent_nothing(tmp_path):
     with (
         Cluster(tmp_path, durability=Durability.MEMORY) as cluster,
-        ReplicaProcess(cluster, "picky", 1, machine="support.machines.typed:Picky", schemas=(801,)) as picky,
+        ReplicaProcess(
+            cluster,
+            "picky",
+            1,
+            "--metrics",
+            probes := free_address(),
+            machine="support.machines.typed:Picky",
+            schemas=(801,),
+        ),
     ):
         # The first call must precede the replica's first progress: an equal state brings no second one.
-        picky.wait_for_text("event=ready")
+        wait_for(lambda: read_page(probes, "/readyz"), "a ready replica")
         for name in ("before-any-output", "behind-an-output"):
             with connect(cluster) as client, client.open_session(name) as session:
                 with pytest.raises(NoAnswerError, match="The service sent nothing for the input"):

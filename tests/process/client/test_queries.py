@@ -313,13 +313,15 @@ def test_the_command_prints_the_answer(cluster: Cluster) -> None:
     assert late.returncode == 4
 
 
+@pytest.mark.usefixtures("replicas")
 def test_a_service_without_replicas_and_one_that_has_stopped(cluster: Cluster) -> None:
+    with client_of(cluster) as client, client.open_session("before the registration") as session:
+        publish(session, 1)
     with (
         client_of(cluster) as client,
         client.open_session("stopper") as session,
         ReplicaProcess(cluster, "stopping", 0) as replica,
     ):
-        publish(session, 1)
 
         def look() -> int | None:
             try:
@@ -332,7 +334,7 @@ def test_a_service_without_replicas_and_one_that_has_stopped(cluster: Cluster) -
         assert wait_for(look, "the registration of the service") == 0
         # The message stops every service that handles it, so no later test may use the shared service either.
         session.publish(b"\x90", schema_id=POISON, schema_version=1)
-        replica.wait_for_text("stopped at an input")
+        replica.wait_until_halted()
         with pytest.raises(TimedOutError) as stopped:
             client.query("stopping", HowMany(), Counted, timeout_s=0.5)
         assert stopped.value.kind == "service_stopped"

@@ -108,7 +108,7 @@ def one_disk(site):
     site.stop("node-1")
     site.deposit(3)
     site.start("node-1", "sequencer node --config node.toml")
-    site.wait_for_log("node-1", "the leader changed")
+    wait_for(lambda: any(one.node == 1 and one.leader for one in site.admin.status().statuses), "node 1")
 
 
 def two_disks(site):

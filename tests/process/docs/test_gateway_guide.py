@@ -50,14 +50,14 @@ def test_its_gateway_takes_lines_and_goes_on_after_a_hand_over_and_a_crash(
             config.write_text(f"port = {port}\n", encoding="utf-8")
             options.append(("--config", str(config), "--public", f"127.0.0.1:{port}"))
         with GatewayProcess(cluster, "lines:Lines", "lines", "east", *options[0]) as east:
-            east.wait_for_text("message=active")
+            east.wait_for_state("active")
             with GatewayProcess(cluster, "lines:Lines", "lines", "west", *options[1]) as west:
                 west.wait_until_in_line()
                 assert say(ports[0], "1 hello") == "1 1 hello"
                 assert say(ports[1], "2 hello") == f"standby 127.0.0.1:{ports[0]}"
                 assert say(ports[0], "x y").startswith("not taken: ")
                 east.hand_over()
-                west.wait_for_text("message=active")
+                west.wait_for_state("active")
                 east.wait_until_in_line(2)
                 assert say(ports[1], "2 again") == "2 2 again"
                 west.kill()

@@ -1,5 +1,6 @@
 """A cluster below version 4 does not record restores, so a FIX session must not begin in it."""
 
+from support.fix.operation import wait_for_session
 from support.fix.quickfix import Terms
 from support.fix.venue import counterparties, run_venue
 from support.fix.wire import Peer, order
@@ -13,7 +14,7 @@ def test_sessions_begin_after_the_finalization_and_continue_from_a_snapshot(tmp_
         gateway.wait_for_text("was refused: FIX sessions need cluster version 4")
 
         venue.cluster.finalize()
-        gateway.wait_for_text("FIX session acme: has new terms")
+        wait_for_session(venue, "acme", lambda one: one.mapping, "with its terms")
         gateway.stop()
         venue.counterparties |= counterparties(Terms("LATE"))
         venue.rewrite()

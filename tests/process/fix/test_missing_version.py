@@ -1,5 +1,6 @@
 """A gateway without the version of the mapping that a session uses must leave the role to one that has it."""
 
+from support.fix.operation import wait_for_session
 from support.fix.quickfix import Terms
 from support.fix.venue import counterparties, run_venue
 from support.fix.wire import Peer
@@ -10,7 +11,7 @@ def test_it_fails_its_start_probe_and_waits_for_a_slow_predecessor(tmp_path):
     options = ["--timeout", "60"]
     with run_venue(tmp_path, counterparties(Terms("ACME")), names=("a",), options=options) as venue:
         healthy = venue.active()
-        healthy.wait_for_text("FIX session acme: has new terms")
+        wait_for_session(venue, "acme", lambda one: one.mapping, "with its terms")
         hasty = venue.start("b", "--no-check-code", gateway="support.fix.upgraded:HastyGateway")
         hasty.wait_until_in_line()
         assert "acme uses version 1 of the mapping" in venue.probe("b", "/startedz")

@@ -5,7 +5,7 @@ import re
 
 from sequencer.cli.app import run
 from support.fix.fussy import ACME, order
-from support.fix.operation import log_on, receive, session
+from support.fix.operation import log_on, receive, session, wait_for_session
 from support.fix.venue import run_venue
 from support.processes.dev_cluster import wait_for
 
@@ -25,7 +25,7 @@ def answer(peer, client_id, lots=1):
 def test_each_order_that_does_not_run_gets_one_reject_also_from_the_next_gateway(tmp_path):
     with run_venue(tmp_path, ACME, gateway=WIDE, machine=DESK, options=PATIENT) as venue:
         first, cluster = venue.active(), venue.cluster
-        first.wait_for_text("FIX session acme: has new terms")
+        wait_for_session(venue, "acme", lambda one: one.mapping, "with its terms")
         with log_on(venue, "acme") as peer:
             assert answer(peer, "runs") == ("8", None)
             assert answer(peer, "not-even-for-its-own-class", 1001) == ("j", "0")
@@ -34,8 +34,7 @@ def test_each_order_that_does_not_run_gets_one_reject_also_from_the_next_gateway
             first.wait_for_text("A service has halted")
             assert answer(peer, "during") == ("j", "4")
         first.kill()
-        venue.replica.wait_for_text("service skip desk")
-        position = re.search(r"service skip desk (\d+)", venue.replica.text())[1]
+        position = str(venue.replica.wait_until_halted())
         access = ["--connect", ",".join(cluster.addresses.values()), "--cluster", cluster.name]
         assert run(["service", "skip", "desk", position, *access]) == 0
         wait_for(lambda: session(venue, "acme").next_out == 7 or None, "the number of the last reject")
@@ -60,11 +59,12 @@ def test_a_gateway_halts_at_a_report_that_it_cannot_decode_and_its_successor_sen
 
     with run_venue(tmp_path, ACME, gateway=NARROW, machine=DESK, names=("a",), options=PATIENT) as venue:
         narrow = venue.active()
-        narrow.wait_for_text("FIX session acme: has new terms")
+        wait_for_session(venue, "acme", lambda one: one.mapping, "with its terms")
         with log_on(venue, "acme") as peer:
             peer.send(order("short"), order("too-long"))
             assert [receive(peer, "8")[11], peer.receive()] == ["short", None]
-        narrow.wait_for_text("cannot decode the message")
+        narrow.wait_for_state("halted")
+        assert "cannot decode the message" in narrow.text()
         position = re.search(r"at position (\d+)", narrow.text())[1]
         role = json.loads(venue.probe("a", "/role"))
         assert (role["state"], role["is_active"], venue.probe("a", "/healthz")) == ("halted", False, "halted")

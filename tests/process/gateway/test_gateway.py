@@ -236,8 +236,8 @@ def test_a_gateway_goes_on_from_its_snapshot(doors: Doors) -> None:
         assert first.stop() == ExitCode.OK
         assert list(first.state.glob("snapshot-*"))
         first.again()
-        first.wait_for_text("a snapshot was taken up")
         doors.wait_until_it_speaks(first)
+        assert "a snapshot was taken up" in first.text()
         assert first.stop() == ExitCode.OK
         doors.check()
 
@@ -251,7 +251,7 @@ def test_a_canary_is_not_started_for_its_probes_and_a_differing_one_ends(doors: 
         assert "computes another state from the log" in forgetful.text().splitlines()[-1]
         options = ("--check-code", "--check-messages", "1000000")
         canary = stack.enter_context(doors.start("north", *options, gateway="Successor"))
-        canary.wait_for_text("caught up")
+        canary.wait_for_state("canary")
         wait_for(lambda: "were compared" in doors.probe(canary, "/role")[1] or None, "a comparison")
         assert doors.probe(canary, "/startedz") == doors.probe(canary, "/readyz") == (503, "canary")
         assert (canary.stop(), first.stop()) == (ExitCode.OK, ExitCode.OK)
@@ -300,8 +300,9 @@ def test_a_node_on_the_same_host_sees_that_a_gateway_has_died_so_the_other_one_n
         east.kill()
         doors.wait_until_it_speaks(west)
         cluster.wait_for_log(1, "a gateway has died")
+        lined_up = east.session_count()
         east.again()
-        east.wait_until_in_line(count=2)
+        east.wait_until_in_line(lined_up + 1)
         # A planned stop closes the session itself.
         assert west.stop() == 0
         doors.wait_until_it_speaks(east)

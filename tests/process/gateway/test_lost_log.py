@@ -8,8 +8,6 @@ from sequencer.client.blocking import Client
 from support.processes.cluster import SMALL, Cluster
 from support.processes.gateways import GatewayProcess
 
-CAUGHT_UP = "caught up with the log"
-
 
 def test_a_gateway_ends_when_its_log_is_replaced_and_then_skips_its_snapshot(tmp_path):
     config = tmp_path / "gateway.toml"
@@ -26,7 +24,7 @@ def test_a_gateway_ends_when_its_log_is_replaced_and_then_skips_its_snapshot(tmp
             gateway.wait_until_in_line()
             assert gateway.stop() == ExitCode.OK
             gateway.again()
-            gateway.wait_for_text(CAUGHT_UP, 2)
+            gateway.wait_for_state("active")
             assert gateway.text().count("a snapshot was taken up") == 1
 
             gateway.pause()
@@ -44,6 +42,6 @@ def test_a_gateway_ends_when_its_log_is_replaced_and_then_skips_its_snapshot(tmp
             assert "The cluster has lost committed log" in gateway.text().splitlines()[-1]
 
             gateway.again()
-            gateway.wait_for_text(CAUGHT_UP, 3)
+            gateway.wait_for_state("active")
             assert "a snapshot is skipped: the cluster has lost the log" in gateway.text()
             assert gateway.text().count("a snapshot was taken up") == 1

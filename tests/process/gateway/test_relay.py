@@ -8,6 +8,7 @@ fill. No client ever receives a line of an earlier epoch after any client has re
 import asyncio
 import contextlib
 import errno
+import re
 import socket
 import threading
 import time
@@ -31,7 +32,6 @@ from support.processes.secure_cluster import Certificates
 from support.processes.services import ReplicaProcess
 
 NAMES = ("east", "north", "west")
-PROMOTED = "message=active"
 PATIENT_S = 10.0
 """Timeout with which a busy host neither moves the role nor closes waiting clients."""
 
@@ -293,12 +293,16 @@ def test_the_server_sees_the_address_of_each_of_many_clients_that_connect_at_onc
 
 
 def test_a_relayed_connection_continues_after_an_election(cluster, pair):
-    group, east = pair
+    group, _ = pair
+
+    def promotions():
+        return float(re.search(r"promotions_total\{.*\} (.+)", group.ask("east", "/metrics")[1].decode())[1])
+
     with connect(group.ports["west"]) as client:
         assert ask_who(client) == client.getsockname()
-        promotions = east.text().count(PROMOTED)
+        before = promotions()
         cluster.hand_over(to=min(set(cluster.running) - {cluster.leader()}))
-        east.wait_for_text(PROMOTED, promotions + 1)
+        wait_for(lambda: promotions() > before, "the promotion in the new term")
         assert ask_who(client) == client.getsockname()
 
 

@@ -76,11 +76,6 @@ def dev(*options):
     return running(Path(".sequencer"), "--nodes=1", "--durability=memory", *options)
 
 
-def until(cluster, name):
-    """Return the events up to the next one of this name, without the verdicts of a busy host."""
-    return [one for one in cluster.events_until(name) if not one["event"].startswith("verdict")]
-
-
 def advised(event):
     return re.search("`sequencer (.+)`", event["text"])[1].split()
 
@@ -105,7 +100,7 @@ def test_edits_restart_only_what_they_concern_and_nothing_outlives_dev(monkeypat
         save(name, text)
     save("pyproject.toml", Path("pyproject.toml").read_text() + EDGES)
     with dev("--reload") as cluster:
-        start = until(cluster, "ready")
+        start = cluster.events_until("ready")
         assert start[-1]["text"].startswith("Ready: orders, stock, billing, door, receipts, web.")
         assert named(start, "serving") == ["billing", "orders", "stock"]
         assert named(start, "left_out") == ["export"]
@@ -118,25 +113,25 @@ def test_edits_restart_only_what_they_concern_and_nothing_outlives_dev(monkeypat
         save("stock.py", (stock := Path("stock.py").read_text()) + "missing\n")
         assert "NameError" in cluster.event("rejected")["text"]
         edit("billing.py", "350", "400")
-        events = until(cluster, "serving")
+        events = cluster.events_until("serving")
         assert (named(events, "serving"), named(events, "restarting")) == (["billing"], [])
         order("tea")
         assert receipt(cluster) == "order 1 costs 400 cents."
         save("stock.py", stock)
-        assert named(until(cluster, "ready"), "serving") == []
+        assert named(cluster.events_until("ready"), "serving") == []
 
         save("pages.py", "def\n")
         assert "pages.py, line 1" in cluster.event("waiting")["text"]
         assert is_running(program)
         save("pages.py", "TITLE = 'shop'\n")
-        events = until(cluster, "ready")
+        events = cluster.events_until("ready")
         assert (named(events, "restarting"), named(events, "serving")) == (["web"], [])
         assert not is_running(int(worker))
 
         edit("pyproject.toml", "config = { title", "confg = { title")
         assert "Did you mean config?" in cluster.event("list_rejected")["text"]
         edit("pyproject.toml", 'confg = { title = "shop"', 'config = { title = "store"')
-        assert named(until(cluster, "ready"), "restarting") == ["door"]
+        assert named(cluster.events_until("ready"), "restarting") == ["door"]
         assert cluster.stop(signal.SIGKILL) == -signal.SIGKILL
 
     def is_free():
@@ -156,7 +151,7 @@ def replica_of(cluster, service):
 def test_a_service_that_begins_broken_misses_nothing_and_a_second_start_continues():
     save("stock.py", (stock := Path("stock.py").read_text()) + "def\n")
     with dev() as cluster:
-        events = until(cluster, "not_ready")
+        events = cluster.events_until("not_ready")
         assert (named(events, "rejected"), named(events, "serving")) == (["stock"], ["billing", "orders"])
         order("tea")
         # Its schemas are not the clients', although its code is unknown.
@@ -167,11 +162,11 @@ def test_a_service_that_begins_broken_misses_nothing_and_a_second_start_continue
         for name in ("billing", "receipts"):
             os.kill(replica_of(cluster, name), signal.SIGKILL)
         order("cups")
-        events = until(cluster, "ready")
+        events = cluster.events_until("ready")
         assert (named(events, "replica_ended"), named(events, "reader_ended")) == (["billing"], ["receipts"])
         # The killed reader may repeat the first receipt.
         while not any("order 2 costs 900" in one.get("text", "") for one in events):
-            events = until(cluster, "output")
+            events = cluster.events_until("output")
         assert {one["version"] for one in cluster.ask("service", "status")} == {1}
     edit("billing.py", "900", "950")
     done = sequencer("replay", "-ojson")
@@ -208,19 +203,19 @@ def test_clients_give_a_schema_back_to_a_service_that_is_written_later():
 
         billing = Path("billing.py").read_text()
         save("billing.py", billing.replace("Billed", "Placed").replace("reserved.number,", "1, 'tea',"))
-        assert "Placed (schema 302), and so does orders" in until(cluster, "rejected")[-1]["text"]
-        assert "billing" in until(cluster, "not_ready")[-1]["text"]
+        assert "Placed (schema 302), and so does orders" in cluster.events_until("rejected")[-1]["text"]
+        assert "billing" in cluster.events_until("not_ready")[-1]["text"]
         save("billing.py", billing)
-        assert not named(until(cluster, "ready"), "serving")
+        assert not named(cluster.events_until("ready"), "serving")
 
         billing = replica_of(cluster, "billing")
         edit("pyproject.toml", "services.billing]", "services.prices]")
         advice = advised(cluster.event("removed"))
         assert not is_running(billing)
         assert advised(cluster.event("not_released")) == advice
-        assert "prices" in until(cluster, "not_ready")[-1]["text"]
+        assert "prices" in cluster.events_until("not_ready")[-1]["text"]
         assert sequencer(*advice).returncode == 0
-        assert any(one["event"] == "released" for one in until(cluster, "ready"))
+        assert any(one["event"] == "released" for one in cluster.events_until("ready"))
 
         def rename(old, new):
             edit("pyproject.toml", f"services.{old}]", f"services.{new}]")
@@ -235,10 +230,10 @@ def test_clients_give_a_schema_back_to_a_service_that_is_written_later():
         order("tea")
         wait_for(lambda: "3" in billed() or None, "the bill")
         edit("pyproject.toml", "services.prices]", "services.billing]")
-        assert until(cluster, "not_released")[-1]["text"].endswith("List its code as prices.")
+        assert cluster.events_until("not_released")[-1]["text"].endswith("List its code as prices.")
         assert sequencer("service", "delete", "prices").returncode == 0
         order("tea")
-        while "run its code as prices" not in until(cluster, "replica_ended")[-1]["text"]:
+        while "run its code as prices" not in cluster.events_until("replica_ended")[-1]["text"]:
             pass
         rename("billing", "prices")
         wait_for(lambda: "4" in billed() or None, "the next bill")
@@ -276,12 +271,12 @@ def test_a_project_with_a_stopped_reader_is_not_ready():
     save("receipts.py", STOPPING)
     edit("pyproject.toml", "config = { sender", "# config = { sender")
     with dev("--reload") as cluster:
-        until(cluster, "ready")
+        cluster.events_until("ready")
         order("tea")
-        assert until(cluster, "not_ready")[-1]["text"].startswith("Not ready: receipts.")
+        assert cluster.events_until("not_ready")[-1]["text"].startswith("Not ready: receipts.")
         edit("receipts.py", "raise StopReading", "print")
-        until(cluster, "restarting")
-        events = until(cluster, "ready")
+        cluster.events_until("restarting")
+        events = cluster.events_until("ready")
         assert (named(events, "output"), named(events, "not_ready")) == (["receipts"], [])
 
 
@@ -303,7 +298,7 @@ def test_a_gateway_computes_its_new_state_and_skipped_inputs_are_reported():
     tables = '[tool.sequencer.services.orders]\nentrypoints = ["orders:Orders"]\n' + BILLING
     save("pyproject.toml", tables + '[tool.sequencer.gateways.door]\nentrypoint = "door:Door"\n')
     with dev("--reload") as cluster:
-        until(cluster, "ready")
+        cluster.events_until("ready")
         order("tea")
 
         # The first restart stores a snapshot, which does not fit the state after the second one.
@@ -311,14 +306,14 @@ def test_a_gateway_computes_its_new_state_and_skipped_inputs_are_reported():
         for name in ("more", "most"):
             door = door.replace("    seen:", f"    {name}: State[int]\n    seen:")
             save("door.py", door := door.replace("self.seen =", f"self.{name} = self.seen ="))
-            assert not named(until(cluster, "gateway_active"), "gateway_ended")
-            until(cluster, "ready")
+            assert not named(cluster.events_until("gateway_active"), "gateway_ended")
+            cluster.events_until("ready")
 
         added = "@message(schema=301, version=2)\nclass Order(Struct, frozen=True):\n    count: int\n    item: str\n"
         edit("orders.py", "class Orders", f"from messages import Struct, message\n{added}class Orders")
-        assert "cannot decode 1 of the inputs" in (text := until(cluster, "replayed")[-1]["text"])
+        assert "cannot decode 1 of the inputs" in (text := cluster.events_until("replayed")[-1]["text"])
         assert "Order, version 1" in text
-        until(cluster, "ready")
+        cluster.events_until("ready")
         done = sequencer("replay", "orders", "billing", "-ojson")
         assert json.loads(done.stdout)["services"][0]["result"] == "not compared"
 
@@ -341,15 +336,15 @@ def test_edits_that_do_not_reach_the_past_get_a_warning():
     save("billing.py", LATE_BILLING)
     save("pyproject.toml", '[tool.sequencer.services.orders]\nentrypoints = ["orders:Orders"]\n' + BILLING)
     with dev("--reload") as cluster:
-        until(cluster, "ready")
+        cluster.events_until("ready")
         order("tea")
         wait_for(lambda: "Placed" in sequencer("subscribe", "--no-follow").stdout or None, "the output")
         edit("billing.py", "hours=1", "microseconds=1")
-        assert "1 of 1 answers would differ" in until(cluster, "replayed")[-1]["text"]
-        assert "A pending timer" in until(cluster, "warning")[-1]["text"]
-        until(cluster, "ready")
+        assert "1 of 1 answers would differ" in cluster.events_until("replayed")[-1]["text"]
+        assert "A pending timer" in cluster.events_until("warning")[-1]["text"]
+        cluster.events_until("ready")
         save("pyproject.toml", Path("pyproject.toml").read_text() + 'start = "history"\n')
-        assert "give the service a new name" in until(cluster, "warning")[-1]["text"]
+        assert "give the service a new name" in cluster.events_until("warning")[-1]["text"]
 
 
 def back_up():
@@ -381,17 +376,17 @@ def test_other_code_replaces_a_restored_state_only_on_request():
         Path("pyproject.toml").read_text() + '[tool.sequencer.gateways.door]\nentrypoint = "door:Door"\n',
     )
     with dev() as cluster:
-        until(cluster, "ready")
+        cluster.events_until("ready")
         order("tea")
         assert receipt(cluster) == "order 1 costs 350 cents."
         back_up()
     assert sequencer("backup", "restore", "--into", "copy", "--nodes", "1").returncode == 0
     edit("billing.py", "350", "400")
     with running(Path("copy")) as copy:
-        events = until(copy, "not_ready")
+        events = copy.events_until("not_ready")
         assert (named(events, "rejected"), named(events, "serving")) == (["billing"], ["orders", "stock"])
         assert any("--no-project" in one.get("text", "") for one in events)
     save("door.py", COUNTING_DOOR + "# edited\n")
     with running(Path("copy"), "--reload") as copy:
-        events = until(copy, "ready")
+        events = copy.events_until("ready")
         assert "billing" in named(events, "serving") and named(events, "state_kept") == ["door"]

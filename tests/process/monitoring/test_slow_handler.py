@@ -140,7 +140,6 @@ def test_a_handler_that_slows_down_is_named_and_nothing_else(tmp_path):
 
     assert subject(printed) == NAMED
     assert summary.endswith("because of the handler Auctions.bid.")
-    # Other programs write to the same disk.
-    assert earlier <= {"disk_filling", *(VERDICTS_OF_STALLS if stalls else ())}
+    assert earlier <= (VERDICTS_OF_STALLS if stalls else set())
     alerts = [one for one in ever if not (stalls and one["alertname"] in ALERTS_OF_STALLS)]
     assert [(one["alertname"], one["service"]) for one in alerts] == [("SequencerServiceSlow", "auctions")]

@@ -118,7 +118,7 @@ def test_the_advice_for_a_stopped_service_works_from_outside_kubernetes(tmp_path
                 metrics,
             )
             with ReplicaProcess(cluster, "till", 64, *options, machine="Mended") as new:
-                new.wait_for_text("stopped at an input")
+                new.wait_until_halted()
                 (take_over,) = blocks
                 shell(take_over)
                 asker.until(lambda: asker.answers[-1][0].number == asker.asked, "the answer of version 2")

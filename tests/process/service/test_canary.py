@@ -103,7 +103,7 @@ def test_a_version_is_compared_continues_the_state_and_gives_it_back_while_repli
         new[1].kill()
         asker.ask(500)
         new[1].again()
-        new[1].wait_for_text("(?s)this version is active.*this version is active")
+        new[1].wait_until_ready()
         back = under_load(cluster, asker, "canary", "rollback", "both", *states)
         new[0].kill()
         shutil.rmtree(new[0].state)
@@ -233,7 +233,7 @@ def test_changed_code_of_the_same_version_answers_nothing_if_it_differs(cluster:
             asker.ask(100)
             asker.until_answered()
         assert change_service(cluster, "snapshot", "both").returncode == ExitCode.OK
-        second.wait_for_text("the log requests a snapshot")
+        second.wait_for_report(lambda report: report.saved_at, "the snapshot")
         assert second.stop() == ExitCode.OK
         asker.ask(200)
         with ReplicaProcess(cluster, "both", 2, *options, machine="Next") as changed:
@@ -244,7 +244,8 @@ def test_changed_code_of_the_same_version_answers_nothing_if_it_differs(cluster:
         asker.until_answered()
         # The other replica has not halted, and the previous code continues.
         with ReplicaProcess(cluster, "both", 2, *options) as again:
-            again.wait_for_text("(?s)has sent nothing.*ready: this version is active")
+            again.wait_until_ready()
+            assert "has sent nothing" in again.text()
             asker.ask(200)
             asker.until_answered()
             assert again.stop() == ExitCode.OK

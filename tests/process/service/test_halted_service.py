@@ -111,7 +111,7 @@ def test_a_version_that_stands_still_is_taken_over_from_on_request(cluster: Clus
         replicas.enter_context(ReplicaProcess(cluster, "stuck", 2, "--version", "2", machine="Mended"))
         asker.ask(1, POISON)
         asker.until(lambda: POISON in asker.positions, "the poison in the log")
-        stuck.wait_for_text("stopped at an input")
+        stuck.wait_until_halted()
         wait_for(lambda: not is_ready(port) or None, "a replica that is not ready, as it has stopped")
         asker.asked -= 1
         ask(asker, 3)

@@ -165,7 +165,7 @@ def test_a_version_that_died_after_the_switch_finishes_from_its_snapshot_before_
         asker.ask(2000)
         asker.until_answered()
         for replica in first:
-            replica.wait_for_text("snapshot saved")
+            replica.wait_for_report(lambda report: report.saved_at, "a snapshot")
             replica.kill()
         # Only the first version may reply to these messages, and its replicas are dead.
         asker.ask(500)
@@ -177,7 +177,7 @@ def test_a_version_that_died_after_the_switch_finishes_from_its_snapshot_before_
         asker.ask(500)
         # The replicas of the next version have tried to reply, and wait.
         for replica in second:
-            replica.wait_for_text("ready: this version is active")
+            replica.wait_until_ready()
         assert len(asker.answers) == 2001
         assert asker.of(FrameKind.OUTPUT_END) == []
         second[0].kill()

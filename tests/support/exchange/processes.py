@@ -36,6 +36,7 @@ from support.processes.cluster import Cluster, Place
 from support.processes.dev_cluster import wait_for
 from support.processes.gateways import GatewayProcess
 from support.processes.needs import need
+from support.processes.probes import free_address
 from support.processes.services import ReplicaProcess
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "exchange"
@@ -208,13 +209,14 @@ class Exchange:
             "exchange",
             name,
             *("--config", str(path), "--public", self.urls[number]),
+            *("--metrics", free_address(self.hosts[number])),
             wrap=self._doors[number].wrap,
             timeout_s=self._timeout_s,
         )
         self._stack.enter_context(one)
         one.wait_until_in_line()
         if number == 0:
-            one.wait_for_text("message=active")
+            one.wait_for_state("active")
         return one
 
     def acting(self) -> int:

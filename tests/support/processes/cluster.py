@@ -234,6 +234,13 @@ class Cluster:
         """Wait until a node has logged this text. It logs a change some time after its status shows it."""
         wait_for(lambda: text in self.log_text(node) or None, f"{text!r} in the log of node {node}")
 
+    def wait_for_certificates(self, node: int, digest: str) -> None:
+        """Wait until a node uses the certificates and rules with this digest."""
+        wait_for(
+            lambda: (one := self.status(node)) and one.tls and one.tls.digest == digest,
+            f"{digest} on node {node}",
+        )
+
     def explain(self, error: BaseException) -> None:
         """Add the end of each node's log output to an error."""
         for node in self.configs:

@@ -3,19 +3,22 @@
 import json
 import signal
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import wait_for
+from support.processes.probes import free_address, read_json
 from support.processes.program import Program
 from support.processes.services import TESTS
 
 TIMEOUT_S = 1.2
 """Session timeout of the gateways: four election timeouts, the smallest value that a cluster accepts."""
-IN_LINE = "ready: in line"
-"""Logged for each new session. No probe shows that moment: a gateway is `warm` before its session is open."""
+_IN_LINE = "ready: in line"
+"""Released gateways state a new session only in this line."""
+_SESSIONS: dict[Path, dict[int, int]] = {}
+"""Sessions that were seen, by the state directory of a gateway and by process id."""
 
 
 class GatewayProcess(Program):
@@ -41,6 +44,10 @@ class GatewayProcess(Program):
     ) -> None:
         self.name = name
         self.state = cluster.directory / f"{group}-{name}"
+        self._is_released = Path(python) != Path(sys.executable)
+        if "--metrics" not in options:
+            options = (*options, "--metrics", free_address())
+        self._probes = options[options.index("--metrics") + 1]
         words = [
             *("gateway", gateway),
             *("--connect", ",".join(cluster.addresses.values()), "--cluster", cluster.name),
@@ -55,25 +62,40 @@ class GatewayProcess(Program):
         """Ask the gateway to hand over the active role and to continue as a warm one."""
         self.process.send_signal(signal.SIGUSR1)
 
+    def role(self) -> dict[str, Any]:
+        """Return the page `/role`; empty if the process does not listen."""
+        return read_json(self._probes, "/role") if self.process.poll() is None else {}
+
     def session_count(self) -> int:
-        """Return how often a gateway of this name has got in line for the role."""
-        return self.text().count(IN_LINE)
+        """Return how often a gateway of this name has got in line. An ended process counts as at its last look."""
+        if self._is_released:
+            return self.text().count(_IN_LINE)
+        seen = _SESSIONS.setdefault(self.state, {})
+        if role := self.role():
+            seen[self.process.pid] = role["sessions"]
+        return sum(seen.values())
 
     def wait_until_in_line(self, count: int = 1) -> None:
         """Wait until `session_count` has reached a number."""
-        self.wait_for_text(IN_LINE, count)
+        self._wait(lambda: self.session_count() >= count, f"session {count}")
+
+    def wait_for_state(self, state: str) -> None:
+        """Wait until the gateway has a state, such as `active`."""
+        self._wait(lambda: self.role().get("state") == state, f"the state {state}")
 
     def wait_for_text(self, text: str, count: int = 1) -> None:
         """Wait until the log output contains a text `count` times."""
+        self._wait(lambda: self.text().count(text) >= count, repr(text))
 
-        def look() -> bool | None:
+    def _wait(self, is_met: Callable[[], bool], what: str) -> None:
+        def look() -> bool:
             has_ended = self.process.poll() is not None
-            if self.text().count(text) >= count:
+            if is_met():
                 return True
-            assert not has_ended, f"{self.name} has ended without {text!r}:\n{self.text()[-2000:]}"
-            return None
+            assert not has_ended, f"{self.name} has ended without {what}:\n{self.text()[-2000:]}"
+            return False
 
-        wait_for(look, f"{text!r} in {self._log}")
+        wait_for(look, f"{what} of the gateway with {self._log}")
 
 
 def read_lines(path: Path) -> list[dict[str, Any]]:

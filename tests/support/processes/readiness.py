@@ -12,6 +12,14 @@ from sequencer.types import service_id
 from support.processes.dev_cluster import wait_for
 
 
+def read_view(leader: AdminClient, service: str) -> ServiceView:
+    """Return the leader's view of a service, with the reports of its replicas."""
+    answer = leader.send("GET", f"/v1/services/{service_id(service)}", None)
+    if (view := msgspec.convert(answer, ServiceView, str_keys=True)).reports is None:
+        raise UnavailableError("The leader has changed.", retry_after_s=0)
+    return view
+
+
 def wait_for_replica(
     leader: Callable[[], AdminClient],
     service: str,
@@ -28,17 +36,11 @@ def wait_for_replica(
     """
     wait, why, what = ServiceWait(number, time.monotonic), "", f"replica {number} of {service}"
 
-    def read_view() -> ServiceView:
-        answer = leader().send("GET", f"/v1/services/{service_id(service)}", None)
-        if (view := msgspec.convert(answer, ServiceView, str_keys=True)).reports is None:
-            raise UnavailableError("The leader has changed.", retry_after_s=0)
-        return view
-
     def is_ready() -> bool:
         nonlocal why
         assert (code := poll()) is None, f"{what} has ended with {code}"
         try:
-            why = problem.render() if (problem := wait.lacks(read_view)) else ""
+            why = problem.render() if (problem := wait.lacks(lambda: read_view(leader(), service))) else ""
         except SequencerError as error:
             why = str(error)
         return not why

@@ -58,4 +58,4 @@ class SecureCluster(Cluster):
         """Give nodes a new certificate and the current rules, and wait until they use them."""
         for node in nodes or self.configs:
             self.certificates.write("members", self.rules, name=str(node))
-            self.wait_for_log(node, self.certificates.digest)
+            self.wait_for_certificates(node, self.certificates.digest)

@@ -4,18 +4,21 @@ import re
 import subprocess
 import sys
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
 from sequencer import _native
-from sequencer.errors import WindowFullError
+from sequencer.errors import SequencerError, WindowFullError
 from sequencer.service import service_id
 from sequencer.types import FrameKind, Position
+from sequencer.verdict import ReplicaReport
+from sequencer.verdict.service_facts import read_replicas
 from support.machines.services import ANSWER, ASK, LATER, POISON, Answer
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import WAIT_S, wait_for
 from support.processes.program import Program
-from support.processes.readiness import wait_for_replica
+from support.processes.readiness import read_view, wait_for_replica
 
 TESTS = Path(__file__).parents[2]
 SCHEMAS = (ASK, LATER, POISON)
@@ -80,6 +83,22 @@ class ReplicaProcess(Program):
     def wait_for_text(self, pattern: str) -> None:
         """Wait until the log output matches a pattern."""
         wait_for(lambda: re.search(pattern, self.text()), f"{pattern!r} in {self._log}")
+
+    def wait_for_report(self, is_met: Callable[[ReplicaReport], object], what: str) -> ReplicaReport:
+        """Wait until the replica's report to the leader meets a condition, and return it."""
+
+        def look() -> ReplicaReport | None:
+            with suppress(SequencerError):
+                for one in read_replicas(read_view(self._cluster.admin(self._cluster.leader()), self._name)):
+                    if one.number == self._number and one.report and is_met(one.report):
+                        return one.report
+            return None
+
+        return wait_for(look, f"{what} of the replica with {self._log}")
+
+    def wait_until_halted(self) -> int:
+        """Wait until the replica has halted at an input, and return its position."""
+        return self.wait_for_report(lambda report: report.halted_at, "the halt").halted_at
 
     def wait_until_ready(self) -> None:
         """Wait until the running process has read the whole log. Replies may all come from another replica."""

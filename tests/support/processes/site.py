@@ -28,7 +28,7 @@ from sequencer.object_store import ObjectStore, new_key
 from sequencer.types import FrameKind
 from support.processes.cluster import SMALL
 from support.processes.dev_cluster import WAIT_S, wait_for
-from support.processes.gateways import IN_LINE
+from support.processes.probes import free_address, read_json
 from support.processes.readiness import wait_for_replica
 
 TESTS = Path(__file__).parents[2]
@@ -58,6 +58,7 @@ class Site:
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
         self.cents, self.version = 0, 1
         self.cluster = ""
+        self._probes: dict[str, str] = {}
 
     def __enter__(self) -> Self:
         return self
@@ -120,16 +121,14 @@ class Site:
         for host in hosts:
             shutil.rmtree(self.folder / host)
 
-    def wait_for_log(self, host: str, text: str) -> None:
-        """Wait until the process of a host has logged a text."""
+    def wait_for_page(self, host: str, path: str, is_met: Callable[[dict[str, Any]], object]) -> None:
+        """Wait until a page of JSON of the program on a host meets a condition."""
 
-        def look() -> bool | None:
-            has_ended = self.processes[host].poll() is not None
-            logged = (self.folder / f"{host}.log").read_text(encoding="utf-8")
-            assert text in logged or not has_ended, f"{host} has ended: {logged[-2000:]}"
-            return text in logged or None
+        def look() -> bool:
+            assert self.processes[host].poll() is None, f"{host} has ended"
+            return bool((page := read_json(self._probes[host], path)) and is_met(page))
 
-        wait_for(look, f"{text!r} in the log of {host}")
+        wait_for(look, f"{path} of {host}")
 
     # The members.
 
@@ -208,17 +207,21 @@ class Site:
     ) -> None:
         """Start some of the programs, and wait until they work."""
         commands = {
-            "archiver": (_ARCHIVER, "copying the log"),
-            "replica": (f"{_REPLICA} --version {self.version}", ""),
-            "gateway": (_GATEWAY, IN_LINE),
+            "archiver": _ARCHIVER,
+            "replica": f"{_REPLICA} --version {self.version}",
+            "gateway": _GATEWAY,
         }
         for host in hosts:
-            self.start(host, f"{commands[host][0]} {options}")
-        for host in hosts:
-            if host == "replica":
-                self.wait_for_replica(host)
-            else:
-                self.wait_for_log(host, commands[host][1])
+            self._probes[host] = free_address()
+            self.start(host, f"{commands[host]} --metrics {self._probes[host]} {options}")
+        if "archiver" in hosts:
+            self.wait_for_page(
+                "archiver", "/v1/backup", lambda page: any(one["position"] for one in page["stores"])
+            )
+        if "replica" in hosts:
+            self.wait_for_replica("replica")
+        if "gateway" in hosts:
+            self.wait_for_page("gateway", "/role", lambda page: page["sessions"])
 
     def wait_for_replica(self, host: str, number: int = 0) -> None:
         """Wait until the replica of a host is ready."""

@@ -273,6 +273,7 @@ class Member:
                 ) from error
         self._opening = None
         self._session_id = self._session.id
+        self.counts["sessions"] += 1
         facts = {"session": self._session.id, "epoch": self._session.epoch}
         _LOG.info("ready: in line for the role", extra={"facts": facts})
         self.look()

@@ -10,6 +10,8 @@ the metrics of the protocol. Each request reads the metrics in a separate thread
 | `/readyz` | while clients may be routed here: the gateway holds the role, or relays clients to the one that does |
 | `/role` | always: whether this gateway is the active one, its version, and what a canary waits for, as JSON |
 
+`sessions` in `/role` counts how often this process has got in line for the role; it is `warm` a moment before that.
+
 A gateway that has halted fails `/startedz` and `/readyz`, whose text says why. It passes `/healthz`, because the same
 code would halt again. With `--check-port`, a gateway whose server is open fails `/startedz` and `/readyz`
 until it listens on that port.
@@ -146,6 +148,7 @@ def serve_metrics(host: GatewayHost, address: str, *, check_port: int = 0) -> WS
 
     def role(_: str) -> bytes:
         facts = {"is_active": host.state in _IN_ROLE, "state": host.state, "code": host.member.code}
+        facts["sessions"] = host.member.counts["sessions"]
         reason, text = host._wait
         trouble = unreachable() or start_trouble()
         return msgspec.json.encode(
