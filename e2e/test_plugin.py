@@ -14,7 +14,6 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from support.processes.leadership import hand_over
 
 from e2e.bank import Bank, load_banks
 from e2e.cluster import ClusterError, Provider, until
@@ -36,8 +35,8 @@ def test_a_cluster_is_operated_with_the_plugin(
 
     first = plugin("publish", "-", stdin="before\n")
     successor = min(set(cluster.addresses) - {cluster.leader()})
-    said = hand_over(cluster.leader, successor, partial(plugin, "leader", "transfer", str(successor)))
-    assert said is not None and said.startswith(f"Node {successor} is the leader")
+    said = plugin("leader", "transfer", str(successor))
+    assert said.startswith(f"Node {successor} is the leader")
     plugin("publish", "after")
     with ThreadPoolExecutor() as pool:
         read = pool.submit(plugin, "subscribe", "--from", first, "--kind", "message", "--count", "2")
