@@ -88,6 +88,12 @@ def test_a_full_disk_refuses_messages_until_it_has_room(cluster):
     assert payloads(cluster) == [b"admitted"]
 
 
+def test_the_first_status_of_a_node_knows_its_free_space(cluster):
+    cluster.node.start()
+    disk = cluster.status().disk
+    assert disk.free_bytes and not disk.is_filling
+
+
 def test_the_admin_endpoint_times_out_while_the_node_is_paused_and_refuses_while_it_is_down(cluster):
     clock, transport = cluster.environment.clock, cluster.environment.transport
     url = f"http://{ADMIN_ADDRESS}/readyz"

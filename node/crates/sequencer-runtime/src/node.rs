@@ -175,7 +175,7 @@ impl Node {
             names: Names::new(|| {}),
             controls: taken,
         };
-        let mut hot = Hot::new(parts, now);
+        let mut hot = Hot::new(parts, now)?;
         let audit = hot.audit.clone();
         if let Some(access) = access {
             hot.secure(access);

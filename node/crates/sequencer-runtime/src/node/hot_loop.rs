@@ -126,8 +126,10 @@ pub struct Turn {
 }
 
 impl<N: Listener, D: Disk> Hot<N, D> {
-    pub(crate) fn new(parts: Parts<N, D>, now: Now) -> Self {
-        let Parts { config, keys, replica, network, address, names, egress, controls, counters } = parts;
+    pub(crate) fn new(parts: Parts<N, D>, now: Now) -> Result<Self, ReplicaError> {
+        let Parts { config, keys, mut replica, network, address, names, egress, controls, counters } = parts;
+        // A request for the status may arrive before the first housekeeping.
+        let space = replica.space()?;
         let configured: Vec<_> =
             config.peers.iter().map(|peer| (NodeId(peer.id), peer.address.clone())).collect();
         let credential = keys
@@ -145,7 +147,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
             credential,
             &configured,
         );
-        Self {
+        Ok(Self {
             leader_told: (replica.core().leader().0, None, false),
             timing: Timing::new(core.election_timeout_ns, core.heartbeat_ns),
             payload_bytes_max: config.limits.payload_bytes.min(u64::from(u32::MAX)) as u32,
@@ -174,8 +176,8 @@ impl<N: Listener, D: Disk> Hot<N, D> {
             housekeeping_at_ns: 0,
             stop_at_ns: None,
             turns: 0,
-            disk: (0, false),
-        }
+            disk: (space.free_bytes, space.is_low),
+        })
     }
 
     /// Runs one turn. `ready` is the readiness that the poll reports.

@@ -73,7 +73,7 @@ impl<N: Listener, D: Disk> SteppedNode<N, D> {
             controls: taken,
             counters: None,
         };
-        Ok(Self { hot: Hot::new(parts, now), controls })
+        Ok(Self { hot: Hot::new(parts, now)?, controls })
     }
 
     /// Processes the input, makes decisions, and sends messages.
