@@ -35,23 +35,6 @@ NO_ADVICE = {
     "plan/steps.py": 3,
 }
 """They name a program, in a message, a help text, a generated file, a database, or the spelling of any step."""
-IN_TEXT_FIELDS = {
-    "admin/_readiness.py": 1,
-    "admin/_service_routes.py": 1,
-    "analysis/_page.py": 1,
-    "analysis/_verdicts.py": 7,
-    "backup/_restorable.py": 2,
-    "cli/new.py": 1,
-    "cli/replay_report.py": 2,
-    "local/_devloop/_dev_project.py": 1,
-    "local/_devloop/_dev_schemas.py": 1,
-    "local/_devloop/_dev_service.py": 1,
-    "monitoring/doctor/_connection.py": 1,
-    "monitoring/doctor/_disks.py": 3,
-    "monitoring/doctor/_stores.py": 1,
-    "testing/_incident.py": 1,
-}
-"""Their advice is a part of a longer text or of a field that is text, or does not have the form of a step."""
 
 _COMMAND = re.compile(r"(`|: |\b[Rr]un |^)(kubectl )?sequencer [a-z{]")
 _HELP = {"Option", "Argument", "_option", "Meta", "old_command", "old_group"}
@@ -104,7 +87,7 @@ def test_no_further_sentence_has_a_command():
         for package in (ROOT / "node/python/sequencer", ROOT / "operator/sequencer_operator")
         for path in package.rglob("*.py")
     }
-    known = FOR_OTHER_PROCESSES | NO_ADVICE | IN_TEXT_FIELDS
+    known = FOR_OTHER_PROCESSES | NO_ADVICE
     wrong = {name: lines for name, lines in found.items() if len(lines) != known.get(name, 0)}
     assert not wrong, f"advise a command with a Step; these lines have one in a text: {wrong}"
     assert known.keys() <= found.keys()

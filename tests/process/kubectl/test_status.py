@@ -113,10 +113,13 @@ def test_it_bears_the_status_of_an_older_operator(stage: PluginStage) -> None:
                     "Ready",
                     "False",
                     "PodSecurity",
-                    "Allow it: `kubectl label namespace trading a=b`. Or not.",
+                    "Any words.",
                 )
             ],
-            {"PodSecurity": "kubectl label namespace trading a=b"},
+            {
+                "PodSecurity": "kubectl label --overwrite namespace trading "
+                "pod-security.kubernetes.io/enforce=privileged"
+            },
         ),
         (
             [condition("ChangesApplied", "False", "QuotaExceeded")],

@@ -94,7 +94,9 @@ def test_rollbacks_are_refused_or_name_the_version_that_answers(tmp_path):
             "the reason",
         )
         bank.nodes.check["lost"] = ["Till.uncleared"]
-        assert "`kubectl sequencer rollback till --may-lose`" in await bank.refuses("rollback")
+        assert "`kubectl sequencer rollback till --may-lose --namespace trading`" in await bank.refuses(
+            "rollback"
+        )
         said = await bank.says("rollback", "--may-lose")
         assert said == "till: version 1 answers, run by the replicas of version 2, in epoch 3."
         assert "already" in await bank.refuses("rollback")

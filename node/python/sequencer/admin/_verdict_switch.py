@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
-from sequencer._problems import Step, as_sentences, in_shell, problem_of, steps_of
+from sequencer._problems import Step, as_sentences, in_shell, problem_of
 from sequencer._records._bodies import RECOMPUTED, UNANSWERED
 from sequencer._records._switch_records import SwitchKind, SwitchMethod
 from sequencer._wordings import Wording
@@ -29,7 +29,7 @@ from sequencer.errors import RefusedError, SequencerError, UnavailableError
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind, Position
 from sequencer.verdict import Terms, Verdict
-from sequencer.verdict.service_facts import RECORD_METHODS, had_other_code, read_replicas
+from sequencer.verdict.service_facts import RECORD_METHODS, advised_steps, had_other_code, read_replicas
 
 _AGAIN_S_MIN: Final = 2.0
 """Time after which a rehearsal is requested again. A replica that has restarted meanwhile never reads the first one."""
@@ -87,9 +87,10 @@ class VerdictSwitch:
             if error.kind != "not_ready_to_switch":
                 raise
             found = error.body["facts"]
-            advice = (_STILL_LOADING,) if found.get("is_loading") else verdict.advice
-            refused = msgspec.structs.replace(verdict, unmet=tuple(found["unmet"]), advice=advice)
-            raise self._unmet(refused, request.terms) from error
+            refused, steps = msgspec.structs.replace(verdict, unmet=tuple(found["unmet"])), []
+            if found.get("is_loading"):
+                steps.append(Step(_STILL_LOADING))
+            raise self._unmet(refused, request.terms, *steps) from error
         except UnavailableError as error:
             raise UnavailableError(
                 f"{error} Repeat this command: it waits for the switch if that is in the log.",
@@ -156,9 +157,7 @@ class VerdictSwitch:
                 "Start them with the right release. If you have rebuilt it on purpose, pass --other-code."
             )
         if unmet:
-            raise self._unmet(
-                msgspec.structs.replace(verdict, unmet=(unmet,), advice=()), request.terms, advice
-            )
+            raise self._unmet(msgspec.structs.replace(verdict, unmet=(unmet,)), request.terms, advice)
 
     def _rows_s(self) -> float:
         """Return the longest time that a standby needs to get all rows of the active version."""
@@ -199,7 +198,8 @@ class VerdictSwitch:
 
         if not wait_for(is_over, clock=clock, timeout_s=wait_s):
             advice = f"The rehearsal has not ended in {wait_s:.0f} s. See the logs of the replicas, or raise --wait."
-            verdict = msgspec.structs.replace(verdict, advice=(*verdict.advice, advice))
+            if not verdict.is_ready:
+                raise self._unmet(verdict, request.terms, *advised_steps(verdict), Step(advice))
         return verdict, terms
 
     def _switch_later(self, verdict: Verdict, request: SwitchRequest) -> Switch:
@@ -231,7 +231,7 @@ class VerdictSwitch:
 
         return follow_frame(self._log, switch, to, refresh, request.wait_s, request.on_progress)
 
-    def _unmet(self, verdict: Verdict, terms: Terms, *first: Step) -> UnmetConditionsError:
+    def _unmet(self, verdict: Verdict, terms: Terms, *instead: Step) -> UnmetConditionsError:
         name = self._log.name
         if not terms.rollback:
             what = (
@@ -241,16 +241,32 @@ class VerdictSwitch:
             what = f"{name} is not rolled back from version {verdict.continues} to version {verdict.version}"
         else:
             what = f"{name} is not rolled back"
-        advice = [*verdict.advice]
+        advice = []
         if terms.rollback and verdict.is_blocked and verdict.method is not None:
             advice.append("You can also deploy corrected code as a higher version.")
         if terms.force:
             advice.append(
                 "With --discard-state, the replicas compute a state of their own from the log instead."
             )
-        steps = (*first, *(step for one in advice for step in steps_of(one)))
+        steps = (*(instead or advised_steps(verdict)), *map(Step, advice))
+        if not (steps or verdict.is_blocked):
+            steps = (_advice_to_wait(name, terms),)
         error = UnmetConditionsError(what, list(verdict.unmet), as_sentences(steps, in_shell()))
         return msgspec.structs.replace(problem_of(error), steps=steps).attach(error)
+
+
+def _advice_to_wait(name: str, terms: Terms) -> Step:
+    if terms.rollback:
+        return Step(
+            "Repeat this command once the replicas have caught up; see {command}.", "service status", (name,)
+        )
+    flags = ("--version", str(terms.version)) * bool(terms.version) + ("--reinstate",) * terms.reinstate
+    return Step(
+        "Repeat this command once its replicas have caught up and compared enough messages; {command} shows their "
+        "progress.",
+        "service canary status",
+        (name, *flags),
+    )
 
 
 def _awaits_round(verdict: Verdict) -> bool:

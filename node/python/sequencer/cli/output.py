@@ -35,8 +35,8 @@ class Platform(Protocol):
     def adapt(self, text: str) -> str:
         """Adapt the commands in a text for people. This must be idempotent."""
 
-    def by_code(self) -> Mapping[str, str]:
-        """Return the advice that replaces that of the findings with these codes."""
+    def by_code(self) -> Mapping[str, tuple[Step, ...]]:
+        """Return the steps that replace those of the findings with these codes."""
 
     def by_step(self) -> Mapping[Step, str]:
         """Return the sentences that replace single steps of findings."""

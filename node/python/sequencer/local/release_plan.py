@@ -200,8 +200,7 @@ def _course(order: Order, more: Sequence[Problem] = ()) -> Course:
 
 
 def _conflict(one: Conflict) -> Problem:
-    facts = {name: getattr(one, name) for name in ("schema", "message", "field", "sender", "reader")}
-    return Problem("conflict", f"{one.text}.", facts, (Step(one.advice),))
+    return Problem("conflict", f"{one.text}.", one.facts, one.steps)
 
 
 def _finding(one: SchemaFinding) -> Problem:
@@ -210,9 +209,7 @@ def _finding(one: SchemaFinding) -> Problem:
     consent = [f"If all clients are ready for it, pass --accept {one.message}."] * (
         one.is_break and one.who == CLIENTS
     )
-    return Problem(
-        "message", f"{one.message}: {one.text}.{too}", facts, tuple(map(Step, (one.advice, *consent)))
-    )
+    return Problem("message", f"{one.message}: {one.text}.{too}", facts, (*one.steps, *map(Step, consent)))
 
 
 def _not_deployed(service: ServicePlan, directory: Path) -> Problem:
