@@ -1,7 +1,6 @@
 """A message advises a command through a `Step`, and not inside a sentence.
 
-Input: the source of both distributions, without docstrings and help texts. The tables have the number of texts with a
-command that each module still has. Lower a number when you convert a text; write new advice as a step.
+Input: the source of both distributions, without docstrings and help texts.
 """
 
 import ast
@@ -11,15 +10,6 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-FOR_OTHER_PROCESSES = {
-    "fix/_changes.py": 3,
-    "fix/_duties.py": 1,
-    "fix/_halts.py": 1,
-    "fix/_handshake.py": 1,
-    "fix/_reset_guard.py": 1,
-    "fix/_state.py": 1,
-}
-"""Their texts leave the process: in a log record, a report, a refusal, a verdict, or a condition of a resource."""
 NO_ADVICE = {
     "cli/option_groups.py": 1,
     "cli/service/app.py": 1,
@@ -81,13 +71,12 @@ def test_the_search_finds_a_command_in_a_sentence(source, count):
     assert len(list(texts_with_commands(ast.parse(source)))) == count
 
 
-def test_no_further_sentence_has_a_command():
+def test_no_sentence_has_a_command():
     found = {
         path.relative_to(package).as_posix(): list(texts_with_commands(ast.parse(path.read_text("utf-8"))))
         for package in (ROOT / "node/python/sequencer", ROOT / "operator/sequencer_operator")
         for path in package.rglob("*.py")
     }
-    known = FOR_OTHER_PROCESSES | NO_ADVICE
-    wrong = {name: lines for name, lines in found.items() if len(lines) != known.get(name, 0)}
+    wrong = {name: lines for name, lines in found.items() if len(lines) != NO_ADVICE.get(name, 0)}
     assert not wrong, f"advise a command with a Step; these lines have one in a text: {wrong}"
-    assert known.keys() <= found.keys()
+    assert NO_ADVICE.keys() <= found.keys()

@@ -130,7 +130,7 @@ class ForcedSwitch:
         if not self.discard_state and (harm := find_rewind_harm(self._read_history())) is not None:
             raise _refusal(f"{self.log.name} is not rewound.", harm, "--discard-state rewinds regardless.")
         mark = STANDBYS_CHECKED if self.discard_state else UNANSWERED
-        hints = {"nothing_to_roll_back": _no_previous_version(self.log.name)}
+        hints = {"nothing_to_roll_back": _no_earlier_version(self.log.name)}
         request = self.log.send(FrameKind.ROLLBACK, rollback_body(at=at), epoch=mark, hints=hints)
         switch = read_switch(self.log, request, version=None, at=at)
         entries = (
@@ -196,13 +196,13 @@ def _refusal(what: str, why: Problem, regardless: str = "") -> FailedError:
     return why.within(f"{what} ", regardless).error(FailedError)
 
 
-def _no_previous_version(name: str) -> Problem:
+def _no_earlier_version(name: str) -> Problem:
     text = f"{name} is not rewound: it has no version before the current one."
     steps = (
         Step("To change its code, start a higher version with {command}.", "service canary start"),
         Step("If it has halted, {command} names the next step.", "service status", (name,)),
     )
-    return Problem("no_previous_version", text, {"service": name}, steps)
+    return Problem("no_earlier_version", text, {"service": name}, steps)
 
 
 def _continues_state(view: ServiceView, to: LogVersion) -> bool:

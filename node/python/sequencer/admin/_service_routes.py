@@ -44,7 +44,7 @@ class ServiceRoutes:
             text = f"cluster version {SWITCH_CLUSTER_VERSION}, and this cluster has version {version}."
             step = Step("Upgrade all nodes, and run {command}.", "finalize")
             return Problem(
-                "cluster_too_old", text, {"version": version, "needed": SWITCH_CLUSTER_VERSION}, (step,)
+                "not_finalized", text, {"version": version, "needed": SWITCH_CLUSTER_VERSION}, (step,)
             )
         return None
 

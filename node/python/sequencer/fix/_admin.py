@@ -186,7 +186,7 @@ async def _ask(asker: Asker, request: Request, expected: type[T]) -> tuple[T, st
     if isinstance(value, expected):
         return value, reply.name
     assert isinstance(value, Refused)  # noqa: S101  # each request has one other reply
-    raise refusal(value.kind, value.text)
+    raise refusal(value.kind, value.problem or value.text)
 
 
 async def _list(asker: Asker, names: Sequence[str]) -> GatewayStatus:

@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from sequencer._problems import problem_of
 from sequencer.errors import RefusedError, StorageError
 from sequencer.fix._acceptor import Acceptor
 from sequencer.fix._changes import plan
@@ -60,7 +61,7 @@ async def answer(acceptor: Acceptor, data: bytes, config_trouble: str) -> bytes 
             "unsupported", f"The active gateway does not know this request ({error}). Upgrade it."
         )
     except RefusedError as error:
-        reply = Refused(error.kind, str(error))
+        reply = Refused(error.kind, str(error), problem_of(error))
     return None if reply is None else msgspec.msgpack.encode(reply)
 
 

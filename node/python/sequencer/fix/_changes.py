@@ -6,6 +6,7 @@ arrive twice, or at the next gateway.
 
 from typing import Final, assert_never
 
+from sequencer._problems import Problem, Step
 from sequencer.fix._records import Hold, NewDay, Removed
 from sequencer.fix._requests import Change, HoldSessions, ReleaseSessions, RemoveSession, ResetSession
 from sequencer.fix._status import SessionStatus, refusal
@@ -31,19 +32,18 @@ def plan(change: Change, session: SessionStatus) -> Hold | NewDay | Removed | No
                 return None
             session.check_absent()
             if session.next_in != change.next_in:
-                raise refusal(
-                    "has_traded",
-                    f"The FIX session {name} has received messages meanwhile. Run `sequencer fix hold {name}`, "
-                    "and look at its numbers again.",
-                )
+                text = f"The FIX session {name} has received messages meanwhile."
+                step = Step("Run {command}, and look at its numbers again.", "fix hold", (name,))
+                raise refusal("has_traded", Problem("session_has_traded", text, {"session": name}, (step,)))
             return NewDay(name, session.ends_ns)
         case RemoveSession():
             if session.is_configured:
-                raise refusal(
-                    "configured",
-                    f"The configuration of the active gateway has the FIX session {name}. Delete it from the files of "
-                    "all gateways first. `sequencer fix sessions` shows if a file could not be read again.",
+                text = f"The configuration of the active gateway has the FIX session {name}."
+                steps = (
+                    Step("Delete it from the files of all gateways first."),
+                    Step("{command} shows if a file could not be read again.", "fix sessions"),
                 )
+                raise refusal("configured", Problem("session_configured", text, {"session": name}, steps))
             session.check_absent()
             return Removed(name)
         case _:
@@ -56,11 +56,10 @@ def _release(change: ReleaseSessions, session: SessionStatus) -> Hold | None:
     if not session.held_by:
         if (next_in, next_out) == (session.next_in, session.next_out):
             return None
-        raise refusal(
-            "not_held",
-            f"The FIX session {name} is not held, so its next numbers stay {session.next_in} in and {session.next_out} "
-            f"out. If it was not just released, run `sequencer fix hold {name}` first.",
-        )
+        numbers = f"{session.next_in} in and {session.next_out} out"
+        text = f"The FIX session {name} is not held, so its next numbers stay {numbers}."
+        step = Step("If it was not just released, run {command} first.", "fix hold", (name,))
+        raise refusal("not_held", Problem("session_not_held", text, {"session": name}, (step,)))
     session.check_absent()
     if not (0 <= change.next_in <= NUMBER_MAX and 0 <= change.next_out <= NUMBER_MAX):
         raise refusal("invalid", f"A number must be 1 to {NUMBER_MAX}.")

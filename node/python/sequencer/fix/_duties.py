@@ -7,6 +7,7 @@ state includes everything that was published for it.
 import logging
 from typing import TYPE_CHECKING, Final
 
+from sequencer._problems import Step
 from sequencer.fix._dictionary import dropped
 from sequencer.fix._facts import SessionState
 from sequencer.fix._records import Agreed, Check, Left, Mark, NewDay, Remainder, Terms
@@ -22,7 +23,7 @@ _OLDER_FILE: Final = (
 )
 _SAME_IDS: Final = (
     "the session {owner} has the same version and ids. Use that name again. Or let the counterparty reset its numbers, "
-    "and run `sequencer fix remove {owner}`"
+    "{remove}"
 )
 
 
@@ -105,7 +106,8 @@ class Duties:
                 continue
             # Invariant: the ids of a session never move to another name, whose numbers would let its orders run again.
             if (owner := owners.get(identity_of(party.counterparty), name)) != name:
-                self._ignore(name, _SAME_IDS.format(owner=owner))
+                remove = Step("and run {command}", "fix remove", (owner,))
+                self._ignore(name, _SAME_IDS.format(owner=owner, remove=remove.render()))
                 continue
             self._ignore(name, why := "" if session is None else self._risk_of_dictionary(party, session))
             if why:

@@ -9,6 +9,7 @@ import contextlib
 import logging
 from typing import TYPE_CHECKING, Final
 
+from sequencer._problems import Step
 from sequencer.errors import SequencerError
 from sequencer.gateway._services import Traffic, answering
 
@@ -66,9 +67,8 @@ class Halts:
             halted = {one for one in asked if await services.has_halted(one)}
             blocked = frozenset(key for key, answerers in self._answerers.items() if answerers & halted)
             if blocked and not self.blocked:
-                _LOG.warning(
-                    "A service has halted, so its FIX orders get a reject. `sequencer status` says why."
-                )
+                step = Step("{command} says why.", "status")
+                _LOG.warning("A service has halted, so its FIX orders get a reject. %s", step.render())
             elif self.blocked and not blocked:
                 _LOG.info("FIX orders are accepted again, because no service for them is halted.")
             self.blocked = blocked

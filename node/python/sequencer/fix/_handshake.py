@@ -4,6 +4,7 @@ import asyncio
 import ssl
 from typing import TYPE_CHECKING, Final, cast
 
+from sequencer._problems import Step
 from sequencer.fix._admission import Caller, objection
 from sequencer.fix._dictionary import session_dictionary
 from sequencer.fix._reset_guard import logon_obstacle
@@ -15,7 +16,8 @@ if TYPE_CHECKING:
 LOGON_WITHIN_NS: Final = 10 * 10**9
 _PREDECESSOR_NS: Final = 10**9
 """A counterparty that reconnects at once may arrive before the end of its last connection."""
-NOT_FINALIZED: Final = "FIX sessions need cluster version 4, which records restores. Run `sequencer finalize`"
+_FINALIZE: Final = Step("Run {command}", "finalize")
+NOT_FINALIZED: Final = f"FIX sessions need cluster version 4, which records restores. {_FINALIZE.render()}"
 _TLS_RECORD: Final = b"\x16\x03"
 
 

@@ -4,6 +4,7 @@ from typing import Final
 
 import msgspec
 
+from sequencer._problems import Problem
 from sequencer.fix._history import LoggedMessage, MessageFilter
 from sequencer.fix._status import GatewayStatus
 
@@ -94,6 +95,7 @@ class Refused(_Message, frozen=True):
 
     kind: str
     text: str
+    problem: Problem | None = None
 
 
 Reply = Listed | Found | Changed | Refused

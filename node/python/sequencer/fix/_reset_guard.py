@@ -9,6 +9,7 @@ import re
 from datetime import UTC, datetime
 from typing import Final
 
+from sequencer._problems import Step
 from sequencer.fix._facts import SessionState
 from sequencer.fix._message import FixMessage
 
@@ -32,7 +33,8 @@ def logon_obstacle(session: SessionState, logon: bytes) -> str:
     is_reset = shows_reset(session, int(number[1]) if number else 0)
     # Behind a restore, the counterparty may have traded under its new numbers in the lost history.
     if session.is_held and (session.is_held_by_restore or not (session.held_for and is_reset)):
-        return f"the session is held. When the books of both sides agree, run `sequencer fix release {session.name}`"
+        step = Step("When the books of both sides agree, run {command}", "fix release", (session.name,))
+        return f"the session is held. {step.render()}"
     # It has waited for a gateway, or its sender's clock is behind. The sender may reset its numbers at any moment.
     if session.reset_ns and session.next_in == 1 and sent and not (is_reset or session.is_reconciled):
         reset = datetime.fromtimestamp(session.reset_ns // 10**9, UTC)

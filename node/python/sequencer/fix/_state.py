@@ -11,6 +11,7 @@ from typing import Final, Protocol, assert_never
 
 import msgspec
 
+from sequencer import _problems
 from sequencer._native import FixDictionary
 from sequencer.client import Restore
 from sequencer.fix._dictionary import unpack
@@ -141,9 +142,10 @@ class FixState:
             why = f"{sender.method.__qualname__} has failed at position {message.position}: {error!r}"
             advice = "Correct the mapping, and restart the gateways"
             if any(one.terms.dictionary != change.terms.dictionary for one in session.changes):
+                reset = _problems.Step("only {command} helps", "fix reset", (session.name,))
                 advice += (
                     ". The dictionary has changed since the last reset, and the log keeps the new one for this "
-                    f"message. If it lacks a field of earlier reports, only `sequencer fix reset {session.name}` helps"
+                    f"message. If it lacks a field of earlier reports, {reset.render()}"
                 )
             self._doubt(session, f"{why}. {advice}", error)
             return

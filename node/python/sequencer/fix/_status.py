@@ -16,9 +16,11 @@ TEXT_MAX: Final = 1000
 """Characters of a reason, which may quote an exception or a counterparty."""
 
 
-def refusal(kind: str, text: str) -> RefusedError:
+def refusal(kind: str, why: Problem | str) -> RefusedError:
     """Return the error for a request that is not carried out. `kind` names the reason for programs."""
-    return RefusedError(text, body={"kind": kind, "message": text, "is_retryable": False, "facts": {}})
+    if isinstance(why, Problem):
+        return why.attach(refusal(kind, why.render()))
+    return RefusedError(why, body={"kind": kind, "message": why, "is_retryable": False, "facts": {}})
 
 
 class SessionStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -84,8 +86,7 @@ class SessionStatus(msgspec.Struct, frozen=True, kw_only=True):
                 if self.held_by or not self.is_configured
                 else Step("Run {command} first, which logs it out.", "fix hold", (self.name,))
             )
-            problem = Problem("session_connected", text, {"session": self.name}, (step,))
-            raise problem.attach(refusal("connected", problem.render()))
+            raise refusal("connected", Problem("session_connected", text, {"session": self.name}, (step,)))
 
 
 class GatewayStatus(msgspec.Struct, frozen=True, kw_only=True):
