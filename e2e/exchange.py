@@ -6,6 +6,7 @@
 import asyncio
 import contextlib
 import json
+import sys
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, field
@@ -163,7 +164,9 @@ class Exchange:
         trading, stopping = Trading(), asyncio.Event()
         async with contextlib.AsyncExitStack() as stack:
             clients = {
-                account: await stack.enter_async_context(WsClient(self.urls, f"demo-{account}"))
+                account: await stack.enter_async_context(
+                    WsClient(self.urls, f"demo-{account}", kept=sys.maxsize)
+                )
                 for account in accounts
             }
             trading.loads = {account: WsLoad(client, account) for account, client in clients.items()}

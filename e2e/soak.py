@@ -13,6 +13,6 @@ def trade_and_audit(exchange: Exchange, disturb: Callable[[Trading], None]) -> N
     """Trade while `disturb` runs, and compare what the clients have seen with the log and with the code."""
     trading, proof = exchange.trade(RATE_PER_S, disturb, accounts=ACCOUNTS)
     exchange.wait_until_whole()
-    assert proof.faults == []
-    assert exchange.audit()["faults"] == []
-    assert proof.commands >= trading.decided > 0
+    faults = proof.faults or exchange.audit()["faults"]
+    assert not faults, f"{len(faults)} faults: {faults[:10]}"
+    assert proof.commands >= trading.decided > 0, (proof, trading.decided)

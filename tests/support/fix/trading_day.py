@@ -197,7 +197,7 @@ class TradingDay(contextlib.ExitStack):
         """Prove new code as a canary, restart both gateways with it, and switch to its second mapping."""
         self._code = UPGRADED
         canary = self.venue.start(_CANARY, "--check-code", gateway=UPGRADED)
-        canary.wait_for_text("message=canary")
+        canary.wait_for_state("canary")
         wait_for(lambda: canary.session_count() > 0 or self.trade(), "a proof of the new code")
         active = self.venue.active()
         for old in sorted(self._pair(), key=lambda it: it is active):

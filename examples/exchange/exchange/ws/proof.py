@@ -105,11 +105,12 @@ async def prove(client: Client, clients: Mapping[int, WsClient]) -> Proof:
 async def _read(client: Client, ledger: Ledger) -> AsyncIterator[Frame]:
     """Read the log until the ledger, which processes each frame, lacks no answer."""
     loop = asyncio.get_running_loop()
-    give_up_s, position = loop.time() + ANSWERS_S, 0
+    give_up_s, position = 0.0, 0
     while True:
         async for frame in client.subscribe(position, live=False):
             yield frame
             position = frame.end
+        give_up_s = give_up_s or loop.time() + ANSWERS_S
         if ledger.is_settled or loop.time() > give_up_s:
             return
         await asyncio.sleep(_LOOK_AGAIN_S)
@@ -118,13 +119,14 @@ async def _read(client: Client, ledger: Ledger) -> AsyncIterator[Frame]:
 def _compare(account: int, client: WsClient, decided: Mapping[Key, Outcome]) -> list[str]:
     """Compare the outcomes that one client has received with the log, and return the faults."""
     learned = {key: (it.event, it.position) for key, it in client.decisions.items()}
-    first = min([*learned, *client.refused], default=0)
+    # The client forgets old decisions sooner than old refusals.
+    first = min(learned or client.refused, default=0)
     logged = {key: outcome for (owner, key), outcome in decided.items() if owner == account and key >= first}
     faults = [f"Account {account} waits for {client.undecided} decisions."] if client.undecided else []
     faults += [
         f"Command {key} of account {account} was refused by the gateway, but is in the log."
         for key in client.refused
-        if key in logged
+        if (account, key) in decided
     ]
     faults += [
         f"Command {key} of account {account}: its client received {learned.get(key)}, the log has {logged.get(key)}."
