@@ -263,7 +263,7 @@ def test_the_status_counts_each_notice_once_although_each_skip_restarts_the_kern
         bank.cluster.run_until(lambda: set(bank.modes().values()) == {Mode.STOPPED})
         till.skip(at)
         wait_for_answers(bank, count)
-        assert till._view().last_skipped == at
+        assert till._routes.view().last_skipped == at
         (found,) = till.health().warnings
         assert (found.facts["count"], found.steps[0].arguments[:2]) == (count, (str(at), "--within"))
 
