@@ -21,7 +21,7 @@ from sequencer import _native
 from sequencer.admin import Admin, Connection
 from sequencer.admin.endpoint import AdminClient
 from sequencer.counters import Counters, read_counters
-from sequencer.errors import CorruptionError, UnavailableError
+from sequencer.errors import CertificateRefusedError, CorruptionError, UnavailableError
 from sequencer.local.cluster import config_path, data_path, log_path
 from sequencer.local.setup import ClusterSettings, free_ports, plan
 from sequencer.node.config import MIB, Durability, Limits, NodeConfig, Timing
@@ -236,10 +236,13 @@ class Cluster:
 
     def wait_for_certificates(self, node: int, digest: str) -> None:
         """Wait until a node uses the certificates and rules with this digest."""
-        wait_for(
-            lambda: (one := self.status(node)) and one.tls and one.tls.digest == digest,
-            f"{digest} on node {node}",
-        )
+
+        def look() -> object:
+            # Until then, it may show the certificate of another CA.
+            with contextlib.suppress(CertificateRefusedError):
+                return (one := self.status(node)) and one.tls and one.tls.digest == digest
+
+        wait_for(look, f"{digest} on node {node}")
 
     def explain(self, error: BaseException) -> None:
         """Add the end of each node's log output to an error."""
