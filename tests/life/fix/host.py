@@ -165,7 +165,11 @@ class Host:
             raise SubscriptionEndedError("No frame begins there.", reason="no_such_position", position=begin)
         for frame in [one for one in cluster.frames if begin <= one.position < end]:
             if frame.position < cluster.floor:
-                raise SubscriptionEndedError("It is trimmed.", reason="trimmed", position=cluster.floor)
+                # If all of an ancestor is trimmed, the log begins with the restore.
+                start = next(
+                    (one.position for one in cluster.frames if one.position >= cluster.floor), cluster.end
+                )
+                raise SubscriptionEndedError("It is trimmed.", reason="trimmed", position=start)
             if (message := self._decode(frame)) is not None:
                 yield message
             if self.ground.dice.random() < 0.02:
