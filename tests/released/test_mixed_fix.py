@@ -36,3 +36,12 @@ def test_this_build_passes_as_a_canary_and_rejects_an_order_of_the_release(tmp_p
                 rejects.append((message.number, message[45], message[379]))
         assert rejects[0] == rejects[1] and rejects[0][1:] == ("2", "unread")
         assert "cannot serve" not in old.text() + new.text()
+
+
+def test_the_release_stops_rather_than_serve_a_dialect_wrongly(tmp_path, latest):
+    options = {"gateway": GATEWAY, "machine": DESK, "options": ("--timeout", "60")}
+    with run_venue(tmp_path, ACME, names=("new", "old"), pythons={"old": latest.python}, **options) as venue:
+        venue.counterparties["acme"]["sub_id"] = "LDN"
+        venue.rewrite()
+        assert wait_for(venue.gateways["old"].process.poll, "the end of the older gateway")
+        assert "Upgrade it" in venue.gateways["old"].text()

@@ -247,7 +247,14 @@ class FixDictionary:
         make: Makes an empty dict for a message or an entry of a group, from its name.
     """
 
-    def __new__(cls, files: Sequence[tuple[str, str]], make: Callable[[str], object]) -> Self: ...
+    def __new__(
+        cls,
+        files: Sequence[tuple[str, str]],
+        make: Callable[[str], object],
+        *,
+        is_utf8: bool = False,
+        has_microseconds: bool = False,
+    ) -> Self: ...
     def find_message(self, name: str) -> tuple[str, str] | None:
         """Return MsgType and name of a message, given either."""
     def find_tag(self, name: str) -> int | None:
@@ -262,7 +269,7 @@ class FixDictionary:
         """Read the first bytes of a connection; None if more are needed.
 
         Returns:
-            BeginString, SenderCompID, TargetCompID and Username, and the password.
+            BeginString, SenderCompID, TargetCompID, SenderSubID, TargetSubID and Username, and the password.
         """
 
 def seal_fix(

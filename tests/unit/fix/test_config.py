@@ -9,7 +9,7 @@ import pytest
 from sequencer.errors import ConfigError
 from sequencer.fix import FixConfig
 from sequencer.fix._admission import Caller, objection
-from sequencer.fix._dictionary import dropped
+from sequencer.fix._dictionary import dropped, unpack
 from sequencer.fix._setup import Setup
 from sequencer.gateway.loader import read_config
 from sequencer_operator.certificates import issue, new_authority
@@ -61,6 +61,14 @@ def certificate(age_days=1):
         ('allow = "10.0.0.1"', "Expected `array | null`, got `str`"),
         ('allow = ["acme.example"]', "'acme.example' does not appear to be an IPv4 or IPv6 network"),
         ('our_comp_id = "DESK "', "no space at either end"),
+        ('sub_id = "A "', "a SubID has up to 128"),
+        ("heartbeat_s_min = 9\nheartbeat_s_max = 8", "must not be above"),
+        ('reset_at = "never"', "needs a schedule"),
+        ('reset_at = "weekly"\nschedule = {start = "08:00", end = "17:00"}', "'never' or a time"),
+        ("drop_copy_of = []", "length >= 1"),
+        ('drop_copy_of = ["frist"]', "has 'frist'"),
+        ('drop_copy_of = ["acme"]', "has 'acme'"),
+        ('drop_copy_of = ["first"]\ncancel_on_disconnect_s = 5', "cannot cancel"),
         ("message_bytes_max = 100", ">= 512"),
         ("cancel_on_disconnect_s = nan", "cancel_on_disconnect_s"),
         ("mapping = 2", "has no mapping 2"),
@@ -202,3 +210,32 @@ def test_the_examples_of_the_guide_are_valid(read):
     files["clients.crt"] = files["server.crt"]
     setup = read(text=f'port = 1\ncomp_id = "DESK"\n{access}{schedule}', files=files)
     assert setup.parties["acme"].config.schedule.zone == "America/New_York"
+
+
+@pytest.mark.parametrize(
+    ("first", "second"), [("", "sub_id"), ("sub_id", "our_sub_id"), ("sub_id", "sub_id")]
+)
+def test_no_logon_can_belong_to_two_sessions(read, first, second):
+    text = FILE.replace('"FIRST"', '"ACME"\n' + (first and f'{first} = "A"'))
+    with pytest.raises(ConfigError, match="same version and ids as first"):
+        read(f'{second} = "A"', text=text)
+
+
+@pytest.mark.parametrize(
+    ("doctype", "tag"),
+    [
+        ("<!DOCTYPE fix>", "5001"),
+        ('<!DOCTYPE fix\n SYSTEM "gone.dtd">', "5001"),
+        ('<!DOCTYPE fix [<!ENTITY t "5001">]>', "&t;"),
+    ],
+)
+def test_a_dictionary_may_have_a_doctype(read, doctype, tag):
+    text = '<?xml version="1.0"?>' + DICTIONARY.replace("5001", tag).replace("<fix>", doctype + "<fix>")
+    packed = read(files={"orders.xml": text.encode()}).parties["acme"].dictionary
+    assert unpack(packed.data).find_tag("Priority") == 5001
+
+
+def test_a_doctype_reads_no_other_file(read, tmp_path):
+    text = DICTIONARY.replace("<fix>", f'<!DOCTYPE fix [<!ENTITY e SYSTEM "{tmp_path}/more.xml">]><fix>&e;')
+    with pytest.raises(ConfigError, match="refers to no other file"):
+        read(files={"orders.xml": text.encode(), "more.xml": b"<header/>"})

@@ -16,10 +16,11 @@ from sequencer.fix import Counterparty
 from sequencer.fix._day_files import PART_BYTES
 from sequencer.fix._dictionary import pack
 from sequencer.fix._facts import Facts
-from sequencer.fix._records import Agreed, Step, Terms, encode_record
+from sequencer.fix._records import Agreed, Step, encode_record
 from sequencer.fix._repair import repair
 from sequencer.fix._state import FixState
 from sequencer.fix._store import Store
+from sequencer.fix._terms import Terms
 from sequencer.gateway import LogMessage
 from sequencer.gateway._decoding import HaltError
 from sequencer.types import FrameKind
@@ -88,7 +89,7 @@ def day(tmp_path):
         )
     log = [frame(index, encode_record(one)) for index, one in enumerate(records)]
     first = Gateway(tmp_path, log)
-    parts = sorted(first.files.directory.iterdir())
+    parts = sorted(first.files.directory.glob("[0-9]*"))
     assert len(parts) >= 4
     snapshot = msgspec.msgpack.encode(first.state.facts)
     return SimpleNamespace(first=first, parts=parts, restart=lambda: Gateway(tmp_path, log, snapshot))

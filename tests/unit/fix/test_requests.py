@@ -144,7 +144,7 @@ def parts(tmp_path, monkeypatch):
         files.append(data, 100 * number, number + 1, digest)
         if not number % 2:
             files.flush()
-    return sorted(files.directory.iterdir())
+    return sorted(files.directory.glob("[0-9]*"))
 
 
 def cut(path):

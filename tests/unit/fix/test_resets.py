@@ -7,9 +7,10 @@ from life.fix.desk import gateway_class
 from sequencer.fix import Counterparty, FixMessage
 from sequencer.fix._dictionary import pack
 from sequencer.fix._facts import Facts, SessionState
-from sequencer.fix._records import Agreed, NewDay, Remainder, Step, Terms, encode_record
+from sequencer.fix._records import Agreed, NewDay, Remainder, Step, encode_record
 from sequencer.fix._reset_guard import ResetGuard, logon_obstacle
 from sequencer.fix._state import FixState
+from sequencer.fix._terms import Terms
 from sequencer.fix._unsent import KEPT_BYTES
 from sequencer.gateway import LogMessage
 from sequencer.types import FrameKind

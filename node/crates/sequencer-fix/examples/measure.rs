@@ -9,7 +9,7 @@ use std::time::Instant;
 use std::{env, fs};
 
 use sequencer_fix::{
-    Body, Dictionary, Envelope, Item, Message, Piece, Route, Splitter, Timestamp, check, tag,
+    Body, Dictionary, Envelope, Item, Message, Piece, Route, Rules, Splitter, Timestamp, check, tag,
 };
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -21,7 +21,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         splitter.feed(black_box(&order));
         let Some(Piece::Message(bytes)) = splitter.next_piece() else { panic!("the order is garbled") };
         let message = Message::read(bytes, &dictionary);
-        let items = check(&message, &dictionary, false).expect("the order is valid");
+        let items = check(&message, &dictionary, Rules::default()).expect("the order is valid");
         (message, items)
     };
 
@@ -34,7 +34,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .collect();
     let [version, sender, target] =
         [tag::BEGIN_STRING, tag::SENDER_COMP_ID, tag::TARGET_COMP_ID].map(|tag| value(tag).to_vec());
-    let route = Route { version, sender, target };
+    let route = Route { version, sender, target, ..Route::default() };
     let envelope = Envelope {
         code: message.code(),
         number: str::from_utf8(value(tag::MSG_SEQ_NUM))?.parse()?,

@@ -22,14 +22,32 @@ pub enum Item {
     Behind(Field),
 }
 
+/// How the check of a counterparty's messages differs from the standard.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Rules {
+    /// A field that the dictionary does not have for this message is no fault.
+    pub ignores_unknown: bool,
+    /// Fields of the header may stand in the body, and those of an entry in any order behind the one that begins it.
+    pub ignores_order: bool,
+    /// All values but data must be UTF-8. Replacing other bytes could make two ids equal.
+    pub needs_utf8: bool,
+}
+
 /// Returns the parts of a message, or its first fault.
-///
-/// With `ignores_unknown`, a field that the dictionary does not have for this message is no fault.
-pub fn check(message: &Message, dictionary: &Dictionary, ignores_unknown: bool) -> Result<Vec<Item>, Fault> {
+pub fn check(message: &Message, dictionary: &Dictionary, rules: Rules) -> Result<Vec<Item>, Fault> {
     let fields = message.fields()?;
     let found = dictionary.message(message.code()).ok_or(Reason::InvalidType.at(tag::MSG_TYPE))?;
+    let is_unreadable = |field: &&Field| {
+        std::str::from_utf8(message.value(**field)).is_err()
+            && dictionary.field(field.tag).is_none_or(|known| known.kind != Kind::Data)
+    };
+    if rules.needs_utf8
+        && let Some(field) = fields.iter().find(is_unreadable)
+    {
+        return Err(Reason::WrongFormat.at(field.tag));
+    }
     let items = Vec::with_capacity(fields.len());
-    let mut walk = Walk { message, dictionary, ignores_unknown, fields, items };
+    let mut walk = Walk { message, dictionary, rules, fields, items };
     walk.members(&found.layout, false)?;
     Ok(walk.items)
 }
@@ -37,7 +55,7 @@ pub fn check(message: &Message, dictionary: &Dictionary, ignores_unknown: bool) 
 struct Walk<'a> {
     message: &'a Message,
     dictionary: &'a Dictionary,
-    ignores_unknown: bool,
+    rules: Rules,
     /// The fields that were not visited yet.
     fields: &'a [Field],
     items: Vec<Item>,
@@ -55,8 +73,8 @@ impl Walk<'_> {
             let Some(((place, member), definition)) = layout.find(tag).zip(definition) else {
                 match definition {
                     Some(_) if is_entry => break,
-                    Some(_) if !self.ignores_unknown => return Err(Reason::ForeignTag.at(tag)),
-                    None if !self.ignores_unknown => return Err(Reason::InvalidTag.at(tag)),
+                    Some(_) if !self.rules.ignores_unknown => return Err(Reason::ForeignTag.at(tag)),
+                    None if !self.rules.ignores_unknown => return Err(Reason::InvalidTag.at(tag)),
                     // Only valid values reach the mapping under a name.
                     Some(known) if check_value(known, self.message.value(*field)).is_err() => {}
                     _ => self.items.push(Item::Value(*field)),
@@ -66,11 +84,11 @@ impl Walk<'_> {
             };
             if is_entry && place == 0 && last.is_some() {
                 break;
-            } else if is_entry && Some(place) <= last {
+            } else if is_entry && Some(place) <= last && !self.rules.ignores_order {
                 return Err(Reason::MisplacedInGroup.at(tag));
             } else if seen[place] {
                 return Err(Reason::RepeatedTag.at(tag));
-            } else if member.section < section {
+            } else if member.section < section && !self.rules.ignores_order {
                 return Err(Reason::MisplacedTag.at(tag));
             }
             (seen[place], section, last, self.fields) = (true, member.section, Some(place), rest);

@@ -35,7 +35,7 @@ impl Body {
 }
 
 /// What all outgoing messages of a session have in common.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Route {
     /// BeginString.
     pub version: Vec<u8>,
@@ -43,6 +43,10 @@ pub struct Route {
     pub sender: Vec<u8>,
     /// TargetCompID.
     pub target: Vec<u8>,
+    /// SenderSubID and TargetSubID of messages that have none of their own; empty for none.
+    pub sub_ids: [Vec<u8>; 2],
+    /// Whether times have six decimals, instead of three.
+    pub has_microseconds: bool,
 }
 
 /// What differs between two transmissions.
@@ -68,10 +72,16 @@ impl Route {
         let length_at = all.0.len();
         all.text(tag::MSG_TYPE, envelope.code).count(tag::MSG_SEQ_NUM, envelope.number);
         all.text(tag::SENDER_COMP_ID, &self.sender).text(tag::TARGET_COMP_ID, &self.target);
-        all.text(tag::SENDING_TIME, &Timestamp::from_unix_ns(envelope.sending_ns).text());
+        for (start, id) in [b"50=", b"57="].into_iter().zip(&self.sub_ids) {
+            if !id.is_empty() && !body.split(|byte| *byte == SOH).any(|field| field.starts_with(start)) {
+                all.0.extend(start.iter().chain(id).chain(&[SOH]));
+            }
+        }
+        let width = Timestamp::width(self.has_microseconds);
+        all.text(tag::SENDING_TIME, &Timestamp::from_unix_ns(envelope.sending_ns).text()[..width]);
         if let Some(original_ns) = envelope.original_ns {
             all.text(tag::POSS_DUP_FLAG, b"Y");
-            all.text(tag::ORIG_SENDING_TIME, &Timestamp::from_unix_ns(original_ns).text());
+            all.text(tag::ORIG_SENDING_TIME, &Timestamp::from_unix_ns(original_ns).text()[..width]);
         }
         *out = all.0;
         let header_end = out.len();

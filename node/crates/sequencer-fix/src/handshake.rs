@@ -36,10 +36,17 @@ impl LogonClaims {
         }
     }
 
-    /// Returns BeginString, SenderCompID, TargetCompID and Username.
-    pub fn names(&self) -> [&[u8]; 4] {
-        [tag::BEGIN_STRING, tag::SENDER_COMP_ID, tag::TARGET_COMP_ID, tag::USERNAME]
-            .map(|tag| self.0.get(tag).unwrap_or_default())
+    /// Returns BeginString, SenderCompID, TargetCompID, SenderSubID, TargetSubID and Username.
+    pub fn names(&self) -> [&[u8]; 6] {
+        [
+            tag::BEGIN_STRING,
+            tag::SENDER_COMP_ID,
+            tag::TARGET_COMP_ID,
+            tag::SENDER_SUB_ID,
+            tag::TARGET_SUB_ID,
+            tag::USERNAME,
+        ]
+        .map(|tag| self.0.get(tag).unwrap_or_default())
     }
 
     /// Returns Password, or else RawData, because FIX 4.2 has no field for a password.

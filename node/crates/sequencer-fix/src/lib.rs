@@ -17,7 +17,7 @@ mod splitter;
 pub mod tag;
 mod values;
 
-pub use check::{Item, check};
+pub use check::{Item, Rules, check};
 pub use dictionary::{Dictionary, FieldType, Kind, Layout, Member, MessageType, Section};
 pub use dictionary_xml::DictionaryError;
 pub use encode::{Body, Envelope, Route};

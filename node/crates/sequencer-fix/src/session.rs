@@ -23,7 +23,7 @@ mod writer;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use crate::{Dictionary, Garble, Item, Message, Piece, Route, Splitter, tag};
+use crate::{Dictionary, Garble, Item, Message, Piece, Route, Rules, Splitter, tag};
 use delivery::Delivery;
 use gap::Gap;
 use rate::Rate;
@@ -58,7 +58,9 @@ pub struct Settings {
     /// Largest difference between SendingTime and our clock.
     pub clock_tolerance_ns: u64,
     /// See `check`.
-    pub ignores_unknown_tags: bool,
+    pub rules: Rules,
+    /// Lowest and highest HeartBtInt.
+    pub heartbeat_s: (u64, u64),
     /// Whether a Logon may have ResetSeqNumFlag.
     pub allows_reset: bool,
     /// Time of the last restore of the cluster since the numbers were reset; 0 for none.

@@ -103,13 +103,18 @@ impl Timestamp {
         seconds.saturating_mul(SECOND_NS).saturating_add(nanosecond.into())
     }
 
-    /// Returns the text with milliseconds, which all versions of FIX accept.
-    pub fn text(self) -> [u8; 21] {
+    /// Returns how many bytes of `text` are sent. All versions of FIX accept milliseconds.
+    pub fn width(has_microseconds: bool) -> usize {
+        if has_microseconds { 24 } else { 21 }
+    }
+
+    /// Returns the text with microseconds.
+    pub fn text(self) -> [u8; 24] {
         let Self { date: (year, month, day), time: (hour, minute, second, nanosecond) } = self;
-        let mut text = *b"00000000-00:00:00.000";
+        let mut text = *b"00000000-00:00:00.000000";
         let date = u32::from(year) * 10_000 + u32::from(month) * 100 + u32::from(day);
         let parts = [(0..8, date), (9..11, hour.into()), (12..14, minute.into()), (15..17, second.into())];
-        for (place, mut value) in parts.into_iter().chain([(18..21, nanosecond / 1_000_000)]) {
+        for (place, mut value) in parts.into_iter().chain([(18..24, nanosecond / 1000)]) {
             for digit in text[place].iter_mut().rev() {
                 (*digit, value) = (b'0' + (value % 10) as u8, value / 10);
             }
@@ -132,15 +137,15 @@ mod tests {
 
     #[test]
     fn each_day_of_two_centuries_has_one_valid_text() {
-        let mut before = [0; 21];
+        let mut before = [0; 24];
         for day in 0..73_000 {
-            let time_ns = (day * DAY_S + 86_399) * SECOND_NS + 123_000_000;
+            let time_ns = (day * DAY_S + 86_399) * SECOND_NS + 123_456_000;
             let text = Timestamp::from_unix_ns(time_ns).text();
             assert_eq!(Timestamp::read(&text).map(Timestamp::unix_ns), Some(time_ns));
             assert!(text > before);
             before = text;
         }
-        assert_eq!(&Timestamp::from_unix_ns(1_709_210_096 * SECOND_NS).text(), b"20240229-12:34:56.000");
+        assert_eq!(&Timestamp::from_unix_ns(1_709_210_096 * SECOND_NS).text(), b"20240229-12:34:56.000000");
     }
 
     #[test]

@@ -21,7 +21,7 @@ from sequencer.fix._publisher import Publisher
 from sequencer.fix._records import Agreed, Hold, NewDay, Record, Remainder, Removed, Step
 from sequencer.fix._rejects import Rejects
 from sequencer.fix._repair import repair
-from sequencer.fix._setup import Party, Setup, identity_of
+from sequencer.fix._setup import Party, Setup
 from sequencer.fix._state import FixState
 from sequencer.fix._store import Store
 from sequencer.gateway import DemoteReason, GatewayState, Link
@@ -123,10 +123,7 @@ class Acceptor:
                 connection.on_opened(1 if record.kind == "reset" else next_out - len(record.replies))
         elif isinstance(record, Agreed):
             new, old, now_ns = record.terms, connection.terms, self.clocks()[0]
-            if (identity_of(new.counterparty), new.dictionary) != (
-                identity_of(old.counterparty),
-                old.dictionary,
-            ):
+            if (new.identity, new.codec) != (old.identity, old.codec):
                 connection.log_out("The terms of the session have changed. Please log on again.")
             elif new.schedule is not None and now_ns < record.ends_ns and not new.schedule.is_open(now_ns):
                 connection.log_out("The hours of the session have changed, and it is closed now.")
@@ -212,6 +209,7 @@ class Acceptor:
         """Check all timeouts."""
         link, steady_ns = self.link, self.clocks()[1]
         self.store.tick()
+        self.store.expire(self.setup.config.keep_days)
         if (self._repairing is None or self.store.has_dropped) and link.state is not GatewayState.STARTING:
             self.store.has_dropped = False
             self.repair()

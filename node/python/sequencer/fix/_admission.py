@@ -24,17 +24,17 @@ def objection(party: Party, caller: Caller) -> str:
         return f"its address {caller.address} is not in `allow`"
     if config.certificate_name and config.certificate_name.lower() not in _names(caller.certificate or {}):
         return f"its certificate is not for {config.certificate_name}"
-    if config.username and caller.username != config.username:
+    if config.username and not _spells(caller.username.encode("latin-1"), config.username):
         return "its Username (553) is wrong"
-    if party.password and not _is_password(caller.password, party.password):
+    if party.password and not _spells(caller.password, party.password):
         return "its password is wrong" if caller.password else "it has no Password (554)"
     return ""
 
 
-def _is_password(sent: bytes, password: str) -> bool:
+def _spells(sent: bytes, text: str) -> bool:
     """Engines send characters outside ASCII in UTF-8, or in Latin-1."""
-    encodings = ("utf-8", "latin-1") if max(password) <= "\xff" else ("utf-8",)
-    return any(hmac.compare_digest(sent, password.encode(one)) for one in encodings)
+    encodings = ("utf-8", "latin-1") if max(text) <= "\xff" else ("utf-8",)
+    return any(hmac.compare_digest(sent, text.encode(one)) for one in encodings)
 
 
 def _address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:

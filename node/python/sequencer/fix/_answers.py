@@ -12,9 +12,8 @@ from sequencer._problems import problem_of
 from sequencer.errors import RefusedError, StorageError
 from sequencer.fix._acceptor import Acceptor
 from sequencer.fix._changes import plan
-from sequencer.fix._day_files import BEGINNING, list_parts
 from sequencer.fix._handshake import NOT_FINALIZED
-from sequencer.fix._history import LoggedMessage, missing, scan_part
+from sequencer.fix._history import LoggedMessage, pieces_for, scan
 from sequencer.fix._records import NewDay
 from sequencer.fix._requests import (
     Change,
@@ -105,25 +104,22 @@ async def _list(acceptor: Acceptor, request: ListSessions, config_trouble: str) 
 
 
 async def _read(acceptor: Acceptor, request: ReadMessages) -> Found:
-    """Search the parts of a day from the newest one backwards."""
+    """Search from the newest part backwards."""
     _check_names(acceptor, [request.name])
     session, files = acceptor.state.sessions[request.name], acceptor.store.days[request.name]
-    day, before, index_end = request.cursor or (
-        session.previous_day if request.previous else session.day,
-        None,
-        0,
-    )
-    directory = files.directory.parent / str(day)
+    end = request.cursor or (session.previous_day if request.previous else session.day, 2**63, 0)
+    folder, day, wanted = files.directory.parent, end[0], request.wanted
     try:
-        with storage_errors(directory):
+        with storage_errors(folder):
             files.flush()
+            acceptor.store.flush(folder)
+            trusted = files.trusted if day == session.day else None
+            pieces = await asyncio.to_thread(
+                pieces_for, folder, day, wanted, trusted, previous=request.previous
+            )
     except StorageError as error:
         raise refusal("disk_fails", str(error)) from error
-    parts = sorted(await asyncio.to_thread(list_parts, directory))
-    if day == session.day:
-        # Older parts may be of a lost history.
-        parts = [part for part in parts if part.position >= files.trusted.position]
-    elif not parts:
+    if request.previous and not pieces:
         raise refusal(
             "no_previous_day",
             f"The active gateway has no messages of the day before the last reset of {request.name}. It keeps those "
@@ -131,25 +127,21 @@ async def _read(acceptor: Acceptor, request: ReadMessages) -> Found:
         )
     messages: list[LoggedMessage] = []
     size, until_s = 0, time.monotonic() + _WORK_S
-    for part, following in reversed(list(zip(parts, [*parts[1:], None], strict=False))):
-        if before is not None and part.position > before:
-            continue
+    for piece in (one for one in pieces if (*one.place, 0) < end):
         found = []
-        for step in scan_part(directory, part, following, request.wanted):
+        for step in scan(folder, piece, wanted):
             if step is None:
                 await asyncio.sleep(_PAUSE_S)
-            elif part.position != before or step[0] < index_end:
+            elif (*piece.place, step[0]) < end:
                 found.append(step)
         for index, message in reversed(found):
             messages.append(message)
             size += len(message.text) + 100
             if size >= PAGE_BYTES or len(messages) >= request.limit:
-                return Found(messages, (day, part.position, index))
-        if time.monotonic() >= until_s and part is not parts[0]:
-            return Found(messages, (day, part.position - 1, 2**32))
+                return Found(messages, (*piece.place, index))
+        if time.monotonic() >= until_s and piece is not pieces[-1]:
+            return Found(messages, (*piece.place, 0))
         await asyncio.sleep(_PAUSE_S)
-    if not (first := parts[0] if parts else files.trusted).is_beginning:
-        messages.append(missing(BEGINNING, first))
     return Found(messages, None)
 
 

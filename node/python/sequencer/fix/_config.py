@@ -38,6 +38,18 @@ class CounterpartyConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     """Values for the mapping."""
     mapping: int | None = None
     """Version of the mapping. By default the one in the log, and the newest for a new counterparty."""
+    sub_id: str = ""
+    """Required SenderSubID of its Logon, and TargetSubID of our messages. It can tell sessions apart."""
+    our_sub_id: str = ""
+    """Required TargetSubID of its Logon, and SenderSubID of our messages."""
+    encoding: Literal["latin-1", "utf-8"] = "latin-1"
+    """Character set of texts in both directions."""
+    timestamps: Literal["milliseconds", "microseconds"] = "milliseconds"
+    """Precision of the times that it gets."""
+    drop_copy_of: Annotated[tuple[str, ...], msgspec.Meta(min_length=1)] | None = None
+    """Names of counterparties whose reports it gets too. It then cannot trade."""
+    reset_at: _NotEmpty = ""
+    """`never`, or a time such as `fri 17:00` in the zone of the schedule; by default the end of each period."""
     schedule: Schedule | None = None
     """Hours of the session. Without them it is always open, and the gateway never resets its numbers."""
     appl_ver_id: Annotated[str, msgspec.Meta(pattern=r"^\d+$")] = "9"
@@ -64,6 +76,14 @@ class CounterpartyConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     """Largest difference between its SendingTime and the gateway's clock."""
     unknown_tags: Literal["reject", "ignore"] = "reject"
     """What happens to a field that the dictionary does not have for its message."""
+    field_order: Literal["strict", "lenient"] = "strict"
+    """`lenient` accepts fields of the header in the body, and any order behind the first field of a group's entry."""
+    order_age_s_max: Annotated[float, msgspec.Meta(ge=1, le=86_400)] | None = None
+    """An application message that was first sent longer ago gets a BusinessMessageReject, unless it is a cancel."""
+    heartbeat_s_min: Annotated[int, msgspec.Meta(ge=0, le=86_400)] = 0
+    """Lowest HeartBtInt of its Logon. With a HeartBtInt of 0, nobody notices a dead line."""
+    heartbeat_s_max: Annotated[int, msgspec.Meta(ge=0, le=86_400)] = 86_400
+    """Highest HeartBtInt."""
     allow_reset: bool = True
     """Whether its Logon may have ResetSeqNumFlag. Reports that it has not confirmed then follow our Logon."""
     confirm_every_s: Annotated[int, msgspec.Meta(ge=1, le=3600)] = 5
@@ -85,5 +105,7 @@ class FixConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     """Address on which the gateway listens; `0.0.0.0` for all."""
     tls: TlsConfig | None = None
     """TLS for all connections."""
+    keep_days: Annotated[int, msgspec.Meta(ge=1, le=36_500)] = 1
+    """Days for which the gateway keeps all messages, at least, for `sequencer fix log`."""
     counterparties: dict[str, CounterpartyConfig] = {}
     """Sessions by name. A name has up to 64 letters, digits, dots, dashes and underscores."""

@@ -18,6 +18,7 @@ from sequencer.fix._entries import Entry
 from sequencer.fix._facts import SessionState
 from sequencer.fix._mapping import Encoded, encode
 from sequencer.fix._message import NOT_AVAILABLE, OTHER, FixMessage, Refuse
+from sequencer.fix._order_rules import check_order
 from sequencer.fix._records import Hold, Mark, Step
 from sequencer.fix._reset_guard import REJECT, ResetGuard
 from sequencer.fix._setup import Party
@@ -32,6 +33,7 @@ RESEND_PAUSE_S: Final = 0.001
 """A resend leaves the event loop and the CPU to the other sessions between its steps."""
 _PAUSED_NS_MAX: Final = 10 * 10**9
 """While the gateway cannot speak, as in an election, a connection stays open for this long."""
+_KEPT_NS_MAX: Final = 5 * 10**9
 _LINGER_S: Final = 2.0
 _ONE_SIDED: Final = "The session is suspended, because its numbers were reset on our side only."
 
@@ -49,6 +51,9 @@ class SessionSettings(NamedTuple):
     restored_ns: int
     restored_below: int
     confirm_every_ns: int = 0
+    sub_ids: tuple[str, str] = ("", "")
+    ignores_order: bool = False
+    heartbeat_s: tuple[int, int] = (0, 86_400)
 
 
 class Connection(asyncio.Protocol):
@@ -84,6 +89,9 @@ class Connection(asyncio.Protocol):
             state.restored_ns,
             state.restored_below,
             config.confirm_every_s * 10**9,
+            (config.our_sub_id, config.sub_id),
+            config.field_order == "lenient",
+            (config.heartbeat_s_min, config.heartbeat_s_max),
         )
         self._dictionary = acceptor.state.dictionary(state.terms)
         self._session = FixSession(settings, self._dictionary, state.next_in, state.next_out, self._clocks())
@@ -93,6 +101,7 @@ class Connection(asyncio.Protocol):
         self._silenced_ns: int | None = None
         self._is_full = self._is_closed = self._is_leaving = self._has_garbled = False
         self._has_published_request = False
+        self._kept_ns = 0
         self._next_step: asyncio.Handle | None = None
 
     @property
@@ -162,7 +171,7 @@ class Connection(asyncio.Protocol):
 
     def on_entry(self, entry: Entry) -> None:
         """Write a new message, unless earlier ones wait. `send` follows at the end of the batch."""
-        if not self._is_full and self._silenced_ns is None:
+        if not self._is_full and self._silenced_ns is None and not self._guard.keeps_back(entry):
             self._session.write(entry, self._clocks())
 
     def rewind(self) -> None:
@@ -289,6 +298,7 @@ class Connection(asyncio.Protocol):
                 raise Refuse(REJECT)
             if self._is_leaving:
                 raise Refuse("The session is logging out. The message has no effect.", reason=NOT_AVAILABLE)
+            check_order(message, terms, self.party.config, self._clocks()[0])
             translator = self._acceptor.translators[terms.mapping]
             result = translator.receive(message, terms.counterparty)
             self._acceptor.halts.has_orders = True
@@ -361,12 +371,23 @@ class Connection(asyncio.Protocol):
             self._acceptor.fail(error)
             return
         for entry in entries:
+            if not self._session.is_resending and self._guard.keeps_back(entry):
+                self._wait_for_count(clocks[1])
+                return
             if not self._session.write(entry, clocks):
                 break
         if not entries:
             self._on_missing(number, files.trouble)
         elif self._session.wanted(self._state.next_out):
             self._continue_in(RESEND_PAUSE_S if self._session.is_resending else 0)
+
+    def _wait_for_count(self, steady_ns: int) -> None:
+        """Our later messages wait too, so only a new connection can repeat the request for a resend."""
+        self._kept_ns = self._kept_ns or steady_ns
+        if steady_ns - self._kept_ns > _KEPT_NS_MAX:
+            self.close("The counterparty has not filled the gap in front of its Logon.")
+        else:
+            self._acceptor.waiting[self] = None
 
     def _on_missing(self, number: int, trouble: str) -> None:
         """Invariant: no gap fill passes over a message that is unavailable. The session waits, or ends."""

@@ -28,6 +28,7 @@ class DayFiles:
 
     Attributes:
         trusted: The point from which all entries can be read.
+        head: The point behind the last entry.
         unwritten: Entries that wait for `flush`.
         trouble: Why the entries in front of `trusted` cannot be rebuilt; empty while that is still tried.
     """
@@ -37,7 +38,7 @@ class DayFiles:
         self.trusted = self._written = head
         self.unwritten = bytearray()
         self.trouble = ""
-        self._head: tuple[int, int, int] = head
+        self.head: tuple[int, int, int] = head
         self._parts: list[Point] = []
         self._older: list[Point] = []
         """Parts in front of `trusted` that `extend_trust` has listed, and not checked yet."""
@@ -54,7 +55,7 @@ class DayFiles:
     def append(self, data: bytes, position: int, next_out: int, digest: int) -> None:
         """Add an encoded entry, with the session's state behind it."""
         self.unwritten += data
-        self._head = position + 1, next_out, digest
+        self.head = position + 1, next_out, digest
 
     def flush(self) -> None:
         """Write the entries. Call it only between two frames of the log.
@@ -78,11 +79,11 @@ class DayFiles:
         if is_new:
             self._parts.append(self._written)
         self._part_bytes = offset + len(self.unwritten)
-        self._written, self.unwritten = Point(*self._head), bytearray()
+        self._written, self.unwritten = Point(*self.head), bytearray()
 
     def drop_unwritten(self) -> None:
         """Free the memory of entries that cannot be written. They must then be rebuilt, like a damaged part."""
-        self._written, self.unwritten = Point(*self._head), bytearray()
+        self._written, self.unwritten = Point(*self.head), bytearray()
         self._distrust(len(self._parts))
 
     def read(self, number: int, limit: int) -> list[Entry]:

@@ -19,6 +19,8 @@ _SESSION_FILE: Final = Path(__file__).with_name("session.xml")
 _PACKED_BYTES_MAX: Final = PAYLOAD_BYTES_MAX - (64 << 10)
 """The rest of a frame is for the other terms of a counterparty."""
 _DECLARED_ENCODING: Final = re.compile(rb"<\?xml[^>]*encoding=[\"']([\w-]+)")
+_DOCTYPE: Final = re.compile(r"(?:\s|<\?.*?\?>|<!--.*?-->)*+(<!DOCTYPE[^>\[]*[>\[])", re.DOTALL)
+"""Up to its end, or up to its own declarations."""
 
 
 class Packed(NamedTuple):
@@ -50,12 +52,15 @@ def pack(paths: Iterable[Path]) -> Packed:
     return packed
 
 
-@lru_cache(maxsize=32)
-def unpack(data: bytes) -> FixDictionary:
+def unpack(data: bytes, *, is_utf8: bool = False, has_microseconds: bool = False) -> FixDictionary:
     """Return the dictionary that `pack` has read."""
-    return FixDictionary(
-        msgspec.msgpack.decode(zlib.decompress(data), type=list[tuple[str, str]]), FixMessage
-    )
+    return _unpack(data, (is_utf8, has_microseconds))
+
+
+@lru_cache(maxsize=32)
+def _unpack(data: bytes, notation: tuple[bool, bool]) -> FixDictionary:
+    files = msgspec.msgpack.decode(zlib.decompress(data), type=list[tuple[str, str]])
+    return FixDictionary(files, FixMessage, is_utf8=notation[0], has_microseconds=notation[1])
 
 
 @lru_cache(maxsize=8)
@@ -100,4 +105,18 @@ def _read(path: Path) -> str:
         # Such bytes stand in comments and descriptions, which are not read.
         text = data.decode("latin-1")
     # The same file with other line ends must have the same digest.
-    return text.removeprefix("\ufeff").replace("\r\n", "\n")
+    return _without_doctype(text.removeprefix("\ufeff").replace("\r\n", "\n"), path)
+
+
+def _without_doctype(text: str, path: Path) -> str:
+    """The native reader takes no DOCTYPE. What one names is never fetched."""
+    if (found := _DOCTYPE.match(text)) is None:
+        return text
+    if found[1].endswith(">"):
+        return text[: found.start(1)] + "\n" * found[1].count("\n") + text[found.end() :]
+    try:
+        return ElementTree.canonicalize(text, with_comments=True)
+    except ElementTree.ParseError as error:
+        raise ValueError(
+            f"{path.name} must be well-formed XML that refers to no other file: {error}"
+        ) from error

@@ -7,11 +7,15 @@ state includes everything that was published for it.
 import logging
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from sequencer._problems import Step
 from sequencer.fix._dictionary import dropped
 from sequencer.fix._facts import SessionState
-from sequencer.fix._records import Agreed, Check, Left, Mark, NewDay, Remainder, Terms
-from sequencer.fix._setup import Party, identity_of
+from sequencer.fix._records import Agreed, Check, Left, Mark, NewDay, Remainder
+from sequencer.fix._setup import Party
+from sequencer.fix._status import is_open
+from sequencer.fix._terms import Terms
 
 if TYPE_CHECKING:
     from sequencer.fix._acceptor import Acceptor
@@ -48,7 +52,7 @@ class Duties:
 
     def has_terms(self, party: Party, session: SessionState) -> bool:
         """Return whether a counterparty may log on: the log has its ids, and no change of its terms is due."""
-        is_same = identity_of(party.counterparty) == identity_of(session.terms.counterparty)
+        is_same = party.terms.identity == session.terms.identity
         return is_same and (session.name in self.ignored or not self._is_news(party, session))
 
     def run(self) -> None:
@@ -66,14 +70,16 @@ class Duties:
                 session.is_logged_on or session.left_ns is not None
             ):
                 self._see_off(session)
+            elif connection is not None and session.terms.dialect.reset_at and not is_open(session, wall_ns):
+                connection.log_out("The period of the session has ended.")
         self.agree()
         if steady_ns >= self._checked_ns + CHECK_EVERY_NS:
             self.check()
 
     def begin_day(self, session: SessionState) -> None:
         """Reset the numbers of a session that has no connection."""
-        schedule, now_ns = session.terms.schedule, self._acceptor.state.facts.time_ns
-        ends_ns = 0 if schedule is None else schedule.end_after(now_ns)
+        now_ns = self._acceptor.state.facts.time_ns
+        ends_ns = session.terms.reset_after(now_ns)
         remainder = self._acceptor.remainder(session)
         if session.name in self._acceptor.state.doubts:
             # Corrected code computes the missing messages, unless a person gives them up.
@@ -89,7 +95,7 @@ class Duties:
         # Invariant: each restore that brings back a session is recorded, so that it can hold the session.
         if not acceptor.link.sees_restores or not self._unagreed:
             return
-        owners = {identity_of(one.terms.counterparty): name for name, one in sessions.items()}
+        owners = {name: one.terms.identity for name, one in sessions.items()}
         # A dictionary stays in the state only while a session uses it. So a record omits the dictionary only if its
         # own session uses it already, or an earlier record of this loop carries it.
         sent: set[str] = set()
@@ -105,7 +111,8 @@ class Duties:
                 self._ignore(name, "" if terms == session.terms else _OLDER_FILE)
                 continue
             # Invariant: the ids of a session never move to another name, whose numbers would let its orders run again.
-            if (owner := owners.get(identity_of(party.counterparty), name)) != name:
+            overlaps = terms.identity.overlaps
+            if owner := next((one for one, ids in owners.items() if one != name and overlaps(ids)), ""):
                 remove = Step("and run {command}", "fix remove", (owner,))
                 self._ignore(name, _SAME_IDS.format(owner=owner, remove=remove.render()))
                 continue
@@ -117,7 +124,7 @@ class Duties:
                 session is not None and session.terms.dictionary == terms.dictionary
             )
             sent.add(terms.dictionary)
-            ends_ns = 0 if terms.schedule is None else terms.schedule.end_after(wall_ns)
+            ends_ns = terms.reset_after(wall_ns)
             dictionary = b"" if is_known else party.dictionary.data
             acceptor.publisher.publish(Agreed(name, terms, party.written_ns, ends_ns, dictionary))
 
@@ -146,7 +153,7 @@ class Duties:
         mapping = party.config.mapping
         if mapping is None:
             mapping = max(self._acceptor.translators) if session is None else session.terms.mapping
-        return Terms(party.counterparty, party.dictionary.digest, mapping, party.config.schedule)
+        return msgspec.structs.replace(party.terms, mapping=mapping)
 
     def _is_news(self, party: Party, session: SessionState) -> bool:
         return party.written_ns >= session.written_ns and self._terms(party, session) != session.terms
@@ -170,6 +177,7 @@ class Duties:
                 acceptor.publisher.publish(Left(name))
         elif (
             grace_s is not None
+            and not session.terms.dialect.copies
             and session.left_ns is not None
             and self._failed_cancels.get(name) != session.left_ns
             and self._has_come(session.left_ns + int(grace_s * 1e9))

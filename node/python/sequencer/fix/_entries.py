@@ -16,6 +16,8 @@ from typing import Final, NamedTuple
 
 _HEAD: Final = struct.Struct("<IIQQQqH")
 _DIGEST: Final = struct.Struct("<I")
+SESSION_CODES: Final = frozenset({b"", b"0", b"1", b"2", b"3", b"4", b"5", b"A"})
+"""MsgType of all entries but outgoing application messages."""
 
 Entry = tuple[int, int, int, bytes, bytes]
 """Outgoing number, count of numbers, time in ns, MsgType, and body.

@@ -6,7 +6,8 @@ import msgspec
 
 from sequencer.client import Restore
 from sequencer.fix._mapping import Encoded
-from sequencer.fix._records import Mark, Terms
+from sequencer.fix._records import Mark
+from sequencer.fix._terms import Terms
 from sequencer.fix._unsent import Unsent
 from sequencer.types import Position
 

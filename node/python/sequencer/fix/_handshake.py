@@ -8,7 +8,8 @@ from sequencer._problems import Step
 from sequencer.fix._admission import Caller, objection
 from sequencer.fix._dictionary import session_dictionary
 from sequencer.fix._reset_guard import logon_obstacle
-from sequencer.fix._setup import Identity, Party, identity_of
+from sequencer.fix._setup import Party
+from sequencer.fix._terms import Identity
 
 if TYPE_CHECKING:
     from sequencer.fix._acceptor import Acceptor
@@ -91,10 +92,11 @@ class Handshake(asyncio.Protocol):
                 self.refuse("it has sent no Logon in time" if self.received else "")
             return
         identity, caller = self._claims
-        if (party := acceptor.setup.identities.get(identity)) is None:
-            version, sender, target = (f"{part[:64]!r}" for part in identity)
+        if (party := acceptor.setup.find(identity)) is None:
+            version, sender, target, *subs = (f"{part[:64]!r}" for part in (*identity.ids, *identity.sub_ids))
             self.refuse(
-                f"no counterparty has the version {version}, SenderCompID {sender} and TargetCompID {target}"
+                f"no counterparty has the version {version}, SenderCompID {sender} and TargetCompID {target}, "
+                f"with SenderSubID {subs[0]} and TargetSubID {subs[1]}"
             )
             return
         self._name = party.counterparty.name
@@ -110,18 +112,16 @@ class Handshake(asyncio.Protocol):
 
     def _read_logon(self) -> None:
         if (found := session_dictionary().read_logon(self.received)) is not None:
-            (version, sender, target, username), password = found
+            (version, sender, target, sub_id, our_sub_id, username), password = found
             caller = Caller(self.address, self.transport.get_extra_info("peercert"), username, password)
-            self._claims = (version, sender, target), caller
+            self._claims = Identity((version, sender, target), (sub_id, our_sub_id)), caller
             self.transport.pause_reading()
             self._acceptor.handshakes[self] = True
 
     def _lasting_obstacle(self, party: Party, waited_ns: int) -> str:
         acceptor, name = self._acceptor, self._name
         session = acceptor.state.sessions.get(name)
-        is_unknown = session is None or identity_of(session.terms.counterparty) != identity_of(
-            party.counterparty
-        )
+        is_unknown = session is None or session.terms.identity != party.terms.identity
         if is_unknown and (why := acceptor.duties.ignored.get(name)):
             return why
         if session is None:

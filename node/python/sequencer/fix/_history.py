@@ -1,4 +1,4 @@
-"""Reads the messages of a session's day from a gateway's files, for people. It never changes a file."""
+"""Reads the messages of a session from a gateway's files, for people. It never changes a file."""
 
 import re
 from collections.abc import Iterator
@@ -9,9 +9,11 @@ import msgspec
 
 from sequencer.errors import ConfigError, FailedError
 from sequencer.fix._day_files import BEGINNING, list_parts, part_path
+from sequencer.fix._days import Piece, list_days, pieces_of_day, pieces_since
 from sequencer.fix._entries import Entry, Point, decode_entries
 
 _ENTRIES_PER_STEP: Final = 128
+_EARLIER: Final = "These files may lack earlier messages. Try another gateway, and check keep_days."
 _NUMBER: Final = re.compile(rb"\x0134=(\d{1,18})\x01")
 _TYPE: Final = re.compile(rb"\x0135=([^\x01]*)")
 _SECRET: Final = re.compile(rb"(?<=\x01)(554|925)=[^\x01]*")
@@ -46,7 +48,7 @@ class MessageFilter(msgspec.Struct, frozen=True, kw_only=True):
     last: int | None = None
     """Highest MsgSeqNum."""
     since_ns: int | None = None
-    """Earliest time, in nanoseconds since the Unix epoch."""
+    """Earliest time, in nanoseconds since the Unix epoch. With either time, a search continues across resets."""
     until_ns: int | None = None
     """Time in front of which they lie."""
     types: tuple[str, ...] = ()
@@ -55,40 +57,54 @@ class MessageFilter(msgspec.Struct, frozen=True, kw_only=True):
     """Part of the message, such as a ClOrdID or `|11=a-17|`. A `|` also matches SOH."""
 
 
-def scan_part(
-    directory: Path, part: Point, following: Point | None, wanted: MessageFilter
-) -> Iterator[tuple[int, LoggedMessage] | None]:
-    """Yield the selected messages of a part with their indexes in it, and None after each short step of work.
+def pieces_for(
+    folder: Path, day: int, wanted: MessageFilter, trusted: Point | None, *, previous: bool
+) -> list[Piece]:
+    """Return what a search must read, newest first: this day, and for a range of time the earlier ones too."""
+    if previous or (wanted.since_ns is None and wanted.until_ns is None):
+        return list(pieces_of_day(folder, day, trusted))
+    return list(pieces_since(folder, day, trusted, wanted.since_ns or 0, wanted.until_ns))
 
-    Args:
-        following: The next part. A remark says so if this one does not lead there.
+
+def scan(folder: Path, piece: Piece, wanted: MessageFilter) -> Iterator[tuple[int, LoggedMessage] | None]:
+    """Yield the selected messages of a piece with their indexes in it, and None after each short step of work.
+
+    A remark says so if it does not lead to the following one.
     """
+    directory, part, following = folder / str(piece.day), piece.part, piece.following
+    if part is None:
+        yield 0, _missing(BEGINNING, following) if following else _remark(piece.day, _EARLIER)
+        return
     try:
         data = part_path(directory, part).read_bytes()
     except FileNotFoundError:
         data = b""
-    needle = wanted.text.encode("latin-1", "replace").replace(b"|", b"\x01")
+    needles = {wanted.text.replace("|", "\x01").encode(one, "replace") for one in ("latin-1", "utf-8")}
     index, reached, is_torn = 0, part, bool(data)
     for entry, position, before, digest, end in decode_entries(data):
         if before != reached.digest or (following is not None and position >= following.position):
             break
         reached, is_torn = Point(position, entry[0] + entry[1], digest), end < len(data)
-        if (message := _select(entry, position, wanted, needle)) is not None:
+        if (message := _select(entry, position, wanted, needles)) is not None:
             yield index, message
         if not (index := index + 1) % _ENTRIES_PER_STEP:
             yield None
     if is_torn if following is None else reached[1:] != following[1:]:
-        yield index, missing(reached, following)
+        yield index, _missing(reached, following)
 
 
-def missing(start: Point, end: Point | None) -> LoggedMessage:
+def _missing(start: Point, end: Point | None) -> LoggedMessage:
     """Return the remark that the files lack the messages between two points."""
     until = "on" if end is None else f"until outgoing number {end.number}"
     text = f"These files lack messages of both directions, from outgoing number {start.number} {until}."
-    return LoggedMessage(direction="remark", number=0, type="", time_ns=0, position=start.position, text=text)
+    return _remark(start.position, text)
 
 
-def _select(entry: Entry, position: int, wanted: MessageFilter, needle: bytes) -> LoggedMessage | None:
+def _remark(position: int, text: str) -> LoggedMessage:
+    return LoggedMessage(direction="remark", number=0, type="", time_ns=0, position=position, text=text)
+
+
+def _select(entry: Entry, position: int, wanted: MessageFilter, needles: set[bytes]) -> LoggedMessage | None:
     number, count, time_ns, code, text = entry
     direction: Literal["in", "out"] = "out" if count else "in"
     if wanted.direction not in (None, direction) or not (wanted.since_ns or 0) <= time_ns:
@@ -98,7 +114,7 @@ def _select(entry: Entry, position: int, wanted: MessageFilter, needle: bytes) -
     if code:
         text = b"35=%b\x0134=%d\x01%b" % (code, number, text)
         text = _SECRET.sub(rb"\1=***", text) if b"554=" in text or b"925=" in text else text
-    if needle and needle not in b"\x01" + text.replace(b"|", b"\x01"):
+    if wanted.text and not any(one in b"\x01" + text.replace(b"|", b"\x01") for one in needles):
         return None
     if not count:
         number = int(found[1]) if (found := _NUMBER.search(text)) else 0
@@ -134,22 +150,15 @@ def read_day(
         FailedError: It has none of the previous day.
     """
     root = state / "files" / "fix"
-    names = sorted(one.name for one in root.glob("*") if any(one.glob("[0-9]*")))
+    names = sorted(one.name for one in root.glob("*") if list_days(one))
     if name not in names:
         others = (
             f"It has those of {', '.join(names)}" if names else "Name the --state directory of a FIX gateway"
         )
         raise ConfigError(f"{state} has no messages of the FIX session {name}. {others}.", path="state")
-    days = sorted(
-        (one for one in (root / name).iterdir() if one.name.isdecimal()), key=lambda one: int(one.name)
-    )
+    folder, wanted = root / name, wanted or MessageFilter()
+    days = [day for day in list_days(folder) if list_parts(folder / str(day))] or list_days(folder)[-1:]
     if previous and len(days) < 2:
         raise FailedError(f"{state} has only one day of the FIX session {name}. Omit --previous-day.")
-    directory = days[-1 - previous]
-    parts = sorted(list_parts(directory))
-    if parts and not parts[0].is_beginning:
-        yield missing(BEGINNING, parts[0])
-    for part, following in zip(parts, [*parts[1:], None], strict=False):
-        for found in scan_part(directory, part, following, wanted or MessageFilter()):
-            if found is not None:
-                yield found[1]
+    for piece in reversed(pieces_for(folder, days[-1 - previous], wanted, None, previous=previous)):
+        yield from (found[1] for found in scan(folder, piece, wanted) if found is not None)

@@ -59,11 +59,11 @@ class FixMessage(dict[str | int, Any]):
     | `INT`, `SEQNUM`, `LENGTH` | `int` |
     | `PRICE`, `QTY`, `AMT`, `FLOAT`, `PRICEOFFSET`, `PERCENTAGE` | `Decimal`, and never `float` |
     | `BOOLEAN` | `bool` |
-    | `UTCTIMESTAMP` | `datetime` with a time zone; it is sent with milliseconds |
+    | `UTCTIMESTAMP` | `datetime` with a time zone; it is sent as `timestamps` says |
     | `LOCALMKTDATE`, `UTCDATEONLY` | `date` |
     | `DATA` | `bytes`; the length field is added when it is sent |
     | counter of a repeating group | list of entries; any dicts may be sent |
-    | all others | `str`, in Latin-1; other characters and the separator are sent as `?` |
+    | all others | `str`; characters outside its `encoding` and the separator are sent as `?` |
 
     A received message includes its header. A field that the dictionary lacks has its tag as the key. If a mapping reads
     a missing field with `[]`, the counterparty gets a BusinessMessageReject that names it. `None`, empty text and empty

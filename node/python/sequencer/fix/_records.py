@@ -9,8 +9,7 @@ import msgspec
 
 from sequencer.errors import UnsupportedError
 from sequencer.fix._mapping import Encoded
-from sequencer.fix._message import Counterparty
-from sequencer.fix._schedule import Schedule
+from sequencer.fix._terms import Terms
 from sequencer.gateway import Note
 from sequencer.types import Position
 
@@ -19,16 +18,6 @@ StepKind = Literal["plain", "logon", "reset", "refusal"]
 
 class _Record(msgspec.Struct, frozen=True, array_like=True, gc=False):
     pass
-
-
-class Terms(_Record, frozen=True):
-    """Everything that decides which messages a session gets, and their content."""
-
-    counterparty: Counterparty
-    dictionary: str
-    """Digest of the dictionary."""
-    mapping: int
-    schedule: Schedule | None
 
 
 class Remainder(_Record, frozen=True):
@@ -48,7 +37,7 @@ class Agreed(_Record, frozen=True, tag=1):
     written_ns: int
     """When the file with these terms was written."""
     ends_ns: int
-    """End of the current or next period; 0 without a schedule."""
+    """Time of the next scheduled reset; 0 for none."""
     dictionary: bytes
     """The packed dictionary, unless the log has it."""
 

@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from sequencer._problems import Step
+from sequencer.fix._entries import SESSION_CODES, Entry
 from sequencer.fix._facts import SessionState
 from sequencer.fix._message import FixMessage
 
@@ -69,12 +70,25 @@ class ResetGuard:
         """
         return self._has_asked and self._state.next_in == 1 and not self._state.has_asked_for_unsent
 
+    def keeps_back(self, entry: Entry) -> bool:
+        """Return whether a new message must wait until the log shows that the counterparty has reset.
+
+        Otherwise its next connection would not ask for this report, just like one that has not reset.
+        """
+        return self._is_unshown() and entry[3] not in SESSION_CODES and not self.reason
+
+    def _is_unshown(self) -> bool:
+        state = self._state
+        return (
+            state.next_in == 1
+            and bool(state.reset_ns)
+            and not (state.is_reconciled or state.restored_ns or state.has_asked_for_unsent)
+        )
+
     def on_logon(self, number: int) -> None:
         """The first Logon of the connection is accepted."""
         state = self._state
-        self.awaits_request = bool(state.reset_ns) and not (
-            self.has_counted or state.is_reconciled or state.restored_ns or state.has_asked_for_unsent
-        )
+        self.awaits_request = self._is_unshown() and not self.has_counted
         if self.awaits_request and state.unsent.entries and not shows_reset(state, number):
             self._owed = state.unsent.entries[0][0]
 
@@ -109,7 +123,7 @@ class ResetGuard:
     def on_refusal(self, logon: bytes) -> None:
         """A Logon is refused."""
         found = _NEXT_EXPECTED.search(logon)
-        if not self.has_counted and found and int(found[1]) > self._state.next_out:
+        if self._state.reset_ns and not self.has_counted and found and int(found[1]) > self._state.next_out:
             self.reason = f"its Logon expects our number {int(found[1])}"
 
     def on_logout(self, text: str) -> None:

@@ -1,4 +1,4 @@
-"""The hours of a session. Its numbers are reset at the end of each period."""
+"""The hours of a session."""
 
 import re
 from datetime import date, datetime, time, timedelta
@@ -28,7 +28,7 @@ class Schedule(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     start: str
     """Local time at which logons are accepted, as `HH:MM` or `HH:MM:SS`; with a day in front for a weekly period."""
     end: str
-    """Local time at which the counterparty is logged out, and both numbers return to 1."""
+    """Local time at which the counterparty is logged out. Without `reset_at`, both numbers then return to 1."""
     zone: str = "UTC"
     """Time zone, such as `America/New_York`. The period follows its daylight saving time."""
     days: tuple[Day, ...] = _DAYS

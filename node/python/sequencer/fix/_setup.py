@@ -5,7 +5,6 @@ import logging
 import re
 import ssl
 from collections.abc import Iterable, Mapping
-from operator import attrgetter
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -16,14 +15,12 @@ from sequencer.fix._config import CounterpartyConfig, FixConfig, TlsConfig
 from sequencer.fix._dictionary import Packed, pack, unpack
 from sequencer.fix._mapping import Translator
 from sequencer.fix._message import Counterparty
+from sequencer.fix._terms import PLAIN, Dialect, Identity, Terms
 
 _LOG = logging.getLogger(__name__)
 _NAME: Final = re.compile(r"[A-Za-z0-9][\w.-]{0,63}", re.ASCII)
 _COMP_ID: Final = re.compile(r"[!-~]([ -~]{0,126}[!-~])?")
-_TERMS: Final = attrgetter("counterparty", "dictionary.digest", "config.mapping", "config.schedule")
 
-Identity = tuple[str, str, str]
-"""BeginString, SenderCompID and TargetCompID of a counterparty's messages."""
 Stamps = dict[Path, tuple[int, int, int] | None]
 """Time of change, size and inode of files; None for a missing one."""
 
@@ -32,22 +29,23 @@ class Party(NamedTuple):
     """A counterparty according to the files of this gateway."""
 
     config: CounterpartyConfig
-    counterparty: Counterparty
+    terms: Terms
+    """The version of the mapping is 0 if the file names none."""
     dictionary: Packed
     written_ns: int
     """When its terms were last written. Terms never replace those of a newer file."""
     password: str
     networks: tuple[ipaddress.IPv4Network | ipaddress.IPv6Network, ...] | None
 
-
-def identity_of(counterparty: Counterparty) -> Identity:
-    """Return what a Logon of a counterparty begins with."""
-    return counterparty.version, counterparty.comp_id, counterparty.our_comp_id
+    @property
+    def counterparty(self) -> Counterparty:
+        """What the mapping knows of it."""
+        return self.terms.counterparty
 
 
 def _dated(party: Party, before: Party | None, now_ns: int) -> Party:
     """Terms that change while the gateway runs are new, also if `mv` or `cp -p` has put an old file back."""
-    if before is None or _TERMS(party) != _TERMS(before):
+    if before is None or party.terms != before.terms:
         return party._replace(written_ns=now_ns)
     return party._replace(written_ns=max(party.written_ns, before.written_ns))
 
@@ -75,7 +73,6 @@ class Setup:
 
     Attributes:
         parties: Counterparties by name.
-        identities: The same, by what their Logon begins with.
         tls: Context for new connections; None for none.
         certificate_end_s: When its certificate or one of its chain expires, since the Unix epoch; 0 without one.
 
@@ -96,7 +93,7 @@ class Setup:
         self._now_ns = now_ns
         self._dictionaries: dict[tuple[Path, ...], Packed] = {}
         self.parties: dict[str, Party] = {}
-        self.identities: dict[Identity, Party] = {}
+        self._by_ids: dict[tuple[str, str, str], list[Party]] = {}
         self.certificate_end_s = 0.0
         place = "tls"
         try:
@@ -107,8 +104,7 @@ class Setup:
                 if before is not None:
                     party = _dated(party, before.parties.get(name), now_ns)
                 self.parties[name] = party
-                if (other := self.identities.setdefault(identity_of(party.counterparty), party)) is not party:
-                    raise ValueError(f"it has the same version and ids as {other.counterparty.name}")
+                self._index(party)
         except (OSError, ValueError) as error:
             is_file = isinstance(error, OSError) and error.filename
             why = (
@@ -119,6 +115,18 @@ class Setup:
             raise ConfigError(f"{path or 'The configuration'}: {place}: {why}.", path=place) from error
         self._warn_of_unknown_messages()
         self._warn_of_open_sessions()
+
+    def find(self, logon: Identity) -> Party | None:
+        """Return the counterparty to which a Logon belongs."""
+        return next((one for one in self._by_ids.get(logon.ids, ()) if one.terms.identity.takes(logon)), None)
+
+    def _index(self, party: Party) -> None:
+        identity = party.terms.identity
+        for other in self._by_ids.setdefault(identity.ids, []):
+            if identity.overlaps(other.terms.identity):
+                name = other.counterparty.name
+                raise ValueError(f"it has the same version and ids as {name}; give each a sub_id of its own")
+        self._by_ids[identity.ids].append(party)
 
     def _file(self, name: str) -> Path:
         # The path is not resolved, because Kubernetes replaces a link to change a file.
@@ -144,6 +152,8 @@ class Setup:
             )
         if one.certificate_name and not (self.config.tls and self.config.tls.client_ca):
             raise ValueError("certificate_name needs tls.client_ca")
+        if one.heartbeat_s_min > one.heartbeat_s_max:
+            raise ValueError("heartbeat_s_min must not be above heartbeat_s_max")
         if one.schedule is not None:
             one.schedule.check()
         files = tuple(
@@ -160,15 +170,46 @@ class Setup:
             account=str(one.account) or name,
             options=dict(sorted(one.options.items())),
         )
+        dialect = self._read_dialect(one)
+        terms = Terms(
+            counterparty if dialect == PLAIN else (counterparty, dialect),
+            self._dictionaries[files].digest,
+            one.mapping or 0,
+            one.schedule,
+        )
+        try:
+            terms.reset_after(self._now_ns)
+        except ValueError as error:
+            raise ValueError(f"reset_at must be 'never' or a time, but {error}") from None
         return Party(
             one,
-            counterparty,
+            terms,
             self._dictionaries[files],
             min(self._now_ns, max((stamp[0] for stamp in stamps if stamp), default=self._now_ns)),
             self._read_password(one),
             None
             if one.allow is None
             else tuple(ipaddress.ip_network(text, strict=False) for text in one.allow),
+        )
+
+    def _read_dialect(self, one: CounterpartyConfig) -> Dialect:
+        others, copied = self.config.counterparties, sorted(set(one.drop_copy_of or ()))
+        if not all(_COMP_ID.fullmatch(text) for text in (one.sub_id, one.our_sub_id) if text):
+            raise ValueError("a SubID has up to 128 printable ASCII characters, and no space at either end")
+        if one.reset_at and one.schedule is None:
+            raise ValueError("reset_at needs a schedule; without one, the gateway never resets the numbers")
+        for name in copied:
+            if name not in others or others[name].drop_copy_of:
+                raise ValueError(f"drop_copy_of has {name!r}, but no counterparty that trades has this name")
+        if copied and one.cancel_on_disconnect_s is not None:
+            raise ValueError("a drop copy cannot cancel orders; remove cancel_on_disconnect_s")
+        return Dialect(
+            sub_id=one.sub_id,
+            our_sub_id=one.our_sub_id,
+            is_utf8=one.encoding == "utf-8",
+            has_microseconds=one.timestamps == "microseconds",
+            reset_at=one.reset_at,
+            copies=tuple((name, str(others[name].account) or name) for name in copied),
         )
 
     def _read_password(self, one: CounterpartyConfig) -> str:

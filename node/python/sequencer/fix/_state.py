@@ -7,17 +7,19 @@ an incoming number counts with its command, and a gateway that cannot compute a 
 import bisect
 import logging
 from collections.abc import Mapping
-from typing import Final, Protocol, assert_never
+from typing import Protocol, assert_never
 
 import msgspec
+from msgspec.structs import replace
 
 from sequencer import _problems
 from sequencer._native import FixDictionary
 from sequencer.client import Restore
 from sequencer.fix._dictionary import unpack
-from sequencer.fix._entries import Entry, encode_entry
+from sequencer.fix._entries import SESSION_CODES, Entry, encode_entry
 from sequencer.fix._facts import Change, Facts, SessionState, Unsettled, last_restore
 from sequencer.fix._mapping import Sender, Translator, encode
+from sequencer.fix._message import Counterparty
 from sequencer.fix._records import (
     Agreed,
     Check,
@@ -30,10 +32,10 @@ from sequencer.fix._records import (
     Remainder,
     Removed,
     Step,
-    Terms,
     decode_record,
 )
 from sequencer.fix._reset_guard import shows_reset
+from sequencer.fix._terms import Terms
 from sequencer.fix._unsent import Unsent, with_poss_resend
 from sequencer.gateway import LogMessage, Note, Notice
 from sequencer.gateway._decoding import HaltError
@@ -41,7 +43,8 @@ from sequencer.state_machine import schema_of
 from sequencer.types import FrameKind, Position
 
 _LOG = logging.getLogger(__name__)
-_SESSION_CODES: Final = frozenset({b"", b"0", b"1", b"2", b"3", b"4", b"5", b"A"})
+_Recipients = dict[str, list[tuple[SessionState, Counterparty]]]
+"""Sessions by name or account. For a drop copy, the mapping sees the name and account that it copies."""
 
 
 class Listener(Protocol):
@@ -84,15 +87,18 @@ class FixState:
             schema_of(one, it.name).schema_id for it in translators.values() for one in it.classes
         }
         self._commands = {one for it in translators.values() for one in it.commands.values()}
-        self._dictionaries: dict[str, FixDictionary] = {}
-        self._routes: dict[int, list[tuple[Sender, dict[str, list[SessionState]]]]] | None = None
+        self._dictionaries: dict[tuple[str, bool, bool], FixDictionary] = {}
+        self._routes: dict[int, list[tuple[Sender, _Recipients]]] | None = None
         for session in self.sessions.values():
             self._check_mapping(session)
 
     def dictionary(self, terms: Terms) -> FixDictionary:
         """Return the dictionary of a session."""
-        if (found := self._dictionaries.get(terms.dictionary)) is None:
-            found = self._dictionaries[terms.dictionary] = unpack(self.facts.dictionaries[terms.dictionary])
+        if (found := self._dictionaries.get(terms.codec)) is None:
+            digest, is_utf8, has_microseconds = terms.codec
+            found = self._dictionaries[terms.codec] = unpack(
+                self.facts.dictionaries[digest], is_utf8=is_utf8, has_microseconds=has_microseconds
+            )
         return found
 
     def apply(self, message: LogMessage) -> None:
@@ -128,16 +134,16 @@ class FixState:
             if (value := message.value) is None:
                 why = "skipping it would shift the numbers of a FIX session. An earlier warning has the cause"
                 raise HaltError(message.position, message.schema_id, why)
-            for session in recipients.get(str(getattr(value, sender.to)), ()):
+            for session, counterparty in recipients.get(str(getattr(value, sender.to)), ()):
                 if session.name not in self.doubts:
-                    self._send(session, sender, message)
+                    self._send(session, counterparty, sender, message)
 
-    def _send(self, session: SessionState, sender: Sender, message: LogMessage) -> None:
+    def _send(
+        self, session: SessionState, counterparty: Counterparty, sender: Sender, message: LogMessage
+    ) -> None:
         change = session.changes[-1]
         try:
-            encoded = encode(
-                sender.method(message.value, change.terms.counterparty), self.dictionary(change.terms)
-            )
+            encoded = encode(sender.method(message.value, counterparty), self.dictionary(change.terms))
         except Exception as error:  # noqa: BLE001  # the application's code; other sessions continue
             why = f"{sender.method.__qualname__} has failed at position {message.position}: {error!r}"
             advice = "Correct the mapping, and restart the gateways"
@@ -155,13 +161,16 @@ class FixState:
             flagged = with_poss_resend(body) if may_be_known else body
             self._add(session, 1, code, flagged, message.position, message.timestamp_ns)
 
-    def _find_routes(self) -> dict[int, list[tuple[Sender, dict[str, list[SessionState]]]]]:
+    def _find_routes(self) -> dict[int, list[tuple[Sender, _Recipients]]]:
         self._routes = {}
         for version, translator in self._translators.items():
-            indexes: dict[str, dict[str, list[SessionState]]] = {"account": {}, "name": {}}
+            indexes: dict[str, _Recipients] = {"account": {}, "name": {}}
             for session in (one for one in self.sessions.values() if one.terms.mapping == version):
+                own = session.terms.counterparty
+                copied = [replace(own, name=name, account=key) for name, key in session.terms.dialect.copies]
                 for by, index in indexes.items():
-                    index.setdefault(getattr(session.terms.counterparty, by), []).append(session)
+                    for key, counterparty in {getattr(one, by): one for one in (own, *copied)}.items():
+                        index.setdefault(key, []).append((session, counterparty))
             for schema_id, senders in translator.senders.items() if indexes["name"] else ():
                 self._routes.setdefault(schema_id, []).extend((one, indexes[one.by]) for one in senders)
         return self._routes
@@ -286,7 +295,7 @@ class FixState:
         used = {change.terms.dictionary for one in self.sessions.values() for change in one.changes}
         for digest in self.facts.dictionaries.keys() - used:
             del self.facts.dictionaries[digest]
-            self._dictionaries.pop(digest, None)
+        self._dictionaries = {codec: one for codec, one in self._dictionaries.items() if codec[0] in used}
 
     def add_session(self, session: SessionState) -> None:
         """Follow a session from here on."""
@@ -370,7 +379,7 @@ class FixState:
             data, session.digest = encode_entry(entry, position, session.digest)
             session.next_out += count
             session.last_position = position
-            if code not in _SESSION_CODES and self._keeps_unsent:
+            if code not in SESSION_CODES and self._keeps_unsent:
                 session.unsent.add(entry)
             self._listener.on_entry(session, entry, data, position)
 

@@ -118,6 +118,9 @@ def status_of(acceptor: "Acceptor", session: SessionState) -> SessionStatus:
     name, terms = session.name, session.terms
     connection, files = acceptor.connections.get(name), acceptor.store.days[name]
     event_ns, event = acceptor.last_events.get(name, (0, ""))
+    ends_ns = session.ends_ns
+    if terms.schedule is not None and terms.dialect.reset_at:
+        ends_ns = terms.schedule.end_after(acceptor.clocks()[0])
     holder: Literal["restore", "gateway", "administrator"] = (
         "restore" if session.is_held_by_restore else "gateway" if session.held_for else "administrator"
     )
@@ -142,7 +145,7 @@ def status_of(acceptor: "Acceptor", session: SessionState) -> SessionStatus:
         unavailable=files.trouble,
         resends_from=files.trusted.number,
         day=session.day,
-        ends_ns=session.ends_ns,
+        ends_ns=ends_ns,
         last_event=event[:TEXT_MAX],
         last_event_ns=event_ns,
     )

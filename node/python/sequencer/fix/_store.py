@@ -1,11 +1,13 @@
 """The days of all sessions on this gateway's disk: `DIRECTORY/SESSION/POSITION OF THE RESET/PART`.
 
-The day before the current one is kept for people to read. Entries that cannot be written stay in memory, up to a limit,
-and the gateway goes on; see `hosting.failed_saves`.
+Earlier days are kept for people to read: the last one, and those with messages of the last `keep_days`. Entries that
+cannot be written stay in memory, up to a limit, and the gateway goes on; see `hosting.failed_saves`.
 """
 
 import contextlib
 import itertools
+import math
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -14,6 +16,7 @@ from sequencer._system import _paths
 from sequencer.environment import SYSTEM
 from sequencer.errors import StorageError
 from sequencer.fix._day_files import BEGINNING, DayFiles
+from sequencer.fix._days import Link, list_days, write_link
 from sequencer.fix._entries import Point
 from sequencer.fix._facts import SessionState
 from sequencer.hosting.failed_saves import FailedSaves
@@ -23,6 +26,7 @@ _UNWRITTEN_BYTES_MAX: Final = 64 << 10
 KEPT_BYTES_MAX: Final = 4 << 20
 """Entries of one session that wait for a failing disk. More are dropped, and later rebuilt from the log."""
 _MESSAGES: Final = "file of FIX messages"
+_SWEEP_EVERY_S: Final = 60
 _FILES_PER_TICK: Final = 8
 """Files that are written in one tick, and as many that are deleted, so that no tick delays an order for long."""
 
@@ -45,6 +49,9 @@ class Store:
         self._dirty: dict[DayFiles, None] = {}
         self._full: dict[DayFiles, None] = {}
         self._trash: dict[Path, None] = {}
+        self._kept_from: dict[str, int] = {}
+        self._unswept: list[str] = []
+        self._sweep_s = 0.0
 
     def open(self, session: SessionState) -> None:
         """Continue or begin the day of a session. The log is applied behind its state, so later entries are deleted."""
@@ -53,24 +60,43 @@ class Store:
             if session.last_position
             else BEGINNING
         )
-        folder = self.directory / session.name
+        folder, before = self.directory / session.name, self.days.get(session.name)
         files = self.days[session.name] = DayFiles(folder / str(session.day), head)
         with storage_errors(folder):
             files.drop_from(head.position)
-        self._discard(folder, session.previous_day or session.day)
+        self._kept_from[session.name] = session.previous_day or session.day
+        write_link(files.directory, Link(session.previous_day, *(before.head[1:] if before else (0, 0))))
 
     def remove(self, name: str) -> None:
         """Delete the days of a session."""
         if (files := self.days.pop(name, None)) is not None:
             files.unwritten.clear()
+            del self._kept_from[name]
             # If the log is read again, later days belong to a session that gets this name later.
-            self._discard(files.directory.parent, int(files.directory.name) + 1)
+            with storage_errors(folder := files.directory.parent):
+                for day in list_days(folder):
+                    if day <= int(files.directory.name):
+                        self._discard(folder / str(day), math.inf)
 
-    def _discard(self, folder: Path, end: int) -> None:
-        with storage_errors(folder):
-            for day in folder.glob("[0-9]*"):
-                if day.name.isdecimal() and int(day.name) < end:
-                    self._trash.update(dict.fromkeys([*day.iterdir(), day]))
+    def expire(self, keep_days: int) -> None:
+        """Look for old days of one session. Each has its turn once a minute."""
+        if not self._unswept and time.monotonic() >= self._sweep_s:
+            self._unswept, self._sweep_s = list(self.days), time.monotonic() + _SWEEP_EVERY_S
+        if self._unswept:
+            folder, until_s = self.directory / self._unswept.pop(), time.time() - keep_days * 86_400
+            with contextlib.suppress(OSError):
+                for day in list_days(folder):
+                    if day >= self._kept_from.get(folder.name, 0) or not self._discard(
+                        folder / str(day), until_s
+                    ):
+                        break
+
+    def _discard(self, day: Path, until_s: float) -> bool:
+        """Give up a day unless it was written behind a time, and return whether it is given up."""
+        files = sorted(day.iterdir(), reverse=True)
+        if is_old := all(one.stat().st_mtime < until_s for one in files):
+            self._trash.update(dict.fromkeys([*files, day]))
+        return is_old
 
     def append(self, session: SessionState, data: bytes, position: Position) -> None:
         """Add an encoded entry."""
@@ -93,15 +119,16 @@ class Store:
             self._flush(files)
         for path in list(itertools.islice(self._trash, _FILES_PER_TICK)):
             del self._trash[path]
-            # The next reset finds what is left.
+            # The next look finds what is left.
             with contextlib.suppress(OSError):
                 path.rmdir() if _paths.is_dir(path) else path.unlink()
 
-    def flush(self) -> None:
-        """Write all entries, as far as the disk takes them."""
+    def flush(self, folder: Path | None = None) -> None:
+        """Write all entries, or those of one session's folder, as far as the disk takes them."""
         self._write_again()
         for files in list(self._dirty):
-            self._flush(files)
+            if folder in (None, files.directory.parent):
+                self._flush(files)
 
     def _flush(self, files: DayFiles) -> None:
         self._dirty.pop(files, None)

@@ -166,8 +166,7 @@ impl Session {
         if !agreed.is_empty() && message.get(tag::APPL_VER_ID).is_some_and(|found| found != agreed) {
             return Err(self.reject(message, Reason::WrongVersion.at(tag::APPL_VER_ID)));
         }
-        check(message, &self.dictionary, self.settings.ignores_unknown_tags)
-            .map_err(|it| self.reject(message, it))
+        check(message, &self.dictionary, self.settings.rules).map_err(|it| self.reject(message, it))
     }
 
     /// Returns whether the OrigSendingTime of a possible duplicate is in order. If not, it has dealt with the message.

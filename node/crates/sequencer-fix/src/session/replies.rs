@@ -26,7 +26,9 @@ impl Reply {
     }
 
     pub(super) fn test_request(now_ns: i64) -> Self {
-        Self::with(b"1", |body| body.text(tag::TEST_REQ_ID, &Timestamp::from_unix_ns(now_ns).text()))
+        Self::with(b"1", |body| {
+            body.text(tag::TEST_REQ_ID, &Timestamp::from_unix_ns(now_ns).text()[..Timestamp::width(false)])
+        })
     }
 
     pub(super) fn resend_request(begin: u64) -> Self {

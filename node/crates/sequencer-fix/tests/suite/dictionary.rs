@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-use sequencer_fix::{Dictionary, Message, check};
+use sequencer_fix::{Dictionary, Message, Rules, check};
 
 use crate::fuzz::bounded;
 use crate::messages::{BODIES, Mutation, ORDERS_XML, SESSION_XML, fields, frame, pick};
@@ -73,7 +73,10 @@ fn fuzz_a_dictionary_is_usable_or_names_its_fault() {
                 }
                 for (body, ignores_unknown) in BODIES.iter().flat_map(|body| [(body, false), (body, true)]) {
                     let message = Message::read(frame(&fields(body, 1)), &dictionary);
-                    let _any = (check(&message, &dictionary, ignores_unknown), message.without_secrets());
+                    let _any = (
+                        check(&message, &dictionary, Rules { ignores_unknown, ..Rules::default() }),
+                        message.without_secrets(),
+                    );
                 }
             }
         }

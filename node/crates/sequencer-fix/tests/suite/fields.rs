@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use sequencer_fix::{
-    Body, Envelope, Item, Kind, LogonClaims, Message, Piece, Reason, Route, Timestamp, check, read_date,
-    read_int,
+    Body, Envelope, Item, Kind, LogonClaims, Message, Piece, Reason, Route, Rules, Timestamp, check,
+    read_date, read_int,
 };
 
 use crate::fuzz::bounded;
@@ -19,7 +19,7 @@ fn read(body: &str) -> Message {
 #[test]
 fn each_fault_names_its_reason_and_tag() {
     for body in BODIES {
-        assert!(check(&read(body), &DICTIONARY, false).is_ok(), "{body}");
+        assert!(check(&read(body), &DICTIONARY, Rules::default()).is_ok(), "{body}");
     }
     for (rest, reason, tag) in [
         ("11=a", Reason::MissingTag, 54),
@@ -38,7 +38,7 @@ fn each_fault_names_its_reason_and_tag() {
         ("11=a|54=1|355=x", Reason::MissingTag, 354),
         ("11=a|54=1|354=2|355=x", Reason::WrongValue, 354),
     ] {
-        let fault = check(&read(&format!("35=D|{rest}")), &DICTIONARY, false).unwrap_err();
+        let fault = check(&read(&format!("35=D|{rest}")), &DICTIONARY, Rules::default()).unwrap_err();
         assert_eq!((fault.reason, fault.tag), (reason, tag), "{rest}");
     }
 }
@@ -47,18 +47,20 @@ fn each_fault_names_its_reason_and_tag() {
 #[test]
 fn fuzz_an_accepted_message_has_valid_values_and_balanced_groups() {
     let outcomes = [AtomicU32::new(0), AtomicU32::new(0)];
-    let target = bolero::check!().with_type::<(u8, Vec<Mutation>, bool)>();
-    bounded(target, 30_000).for_each(|(body, mutations, ignores_unknown)| {
+    let target = bolero::check!().with_type::<(u8, Vec<Mutation>, [bool; 3])>();
+    bounded(target, 30_000).for_each(|(body, mutations, flags)| {
+        let [ignores_unknown, ignores_order, needs_utf8] = *flags;
         let bytes = frame(&mutate(fields(pick(&BODIES, *body), 1), mutations));
         let message = Message::read(bytes.clone(), &DICTIONARY);
-        let result = check(&message, &DICTIONARY, *ignores_unknown);
+        let result = check(&message, &DICTIONARY, Rules { ignores_unknown, ignores_order, needs_utf8 });
         outcomes[usize::from(result.is_ok())].fetch_add(u32::from(mutations.len() % 4 > 0), Relaxed);
         assert_eq!(matches!(LogonClaims::read(&bytes, &DICTIONARY), Ok(Some(_))), message.code() == b"A");
         let items = match result {
             Ok(items) => items,
             Err(fault) => return assert!(fault.describe(&DICTIONARY).ends_with('.')),
         };
-        assert!(check(&message, &DICTIONARY, true).is_ok_and(|lenient| lenient == items));
+        let lenient = Rules { ignores_unknown: true, ignores_order: true, needs_utf8: false };
+        assert!(check(&message, &DICTIONARY, lenient).is_ok_and(|found| found == items));
         let mut depth = 0;
         for item in items {
             match item {
@@ -123,7 +125,12 @@ fn only_secrets_are_hidden() {
 
 #[test]
 fn fuzz_what_is_encoded_is_decoded() {
-    let route = Route { version: b"FIX.4.4".into(), sender: b"DESK".into(), target: b"ACME".into() };
+    let route = Route {
+        version: b"FIX.4.4".into(),
+        sender: b"DESK".into(),
+        target: b"ACME".into(),
+        ..Route::default()
+    };
     let target = bolero::check!().with_type::<(Vec<u8>, Vec<u8>, u64, i64, Option<i64>)>();
     bounded(target, 10_000).for_each(|(text, data, number, sending_ns, original_ns)| {
         let (text, data, number) =
@@ -135,7 +142,7 @@ fn fuzz_what_is_encoded_is_decoded() {
         let bytes = out.strip_prefix(b"earlier").unwrap();
         assert_eq!(pieces([bytes], 512), [Piece::Message(bytes.to_vec())]);
         let message = Message::read(bytes.to_vec(), &DICTIONARY);
-        check(&message, &DICTIONARY, false).unwrap();
+        check(&message, &DICTIONARY, Rules::default()).unwrap();
         let safe: Vec<_> = text.iter().map(|byte| if *byte == 1 { b'?' } else { *byte }).collect();
         assert_eq!((message.get(11), message.get(355)), (Some(&safe[..]), Some(&data[..])));
         assert_eq!([34, 5001].map(|tag| message.get(tag).and_then(read_int)), [Some(number as i64); 2]);

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use sequencer_fix::{
-    Event, Message, Now, Piece, Route, Session, Settings, Step, StepKind, Stored, check, read_int,
+    Event, Message, Now, Piece, Route, Rules, Session, Settings, Step, StepKind, Stored, check, read_int,
 };
 
 use crate::fuzz::bounded;
@@ -30,12 +30,22 @@ struct Run {
 impl Run {
     fn new(options: u8) -> Self {
         let settings = Settings {
-            route: Route { version: b"FIX.4.4".into(), sender: b"DESK".into(), target: b"ACME".into() },
+            route: Route {
+                version: b"FIX.4.4".into(),
+                sender: b"DESK".into(),
+                target: b"ACME".into(),
+                sub_ids: [
+                    pick(&["", "FX", ""], options).into(),
+                    pick(&["", "", "A", "A", ""], options).into(),
+                ],
+                has_microseconds: options & 1 > 0,
+            },
             application_version: Vec::new(),
             message_bytes_max: 512,
             messages_per_s_max: pick(&[0, 0, 3, 1_000_000_000], options),
             clock_tolerance_ns: 120_000_000_000,
-            ignores_unknown_tags: options & 4 > 0,
+            rules: Rules { ignores_unknown: options & 4 > 0, ..Rules::default() },
+            heartbeat_s: (0, 86_400),
             allows_reset: options & 24 > 0,
             restored_ns: if options >> 5 == 0 { TIME.1 } else { 0 },
             restored_below: 0,
@@ -137,7 +147,12 @@ impl Run {
         for piece in pieces([&output[..]], usize::MAX) {
             let Piece::Message(bytes) = piece else { panic!("{piece:?}") };
             let message = Message::read(bytes, &DICTIONARY);
-            assert_eq!(check(&message, &DICTIONARY, false).err(), None, "{}", output.escape_ascii());
+            assert_eq!(
+                check(&message, &DICTIONARY, Rules::default()).err(),
+                None,
+                "{}",
+                output.escape_ascii()
+            );
             let number = message.get(34).and_then(read_int).unwrap() as u64;
             if message.get(43).is_some() {
                 SEEN[2].fetch_add(1, Relaxed);

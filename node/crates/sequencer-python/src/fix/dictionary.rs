@@ -6,13 +6,13 @@ use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyBytes, PyDict, PyList, PyString};
 use sequencer_fix::{
-    Dictionary, Item, Kind, LogonClaims, Message, Piece, Reply, Splitter, Timestamp, check, read_date,
+    Dictionary, Item, Kind, LogonClaims, Message, Piece, Reply, Rules, Splitter, Timestamp, check, read_date,
     read_int, tag,
 };
 
 use super::encode::Encoder;
 use super::session::pair;
-use super::{from_latin1, to_latin1};
+use super::{Notation, from_latin1, to_latin1};
 
 type Bytes<'py> = Bound<'py, PyBytes>;
 
@@ -33,12 +33,20 @@ pub(crate) struct FixDictionary {
     /// Makes an empty dict for a message or an entry, from its name.
     make: Py<PyAny>,
     classes: Classes,
+    pub(super) notation: Notation,
 }
 
 #[pymethods]
 impl FixDictionary {
     #[new]
-    fn new(py: Python<'_>, files: Vec<(String, String)>, make: Py<PyAny>) -> PyResult<Self> {
+    #[pyo3(signature = (files, make, *, is_utf8 = false, has_microseconds = false))]
+    fn new(
+        py: Python<'_>,
+        files: Vec<(String, String)>,
+        make: Py<PyAny>,
+        is_utf8: bool,
+        has_microseconds: bool,
+    ) -> PyResult<Self> {
         let files: Vec<_> = files.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect();
         let dictionary = py.detach(|| Dictionary::read(&files)).map_err(invalid)?;
         let keys =
@@ -50,7 +58,13 @@ impl FixDictionary {
             date: find("datetime", "date")?,
             utc: find("datetime", "UTC")?,
         };
-        Ok(Self { dictionary: Arc::new(dictionary), keys, make, classes })
+        Ok(Self {
+            dictionary: Arc::new(dictionary),
+            keys,
+            make,
+            classes,
+            notation: Notation { is_utf8, has_microseconds },
+        })
     }
 
     fn find_message(&self, name: &str) -> Option<(&str, &str)> {
@@ -75,14 +89,16 @@ impl FixDictionary {
             Some(Piece::Garbled(why)) => return Err(invalid(format!("The message is garbled: {why}."))),
             _ => return Err(invalid("The message is incomplete.")),
         };
-        let items = check(&message, &self.dictionary, ignores_unknown);
+        let rules = Rules { ignores_unknown, ignores_order: false, needs_utf8: self.notation.is_utf8 };
+        let items = check(&message, &self.dictionary, rules);
         self.convert(py, &message, &items.map_err(|fault| invalid(fault.describe(&self.dictionary)))?)
     }
 
     fn encode<'py>(&self, name: &str, fields: &Bound<'py, PyDict>) -> PyResult<(Bytes<'py>, Bytes<'py>)> {
         let found = self.dictionary.message_named(name);
         let found = found.ok_or_else(|| invalid(format!("the dictionary has no message {name}")))?;
-        let body = Encoder { dictionary: &self.dictionary, classes: &self.classes }.message(found, fields)?;
+        let body = Encoder { dictionary: &self.dictionary, classes: &self.classes, notation: self.notation }
+            .message(found, fields)?;
         Ok((PyBytes::new(fields.py(), &to_latin1(&found.code)), PyBytes::new(fields.py(), &body)))
     }
 
@@ -94,10 +110,10 @@ impl FixDictionary {
         text: &str,
     ) -> (Bytes<'py>, Bytes<'py>) {
         let message = Message::read(received.to_vec(), &self.dictionary);
-        pair(py, &Reply::business_reject(&message, reason, &to_latin1(text)))
+        pair(py, &Reply::business_reject(&message, reason, &self.notation.write(text)))
     }
 
-    fn read_logon<'py>(&self, py: Python<'py>, text: &[u8]) -> PyResult<Option<([String; 4], Bytes<'py>)>> {
+    fn read_logon<'py>(&self, py: Python<'py>, text: &[u8]) -> PyResult<Option<([String; 6], Bytes<'py>)>> {
         let claims = LogonClaims::read(text, &self.dictionary).map_err(invalid)?;
         Ok(claims.map(|it| {
             (it.names().map(|name| from_latin1(name).into_owned()), PyBytes::new(py, it.password()))
@@ -131,7 +147,7 @@ impl FixDictionary {
                             self.value(py, known.kind, message.value(field))?,
                         )?;
                     }
-                    None => current.set_item(field.tag, from_latin1(message.value(field)))?,
+                    None => current.set_item(field.tag, self.notation.read(message.value(field)))?,
                 },
                 Item::Group(counter) => {
                     let known = self.dictionary.field(counter).expect("`check` knows each counter");
@@ -147,7 +163,9 @@ impl FixDictionary {
                 }
                 Item::End => current = open.pop().expect("a group ends once").2,
                 Item::Behind(field) if current.contains(field.tag)? => {}
-                Item::Behind(field) => current.set_item(field.tag, from_latin1(message.value(field)))?,
+                Item::Behind(field) => {
+                    current.set_item(field.tag, self.notation.read(message.value(field)))?
+                }
             }
         }
         Ok(current)
@@ -170,7 +188,7 @@ impl FixDictionary {
             Kind::Date => date.bind(py).call1(read_date(text).expect(CHECKED))?,
             Kind::Data => PyBytes::new(py, text).into_any(),
             Kind::Char | Kind::Time | Kind::Words | Kind::Text => {
-                PyString::new(py, &from_latin1(text)).into_any()
+                PyString::new(py, &self.notation.read(text)).into_any()
             }
         })
     }

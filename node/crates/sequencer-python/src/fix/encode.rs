@@ -9,12 +9,13 @@ use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyBytes, PyDict, PyInt, PyList, PyString, PyTuple};
 use sequencer_fix::{Body, Dictionary, Layout, MessageType, Section, Timestamp, tag};
 
+use super::Notation;
 use super::dictionary::{Classes, invalid};
-use super::to_latin1;
 
 pub(super) struct Encoder<'a> {
     pub(super) dictionary: &'a Dictionary,
     pub(super) classes: &'a Classes,
+    pub(super) notation: Notation,
 }
 
 impl Encoder<'_> {
@@ -113,9 +114,10 @@ impl Encoder<'_> {
         let (py, classes) = (value.py(), self.classes);
         let owned = |text: Bound<'_, PyAny>| Ok(text.extract::<String>()?.into_bytes().into());
         if let Ok(text) = value.cast::<PyString>() {
-            Ok(text
-                .to_str()
-                .map_or_else(|_| to_latin1(&text.to_string_lossy()).into_owned().into(), to_latin1))
+            Ok(match text.to_string_lossy() {
+                Cow::Borrowed(text) => self.notation.write(text),
+                Cow::Owned(text) => self.notation.write(&text).into_owned().into(),
+            })
         } else if let Ok(flag) = value.cast::<PyBool>() {
             Ok(if flag.is_true() { b"Y" } else { b"N" }.into())
         } else if value.is_instance_of::<PyInt>() {
@@ -133,7 +135,8 @@ impl Encoder<'_> {
         } else if let Ok(bytes) = value.cast::<PyBytes>() {
             Ok(bytes.as_bytes().into())
         } else if value.is_instance(classes.datetime.bind(py))? {
-            self.timestamp(key, value).map(|time| time.text().to_vec().into())
+            self.timestamp(key, value)
+                .map(|time| time.text()[..Timestamp::width(self.notation.has_microseconds)].to_vec().into())
         } else if value.is_instance(classes.date.bind(py))? {
             Ok(value.str()?.to_str()?.replace('-', "").into_bytes().into())
         } else {

@@ -2,7 +2,9 @@
 
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyTuple};
-use sequencer_fix::{Envelope, Event, Message, Now, Reply, Route, Session, Settings, StepKind, Stored};
+use sequencer_fix::{
+    Envelope, Event, Message, Now, Reply, Route, Rules, Session, Settings, StepKind, Stored,
+};
 
 use super::dictionary::invalid;
 use super::{FixDictionary, to_latin1};
@@ -15,9 +17,15 @@ fn now((wall_ns, steady_ns): Clocks) -> Now {
     Now { wall_ns, steady_ns }
 }
 
-fn route([version, sender, target]: [String; 3]) -> Route {
+fn route([version, sender, target]: [String; 3], sub_ids: [String; 2]) -> Route {
     let bytes = |text: String| to_latin1(&text).into_owned();
-    Route { version: bytes(version), sender: bytes(sender), target: bytes(target) }
+    Route {
+        version: bytes(version),
+        sender: bytes(sender),
+        target: bytes(target),
+        sub_ids: sub_ids.map(bytes),
+        has_microseconds: false,
+    }
 }
 
 pub(super) fn pair<'py>(py: Python<'py>, reply: &Reply) -> (Bytes<'py>, Bytes<'py>) {
@@ -36,7 +44,7 @@ pub(crate) fn seal_fix(
     original_ns: Option<i64>,
 ) -> Vec<u8> {
     let mut out = Vec::new();
-    route(ids).seal(Envelope { code, number, sending_ns, original_ns }, body, &mut out);
+    route(ids, Default::default()).seal(Envelope { code, number, sending_ns, original_ns }, body, &mut out);
     out
 }
 
@@ -53,6 +61,9 @@ struct Given {
     restored_ns: i64,
     restored_below: u64,
     confirm_every_ns: u64,
+    sub_ids: [String; 2],
+    ignores_order: bool,
+    heartbeat_s: (u64, u64),
 }
 
 /// The session layer of an acceptor, for one connection.
@@ -74,13 +85,22 @@ impl FixSession {
         next_out: u64,
         clocks: Clocks,
     ) -> Self {
+        let notation = dictionary.get().notation;
         let settings = Settings {
-            route: route(settings.ids),
+            route: Route {
+                has_microseconds: notation.has_microseconds,
+                ..route(settings.ids, settings.sub_ids)
+            },
             application_version: settings.application_version.into_bytes(),
             message_bytes_max: settings.message_bytes_max,
             messages_per_s_max: settings.messages_per_s_max,
             clock_tolerance_ns: settings.clock_tolerance_ns,
-            ignores_unknown_tags: settings.ignores_unknown_tags,
+            rules: Rules {
+                ignores_unknown: settings.ignores_unknown_tags,
+                ignores_order: settings.ignores_order,
+                needs_utf8: notation.is_utf8,
+            },
+            heartbeat_s: settings.heartbeat_s,
             allows_reset: settings.allows_reset,
             restored_ns: settings.restored_ns,
             restored_below: settings.restored_below,
@@ -122,7 +142,7 @@ impl FixSession {
 
     fn refusal<'py>(&self, py: Python<'py>, reason: u64, text: &str) -> PyResult<(Bytes<'py>, Bytes<'py>)> {
         let message = self.accepted.as_ref().ok_or_else(|| invalid("no application message was received"))?;
-        Ok(pair(py, &Reply::business_reject(message, reason, &to_latin1(text))))
+        Ok(pair(py, &Reply::business_reject(message, reason, &self.dictionary.get().notation.write(text))))
     }
 
     #[getter]

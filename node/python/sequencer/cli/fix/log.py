@@ -1,5 +1,6 @@
 """`sequencer fix log`: prints the messages of a session."""
 
+import contextlib
 import re
 from collections import deque
 from collections.abc import Iterable
@@ -93,8 +94,9 @@ def log(
     options: ConnectionOptions,
     output: ItemsOption = Output.TEXT,
 ) -> None:
-    """Print the messages of a session's day in both directions, oldest first, with | for SOH and without passwords.
+    """Print the messages of a session in both directions, oldest first, with | for SOH and without passwords.
 
+    It reads those since the last reset, and with a time all that the gateway keeps.
     An outgoing message is shown once, when it gets its number, also if the counterparty is absent.
 
     Example: sequencer fix log acme --text order-17
@@ -136,7 +138,7 @@ def log(
     for count, message in enumerate(messages, 1):  # noqa: B007  # used behind the loop
         print_json(message) if output is Output.JSON else typer.echo(_line(message))
     if not count:
-        print_note("No message of that day matches.")
+        print_note(f"No message of that {'time' if since or until else 'day'} matches.")
     elif state is None and last is None and count == _LAST:
         print_note(f"These are the newest {_LAST}. For more, use --last or --state.")
 
@@ -147,8 +149,12 @@ def _line(message: "LoggedMessage") -> str:
 
     time = to_datetime(message.time_ns)
     when = time.strftime("%Y-%m-%dT%H:%M:%S.%fZ") if message.time_ns else "-"
+    text = message.text
+    # Text in Latin-1 is hardly ever valid UTF-8.
+    with contextlib.suppress(UnicodeError):
+        text = text.encode("latin-1").decode()
     # A bar within a value must not pass for the end of a field.
-    text = printable(message.text.replace("|", "\\u007c").replace("\x01", "|"))
+    text = printable(text.replace("|", "\\u007c").replace("\x01", "|"))
     return f"{when} {message.direction:3} {text}"
 
 

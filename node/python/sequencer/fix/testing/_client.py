@@ -136,10 +136,11 @@ class MemoryClient:
         self._next_out, self._is_leaving = self._session.next_in, False
         config = self._acceptor.setup.parties[self._name].config
         version = f"|1137={config.appl_ver_id}" if config.version == "FIXT.1.1" else ""
+        subs = "".join(f"|{tag}={one}" for tag, one in ((50, config.sub_id), (57, config.our_sub_id)) if one)
         with self._host.running():
             self._wire = _Wire(self._host.loop.make_protocol(), self._on_data)
             self._wire.protocol.connection_made(self._wire)
-            self._write(self._parse(f"35=A|98=0|108=0{version}"))
+            self._write(self._parse(f"35=A{subs}|98=0|108=0{version}"))
         if self._wire.is_closing():
             raise ConfigError(
                 f"{self._name} cannot log on. {self._last_event()} The time is that of the log: set it with "
@@ -167,7 +168,9 @@ class MemoryClient:
                 body += f"{tag}={value}\x01"
         if not code:
             raise ValueError("it needs a MsgType, as in `35=D|11=a`")
-        return code.encode("latin-1"), body.encode("latin-1")
+        return code.encode("latin-1"), body.encode(
+            "utf-8" if self._session.terms.dialect.is_utf8 else "latin-1"
+        )
 
     def _write(self, encoded: Encoded) -> None:
         if self._wire is not None and self.is_connected:
@@ -206,4 +209,9 @@ class MemoryClient:
         if code not in ("A", "4"):
             for name in _ENVELOPE.values():
                 message.pop(name, None)
+            for name, own in zip(
+                ("TargetSubID", "SenderSubID"), self._session.terms.identity.sub_ids, strict=True
+            ):
+                if message.get(name) == own:
+                    del message[name]
             self._received.append(message)

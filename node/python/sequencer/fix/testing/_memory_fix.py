@@ -127,13 +127,18 @@ class MemoryFix:
         for name, party in acceptor.setup.parties.items():
             session, grace_s = acceptor.state.sessions[name], party.config.cancel_on_disconnect_s
             deadlines.append(session.ends_ns)
+            if session.terms.schedule is not None:
+                deadlines.append(session.terms.schedule.end_after(self.log.time_ns))
             if grace_s is not None and session.left_ns is not None:
                 deadlines.append(session.left_ns + int(grace_s * 1e9))
         return deadlines
 
     def _dictionary(self, counterparty: Counterparty) -> FixDictionary:
         state = self._gateway._acceptor.state
-        return state.dictionary(state.sessions[counterparty.name].terms)
+        # A drop copy appears under the name that it copies.
+        ids = counterparty.version, counterparty.comp_id, counterparty.our_comp_id
+        sessions = state.sessions[counterparty.name], *state.sessions.values()
+        return state.dictionary(next(one.terms for one in sessions if one.terms.identity.ids == ids))
 
     def _check_receivers(self) -> None:
         parties = self._gateway._acceptor.setup.parties.values()
@@ -155,8 +160,8 @@ def _without_admission(given: str | os.PathLike[str] | FixConfig) -> FixConfig:
     def opened(one: CounterpartyConfig) -> CounterpartyConfig:
         names = [one.dictionary] if isinstance(one.dictionary, str) else one.dictionary
         files = tuple(str(folder / name) for name in names)
-        # The client confirms each message by itself.
-        one = replace(one, confirm_every_s=0)
+        # The client confirms each message by itself, and sends no heartbeats.
+        one = replace(one, confirm_every_s=0, heartbeat_s_min=0)
         return replace(
             one, dictionary=files, username="", password="", password_file="", allow=None, certificate_name=""
         )
