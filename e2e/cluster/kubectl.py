@@ -1,6 +1,7 @@
 """Runs kubectl on a cluster, and decodes its output."""
 
 import json
+import re
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
@@ -27,13 +28,14 @@ class Kubectl:
         Args:
             words: Arguments of kubectl.
             stdin: Standard input, such as a manifest for `apply -f -`.
-            limit_s: Timeout, in seconds.
+            limit_s: Timeout, in seconds, beyond a `--timeout=...s` among the words.
 
         Raises:
             ClusterError: kubectl failed or did not end in time. The message contains its output.
         """
         command = [str(self.program), f"--kubeconfig={self.kubeconfig}", *words]
         text = f"kubectl {' '.join(words)}"
+        limit_s += sum(int(found[1]) for one in words if (found := re.fullmatch(r"--timeout=(\d+)s", one)))
         try:
             done = subprocess.run(
                 command, input=stdin, capture_output=True, text=True, check=False, timeout=limit_s
