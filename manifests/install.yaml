@@ -1916,8 +1916,7 @@ spec:
                 maxLength: 131072
                 minLength: 1
                 type: string
-                description: TOML configuration for the class of a gateway or reader. For a reader, `${NAME}` stands for a
-                  variable.
+                description: TOML configuration for the class of a gateway or reader. `${NAME}` stands for a variable.
               network:
                 description: Kubernetes service that routes to the active gateway; without this field the operator creates
                   none.

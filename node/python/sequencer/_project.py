@@ -4,7 +4,6 @@
 of the project's code. A misspelt table or field would drop a service or a setting unnoticed, so it is refused.
 """
 
-import os
 import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
@@ -39,7 +38,6 @@ _FIELDS: Final[Mapping[str, Collection[str]]] = {
 }
 _NAME: Final = re.compile(r"[a-z]([-a-z0-9]{0,38}[a-z0-9])?")
 _ENTRYPOINT: Final = re.compile(r"[A-Za-z_][\w.]*:[A-Za-z_]\w*", re.ASCII)
-_VARIABLE: Final = re.compile(r"\$\{(\w+)(?::-([^}]*))?\}", re.ASCII)
 _NO_SERVICE: Final = (
     f"{PROJECT_FILE} names no service. Add a table [tool.sequencer.services.NAME] with the line "
     'entrypoints = ["module:Class"].'
@@ -108,6 +106,11 @@ class EdgeEntry(Entry):
     config: dict[str, Any] | str | None = None
     needs: tuple[str, ...] = ()
 
+    @property
+    def config_source(self) -> Path | dict[str, Any] | None:
+        """`config` for the loader of a process that runs in the directory of the project."""
+        return Path(self.config) if isinstance(self.config, str) else self.config
+
     def read_config(self, directory: Path = Path()) -> dict[str, Any]:
         """Return its settings, given the directory of the project.
 
@@ -124,7 +127,7 @@ class EdgeEntry(Entry):
 
 @dataclass(frozen=True, kw_only=True)
 class ProgramEntry(Entry):
-    """Another process that `sequencer dev` runs. Its texts may name environment variables; see `expand_variables`."""
+    """Another process that `sequencer dev` runs. Its texts may name environment variables; see `_text._variables`."""
 
     command: tuple[str, ...]
     env: dict[str, str] = field(default_factory=dict)
@@ -242,24 +245,6 @@ def check_name(name: str, path: str) -> None:
             f"{place}{name!r} cannot be the name of a resource. Use at most 40 of a-z, 0-9 and -, with a letter first.",
             path=path,
         )
-
-
-def expand_variables(text: str, variables: Mapping[str, str] = os.environ) -> str:
-    """Replace `${NAME}` and `${NAME:-default}`. As in a shell, the default also replaces an empty value.
-
-    Raises:
-        ConfigError: A variable without a default is not set.
-    """
-
-    def value(found: re.Match[str]) -> str:
-        name, default = found.groups()
-        if default is None and name not in variables:
-            raise ConfigError(
-                f"The variable {name} is not set. Set it, or write ${{{name}:-default}}.", path=name
-            )
-        return variables[name] if default is None else variables.get(name) or default
-
-    return _VARIABLE.sub(value, text)
 
 
 def _top(directory: Path) -> Entry:

@@ -332,7 +332,7 @@ class StateMachineServiceSpec(Model):
     pod: Pod = Pod()
     """Settings of the pods of all versions, and of drills. A change replaces the replicas one by one."""
     config: Annotated[str, Field(min_length=1, max_length=131072)] | None = None
-    """TOML configuration for the class of a gateway or reader. For a reader, `${NAME}` stands for a variable."""
+    """TOML configuration for the class of a gateway or reader. `${NAME}` stands for a variable."""
     network: ServiceNetwork | None = None
     """Kubernetes service that routes to the active gateway; without this field the operator creates none."""
     resources: Resources = Resources()

@@ -199,6 +199,7 @@ def test_a_fix_gateway_gets_its_commands_and_its_files_and_keeps_its_spec_when_t
     ("lines", "said"),
     [
         ('dictionary = "orders.xml"\npassword = "swordfish"', "would be in the manifest"),
+        ('dictionary = "orders.xml"\npassword = "${UNSET:-swordfish}"', "would be in the manifest"),
         ('dictionary = "orders.xml"\npassword_file = "acme"', "names a secret file"),
         ('dictionary = "orders.xml"\n[tls]\ncertificate = "both.pem"\nkey = "/etc/fix/key"', "a private key"),
         ('dictionary = "../orders.xml"', "a pod would lack"),
@@ -324,7 +325,7 @@ def test_a_gateway_gets_its_configuration_and_port(printed, lines, network):
         ),
         (
             "services.audit",
-            'entrypoints = ["more:Audit"]\nresources = {cpu = 0.5}',
+            'entrypoints = ["more:Audit"]\nresources = {cpu = true}',
             "",
             "resources.cpu must be a text or",
         ),
@@ -434,3 +435,28 @@ def test_an_error_in_a_library_names_the_line_of_the_project(printed, line, is_v
     said = " ".join(printed(code=ExitCode.CONFIGURATION).err.split())
     assert "more.py, line 2)" in said
     assert ("without the Secrets" in said) == is_variable
+
+
+def test_a_fraction_of_a_cpu_becomes_a_quantity(printed):
+    add("services.audit", 'entrypoints = ["more:Audit"]\nresources = {cpu = 0.5}')
+    assert specs(printed().out)["audit"]["resources"] == {"cpu": "0.5"}
+
+
+@pytest.mark.parametrize(
+    ("port", "table"),
+    [
+        ("${PORT:-9000}", ""),
+        ("${PORT}", "env = [{name = 'PORT', value = '9000'}]"),
+        ("${PORT}", "network.port = 9000"),
+    ],
+)
+def test_variables_of_this_host_do_not_reach_the_manifest_of_a_gateway(printed, monkeypatch, port, table):
+    monkeypatch.setenv("PORT", "7777")
+    monkeypatch.setenv("PASSWORD", "swordfish")
+    add("gateways.door", f'entrypoint = "more:Door"\nconfig.port = "{port}"\n{table}')
+    add_fix('dictionary = "orders.xml"\npassword = "${PASSWORD:?}"')
+    out, err = printed()
+    assert specs(out)["door"]["network"] == {"port": 9000}
+    assert port in specs(out)["door"]["config"]
+    assert "swordfish" not in out + err
+    assert "fix need PASSWORD" in err

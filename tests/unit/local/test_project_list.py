@@ -9,7 +9,8 @@ from types import SimpleNamespace
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from sequencer._project import SPEC_FIELDS, EdgeEntry, expand_variables, read_project, read_types
+from sequencer._project import SPEC_FIELDS, EdgeEntry, read_project, read_types
+from sequencer._text._variables import expand_variables
 from sequencer.backup import SnapshotFacts, SnapshotStore
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from sequencer._text._text_files import read_text_file
+from sequencer._text._variables import is_one_variable
 from sequencer.fix import FixConfig
 
 MOUNT_PATH: Final = "/etc/gateway"
@@ -29,7 +30,7 @@ def fix_files(file: Path, config: FixConfig) -> dict[str, str]:
         if not Path(name).is_absolute():
             raise ValueError(f"{place} in {file} names a secret file. {_ADVICE}, and name /etc/fix/KEY.")
     for name, one in config.counterparties.items():
-        if one.password:
+        if one.password and not is_one_variable(one.password):
             raise ValueError(
                 f"the password of {name} in {file} would be in the manifest. {_ADVICE}, and set "
                 f'password_file = "/etc/fix/{name}".'

@@ -59,6 +59,14 @@ def check_resource(resource: Mapping[str, Any]) -> None:
     _check_rules({**resource, "spec": spec}, schema, "")
 
 
+def with_quantities(value: object, schema: Mapping[str, Any]) -> object:
+    """Write each quantity such as 0.5 as text, because a custom resource takes no fraction."""
+    if isinstance(value, dict):
+        fields = schema.get("properties", {})
+        return {key: with_quantities(one, fields.get(key, {})) for key, one in value.items()}
+    return str(value) if isinstance(value, float) and schema and "type" not in schema else value
+
+
 def _checked(value: object, schema: Mapping[str, Any], path: str) -> object:
     """Check a value, and return it with its defaults."""
     value = value.value if isinstance(value, Commented) else value

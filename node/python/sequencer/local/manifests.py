@@ -16,7 +16,10 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Final, NamedTuple, get_args, get_type_hints
 
+import msgspec
+
 from sequencer._annotations import annotations_of
+from sequencer._configuration import Configuration
 from sequencer._project import (
     PROJECT_FILE,
     EdgeEntry,
@@ -24,21 +27,20 @@ from sequencer._project import (
     Project,
     ServiceEntry,
     check_name,
-    expand_variables,
     gateway_in_services,
     require_project,
 )
 from sequencer._text._text_files import read_text_file
+from sequencer._text._variables import Expansion
 from sequencer.connectors.kafka import KafkaSource
 from sequencer.connectors.sql import Projection
 from sequencer.errors import ConfigError
 from sequencer.fix import FixConfig
 from sequencer.gateway import Gateway
-from sequencer.gateway.loader import convert_config, read_config
 from sequencer.hosting.loading import load_object
 from sequencer.local._client_schemas import SchemaChoice, SchemaUse, choose_client_schemas
 from sequencer.local._fix_files import CONFIG_KEY, MOUNT_PATH, fix_files
-from sequencer.local._resource_check import check_resource
+from sequencer.local._resource_check import check_resource, schemas, with_quantities
 from sequencer.local._toml_text import toml_text
 from sequencer.local._yaml_text import Commented, yaml_text
 from sequencer.local.project import emitters, project_files
@@ -110,7 +112,7 @@ def project_manifests(
         elif entry in project.readers:
             derived = _reader_fields(entry, notes, has_secrets=bool(secrets))
         else:
-            derived = _gateway_fields(entry, notes, resources)
+            derived = _gateway_fields(entry, notes, resources, has_secrets=bool(secrets))
         if entry not in project.gateways and len(project.services) + len(project.readers) > 1:
             derived["startsWith"] = entry.table.get("startsWith", together)
         sources = [*entry.read("envFrom", _TABLES, []), *({"secretRef": {"name": name}} for name in secrets)]
@@ -203,30 +205,66 @@ def _machine_fields(
     }
 
 
-def _reader_fields(entry: EdgeEntry, notes: list[str], *, has_secrets: bool) -> dict[str, object]:
-    reader, config = load_object(entry.entrypoint, path="entrypoint")[1], entry.read_config()
-    if not (isinstance(reader, type) and issubclass(reader, Reader)):
-        raise entry.error(f"{entry.entrypoint} is not a reader. Derive the class from Reader.")
-    text = toml_text(config)
+def _pod_variables(entry: Entry) -> dict[str, str]:
+    """Return the variables whose values are in the table. Those of this host must not reach a manifest."""
     variables: list[dict[str, Any]] = entry.read("env", _TABLES, [])
-    named = {one.get("name") for one in variables}
-    may_have_all = has_secrets or "envFrom" in entry.table
-    needed = sorted({*re.findall(r"\$\{(\w+)\}", text), *entry.needs})
-    if not may_have_all and (missing := [name for name in needed if name not in named]):
+    return {str(one.get("name")): str(one["value"]) for one in variables if "value" in one}
+
+
+def _may_have(entry: Entry, name: str, *, has_secrets: bool) -> bool:
+    variables: list[dict[str, Any]] = entry.read("env", _TABLES, [])
+    return has_secrets or "envFrom" in entry.table or any(one.get("name") == name for one in variables)
+
+
+def _pod_config(
+    entry: EdgeEntry, notes: list[str], *, has_secrets: bool, is_lenient: bool = False
+) -> Configuration:
+    """Return the configuration as far as the table determines it, and note the variables that pods would lack."""
+    place = f"config of [{entry.path}] in {PROJECT_FILE}"
+    config = Configuration(
+        entry.config_source or {}, place, is_lenient=is_lenient, variables=_pod_variables(entry)
+    )
+    config.check_variables(may_be_missing=True)
+    needed = sorted({*config.missing, *entry.needs})
+    if missing := [name for name in needed if not _may_have(entry, name, has_secrets=has_secrets)]:
         notes.append(
             f"The pods of {entry.name} need {', '.join(missing)}. Add env or envFrom to its table in {PROJECT_FILE}, "
             "or use --secret."
         )
-    # The variables have their values only in a pod, so a configuration that needs some cannot be checked here.
-    if not needed:
+    return config
+
+
+def _gateway_config(config: Configuration, config_type: type[msgspec.Struct]) -> object:
+    """Return the struct; or only host and port, if it needs variables that only a pod has."""
+    try:
+        return config.convert(config_type)
+    except ConfigError as error:
+        if not config.missing:
+            raise
+        if issubclass(config_type, FixConfig):
+            text = f"{error} If this field is a variable, give it a default, or a value in env."
+            raise ConfigError(text, path="config") from error
+    fields = {one.encode_name: one.default for one in msgspec.structs.fields(config_type)} | config.tree
+    port = str(fields.get("port"))
+    return SimpleNamespace(host=fields.get("host"), port=int(port) if port.isdecimal() else None)
+
+
+def _reader_fields(entry: EdgeEntry, notes: list[str], *, has_secrets: bool) -> dict[str, object]:
+    reader, config = load_object(entry.entrypoint, path="entrypoint")[1], entry.read_config()
+    if not (isinstance(reader, type) and issubclass(reader, Reader)):
+        raise entry.error(f"{entry.entrypoint} is not a reader. Derive the class from Reader.")
+    variables = _pod_variables(entry)
+    # A configuration that needs a Secret cannot be checked here.
+    if not (_pod_config(entry, notes, has_secrets=has_secrets).missing or entry.needs):
         try:
-            make_reader(reader, config)
+            make_reader(reader, config, variables)
         except ConfigError as error:
             raise entry.error(str(error)) from error
-    database = str(config.get("database", ""))
-    used = re.findall(r"\$\{(\w+)", database)
-    if issubclass(reader, Projection) and not any(may_have_all or one in {*named, *needed} for one in used):
-        _note_sqlite(entry, expand_variables(database, {}), notes)
+    written = str(config.get("database", ""))
+    database, used = Expansion(written, {}), re.findall(r"\$\{(\w+)", written)
+    is_open = any(one in entry.needs or _may_have(entry, one, has_secrets=has_secrets) for one in used)
+    if issubclass(reader, Projection) and not (is_open or database.gaps):
+        _note_sqlite(entry, database.text, notes)
     fields: dict[str, object] = {"kind": "Reader", **({"config": _config_text(entry)} if config else {})}
     if issubclass(reader, KafkaSource) and "publish" not in entry.table:
         fields["publish"] = _commands_of(reader)
@@ -270,7 +308,9 @@ def _config_text(entry: EdgeEntry) -> str:
     return (read_text_file(Path(config)) if isinstance(config, str) else toml_text(config)) or "\n"
 
 
-def _gateway_fields(entry: EdgeEntry, notes: list[str], resources: list[str]) -> dict[str, object]:
+def _gateway_fields(
+    entry: EdgeEntry, notes: list[str], resources: list[str], *, has_secrets: bool
+) -> dict[str, object]:
     name, given_config = entry.name, entry.config
     network: dict[str, Any] | bool = entry.read("network", dict[str, Any] | bool, default=True)
     key = "config" if "entrypoint" in entry.table else "configFile"
@@ -287,12 +327,8 @@ def _gateway_fields(entry: EdgeEntry, notes: list[str], resources: list[str]) ->
     fields: dict[str, object] = {"kind": "Gateway"}
     config, file = None, given_config if isinstance(given_config, str) else f"its {key}"
     if gateway.config_type is not None:
-        if isinstance(given_config, dict):
-            config = convert_config(
-                given_config, gateway.config_type, f"{key} of [{entry.path}] in {PROJECT_FILE}"
-            )
-        else:
-            config = read_config(Path(file), gateway.config_type)
+        written = _pod_config(entry, notes, has_secrets=has_secrets, is_lenient=True)
+        config = _gateway_config(written, gateway.config_type)
         if isinstance(config, FixConfig):
             resources.append(_config_map(entry, config))
             fields |= _fix_fields(entry, gateway, config, notes)
@@ -372,7 +408,7 @@ def _resource(kind: str, entry: Entry, spec: dict[str, Any]) -> str:
         "apiVersion": "sequencer.dev/v1alpha1",
         "kind": kind,
         "metadata": {"name": entry.name},
-        "spec": spec,
+        "spec": with_quantities(spec, schemas()[kind]["properties"]["spec"]),
     }
     try:
         check_resource(resource)

@@ -1,13 +1,9 @@
 """Loads a reader, and runs it as the work of a whole process: with its own event loop, signal handlers and metrics."""
 
 import asyncio
-from pathlib import Path
-from typing import Any
 
-import msgspec
-
+from sequencer._configuration import Source
 from sequencer._system._stop_requests import stop_requests
-from sequencer._text._text_files import parse_toml, read_text_file
 from sequencer.errors import ConfigError
 from sequencer.hosting.loading import load_class
 from sequencer.reader import Reader
@@ -16,11 +12,8 @@ from sequencer.reading._host import ReaderHost, run_reader
 from sequencer.reading._settings import ReaderSettings
 
 
-def load_reader(name: str, config: Path | str | None = None) -> Reader:
+def load_reader(name: str, config: Source | None = None) -> Reader:
     """Import a reader class, `module:Class`, and create an instance.
-
-    Args:
-        config: A TOML file, or a JSON object as text.
 
     Raises:
         ConfigError: The class cannot be imported or is not a reader, or the configuration is missing or invalid.
@@ -28,18 +21,7 @@ def load_reader(name: str, config: Path | str | None = None) -> Reader:
     _, found = load_class(name, path="reader")
     if not issubclass(found, Reader):
         raise ConfigError(f"{name} is not a reader. Derive the class from Reader.", path="reader")
-    tree: dict[str, Any] | None = None
-    try:
-        if isinstance(config, Path):
-            tree = parse_toml(read_text_file(config))
-        elif config is not None:
-            tree = msgspec.json.decode(config, type=dict[str, Any])
-    except OSError as error:
-        raise ConfigError(f"{config} cannot be read: {error.strerror}.", path="config") from error
-    except (msgspec.MsgspecError, ValueError) as error:
-        source = config if isinstance(config, Path) else "--config-json"
-        raise ConfigError(f"{source}: {error}.", path="config") from error
-    return make_reader(found, tree)
+    return make_reader(found, config)
 
 
 def run_reader_process(

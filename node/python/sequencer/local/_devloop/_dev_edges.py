@@ -12,10 +12,11 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import ClassVar, Final, Generic, TypeVar
 
-from sequencer._project import EdgeEntry, ProgramEntry, expand_variables
+from sequencer._project import EdgeEntry, ProgramEntry
 from sequencer._records._reader_records import reader_group
 from sequencer._system import _paths
 from sequencer._text._printable import printable
+from sequencer._text._variables import expand_variables
 from sequencer.errors import ConfigError, FailedError
 from sequencer.hosting.imports import Sources, imported_sources, named_modules
 from sequencer.local._devloop._dev_service import advice_in
