@@ -9,6 +9,8 @@ from typing import assert_type
 
 import pytest
 from sequencer import FrameKind, Position, Term, _native
+from sequencer.client import Session, blocking
+from sequencer.reader import Delivery
 
 
 def test_revealed_types() -> None:
@@ -47,3 +49,9 @@ def test_position_and_term_are_given_by_name() -> None:
 def test_a_frame_comes_from_the_decoder_alone() -> None:
     with pytest.raises(TypeError):
         _native.Frame()
+
+
+async def a_reader_names_its_cause(session: Session, other: blocking.Session, delivery: Delivery) -> None:
+    """Only mypy checks this."""
+    await session.publish(b"", cause=delivery.position)
+    other.publish_nowait(b"", cause=delivery.position)

@@ -195,6 +195,7 @@ def test_calls_and_filters_show_nothing_that_read_hides(cluster: SecureCluster) 
         def position(early: bool) -> Position | None:
             with pytest.raises(NoAnswerError) as raised:
                 session.call("divider", Divide(1, 1), Quotient, early=early, timeout_s=1.0)
+            assert raised.value.position is None or "permission `read`" in str(raised.value)
             return raised.value.position
 
         for early in (False, True):

@@ -190,7 +190,10 @@ class Route:
         fate = "may still enter the log" if position is None else f"is in the log at {position}"
         text = f"{self._what} within {timeout_s} s. The message {fate}."
         return _timed_out(
-            text, "If the service is running, it may have sent nothing for this message.", position
+            text,
+            "If the service is running, it may have sent nothing for this message, or the permission `read` of "
+            "this identity may lack the service.",
+            position,
         )
 
     def chain_ended(

@@ -7,14 +7,20 @@
 """
 
 import asyncio
+import os
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
 from sequencer._native import Client as NativeClient
+from sequencer.client._misplaced import forked, other_loop
 from sequencer.errors import SequencerError
 
 if TYPE_CHECKING:
     from sequencer._native import _Event as NativeEvent
+
+_FORKS: list[None] = []
+"""One item for each fork that has led to this process. `os.getpid` would cost a system call for each message."""
+os.register_at_fork(after_in_child=lambda: _FORKS.append(None))
 
 
 class Driver:
@@ -40,6 +46,7 @@ class Driver:
         self._on_failure = on_failure
         self._check = check
         self._loop = asyncio.get_running_loop()
+        self._forks = len(_FORKS)
         self._fileno = native.fileno()
         self._timer: asyncio.TimerHandle | None = None
         self._timer_s = 0.0
@@ -47,6 +54,14 @@ class Driver:
         self._is_open = True
         self._is_paused = True
         self.resume()
+
+    def check_caller(self) -> None:
+        """Raise an error in another process or event loop. Call this before the native client gets a request."""
+        if self._forks != len(_FORKS):
+            raise forked()
+        loop = asyncio._get_running_loop()
+        if loop is not self._loop and (loop is not None or self._loop.is_closed()):
+            raise other_loop()
 
     def wake(self) -> None:
         """Schedule a poll after the current iteration of the event loop."""
@@ -59,7 +74,9 @@ class Driver:
         if not self._is_paused:
             self._is_paused = True
             self._is_turn_due = False
-            self._loop.remove_reader(self._fileno)
+            # A child shares the selector of its parent, which would no longer receive anything.
+            if self._forks == len(_FORKS):
+                self._loop.remove_reader(self._fileno)
             if self._timer is not None:
                 self._timer.cancel()
                 self._timer = None

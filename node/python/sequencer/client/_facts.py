@@ -213,6 +213,7 @@ class Facts:
         """
         while True:
             native, driver = self._connected()
+            driver.check_caller()
             tag = native.command(FrameKind.CLUSTER_VERSION, body, source_id=source_id)
             self._waiting[tag] = future = asyncio.get_running_loop().create_future()
             driver.wake()

@@ -117,6 +117,7 @@ class Querying:
         """Send a query, and provide the future of its answer. Leaving the block cancels the query."""
         if self._native is None:
             raise SessionClosedError("The client is closed.")
+        self._driver.check_caller()
         schema_id, schema_version, payload = query
         tag = self._native.query_service(
             service,

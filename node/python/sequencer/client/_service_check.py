@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 _DELAYED_MAX = 8192
 """Limit for the messages that `publish_nowait` queues behind the check of a service."""
 
-Send = Callable[[int, int, "Payload", Position | None], Awaitable["asyncio.Future[Position]"]]
+Send = Callable[[int, int, "Payload", int | None], Awaitable["asyncio.Future[Position]"]]
 
 
 class ServiceCheck:
@@ -60,7 +60,7 @@ class ServiceCheck:
         return self._state.room.is_delayed and self._state.room.queued < _DELAYED_MAX
 
     def publish_delayed(
-        self, schema_id: int, version: int, payload: "Payload", cause: Position | None, kind: type = bytes
+        self, schema_id: int, version: int, payload: "Payload", cause: int | None, kind: type = bytes
     ) -> "asyncio.Future[Position]":
         """Publish behind a call that is checking its service, and after a check of the message's class.
 

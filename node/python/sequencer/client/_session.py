@@ -119,7 +119,7 @@ class Session:
         *,
         schema_id: int = 0,
         schema_version: int | None = None,
-        cause: Position | None = None,
+        cause: int | None = None,
     ) -> Position:
         """Publish a message and wait until it is committed. Waits for room in the window first.
 
@@ -155,7 +155,7 @@ class Session:
         return await future
 
     async def _send(
-        self, schema_id: int, version: int, payload: "Payload", cause: Position | None
+        self, schema_id: int, version: int, payload: "Payload", cause: int | None
     ) -> "asyncio.Future[Position]":
         """Publish as soon as the window has room. Callers must hold the turn."""
         number = await self._standing.with_room(
@@ -171,7 +171,7 @@ class Session:
         *,
         schema_id: int = 0,
         schema_version: int | None = None,
-        cause: Position | None = None,
+        cause: int | None = None,
     ) -> "asyncio.Future[Position]":
         """Publish a message without waiting. The returned future has the results of `publish`.
 
@@ -205,7 +205,7 @@ class Session:
         into: Positions | None = None,
         schema_id: int = 0,
         schema_version: int | None = None,
-        cause: Position | None = None,
+        cause: int | None = None,
     ) -> Positions:
         """Publish many messages and wait until all are committed.
 
@@ -245,7 +245,7 @@ class Session:
         *,
         schema_id: int,
         schema_version: int | None,
-        cause: Position | None,
+        cause: int | None,
     ) -> None:
         """Publish messages of a flow as soon as the window has room. Both clients use this method.
 
@@ -264,7 +264,7 @@ class Session:
                 await self._publish_run(schema, version, run[start:] if start else run, flow, cause)
 
     async def _publish_run(
-        self, schema_id: int, version: int, payloads: "Sequence[Payload]", flow: Flow, cause: Position | None
+        self, schema_id: int, version: int, payloads: "Sequence[Payload]", flow: Flow, cause: int | None
     ) -> None:
         start = 0
 
@@ -371,7 +371,7 @@ class Session:
         *,
         schema_id: int = 0,
         schema_version: int | None = None,
-        cause: Position | None = None,
+        cause: int | None = None,
     ) -> Position:
         """Publish an encoded query. The service answers in the log, with its state at exactly the returned position.
 

@@ -112,6 +112,7 @@ class SessionState:
             self.take_back()
         if self._end is not None:
             raise self._end()
+        self._driver.check_caller()
         assert self._native is not None  # noqa: S101  # only None after the end
         return self._native
 
@@ -169,6 +170,7 @@ class SessionState:
         native = self._native
         if native is None or self.lent is not None or self.room.queued or route.checked not in self.checked:
             return None
+        self._driver.check_caller()
         if route.kind not in self.passed and self.classes.doubt(self, route.kind, payload):
             return None
         try:
@@ -242,6 +244,7 @@ class SessionState:
         self.take_back()
         if self._native is None:
             return
+        self._driver.check_caller()
         if not self._is_closing:
             self._native.close_session()
             self._is_closing = True

@@ -70,6 +70,7 @@ class Feed:
         while not self._batches:
             if self._is_over:
                 return None
+            self._driver.check_caller()
             if self._end is not None:
                 await self._read_store(self._end)
             else:

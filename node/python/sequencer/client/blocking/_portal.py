@@ -8,6 +8,7 @@ import weakref
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar
 
+from sequencer.client._misplaced import forked, no_own_thread
 from sequencer.errors import RejectedError, SessionClosedError
 
 T = TypeVar("T")
@@ -29,6 +30,7 @@ class Portal:
 
     def __init__(self, name: str, *, on_stop: Callable[[], Awaitable[None]]) -> None:
         self._on_stop = on_stop
+        self._pid = os.getpid()
         # A finalizer that stops the portal may run at any memory allocation, even in a thread that holds the lock.
         self._lock = threading.RLock()
         self._is_open = True
@@ -48,14 +50,21 @@ class Portal:
         """Whether `submit` would accept work from the current thread."""
         return self.is_open and threading.get_ident() != self._thread.ident
 
+    @property
+    def is_inherited(self) -> bool:
+        """Whether this is a forked child. It must take no lock of the client, which a lost thread may hold."""
+        return self not in _RUNNING and self._pid != os.getpid()
+
     def submit(self, work: Coroutine[Any, Any, T]) -> "concurrent.futures.Future[T]":
         """Start a coroutine in the event loop.
 
         Raises:
-            SessionClosedError: The portal was stopped.
+            SessionClosedError: The portal was stopped, or belongs to the parent process.
             RejectedError: The caller runs in the thread of the event loop, which must not wait for itself.
         """
         try:
+            if self.is_inherited:
+                raise forked()
             if threading.current_thread() is self._thread:
                 raise RejectedError(
                     "Callbacks of the client must not use the client. Pass the work to another thread."
@@ -96,12 +105,16 @@ class Portal:
 
     def tell(self, work: Callable[[], object]) -> None:
         """Schedule a function in the event loop, without waiting. Has no effect after the portal was stopped."""
+        if self.is_inherited:
+            return
         with self._lock:
             if self.is_open:
                 self._loop.call_soon_threadsafe(work)
 
     def stop(self) -> None:
         """Stop the event loop and its thread. Pending work is cancelled."""
+        if self.is_inherited:
+            return
         with self._lock:
             if self.is_open:
                 self._is_open = False
@@ -112,6 +125,9 @@ class Portal:
     def _run(
         self, started: "concurrent.futures.Future[tuple[asyncio.AbstractEventLoop, asyncio.Event]]"
     ) -> None:
+        if asyncio._get_running_loop() is not None:
+            started.set_exception(no_own_thread())
+            return
         _RUNNING.add(self)
         try:
             asyncio.run(self._serve(started))

@@ -142,7 +142,7 @@ class Session:
         *,
         schema_id: int = 0,
         schema_version: int | None = None,
-        cause: Position | None = None,
+        cause: int | None = None,
     ) -> "concurrent.futures.Future[Position]":
         """Publish a message without waiting. The returned future has the results of `publish`.
 
@@ -178,7 +178,7 @@ class Session:
         into: Positions | None = None,
         schema_id: int = 0,
         schema_version: int | None = None,
-        cause: Position | None = None,
+        cause: int | None = None,
     ) -> Positions:
         """Publish many messages and wait until all are committed.
 

@@ -13,6 +13,7 @@ import msgspec
 
 from sequencer._native import Frame
 from sequencer.client._batch import Batch
+from sequencer.client._misplaced import forked
 from sequencer.client._typed import Received
 from sequencer.client.blocking._portal import Portal
 from sequencer.errors import UndecodableError
@@ -68,6 +69,8 @@ class Handoff:
 
     def take(self) -> Batch | None:
         """Wait for the next batch; None at the end. An interrupted call loses no batch."""
+        if self._portal.is_inherited:
+            raise forked()
         with self._changed:
             while not self._batches:
                 if self._is_over:
@@ -202,5 +205,6 @@ def _settle(room: "asyncio.Future[None]") -> None:
 
 
 def _end(portal: Portal, task: "asyncio.Task[None]", handoff: Handoff) -> None:
-    handoff.drop()
-    portal.tell(task.cancel)
+    if not portal.is_inherited:
+        handoff.drop()
+        portal.tell(task.cancel)
