@@ -141,7 +141,7 @@ def _plain_changes(
 def _exact_changes(
     codec: StateCodec, name: str, found: object, data: bytes | msgspec.Raw
 ) -> Iterator[Change]:
-    if is_same(codec.keep_one(name, found).data, data):
+    if is_same(codec.keep_one(name, found, is_sparse=True).data, data):
         return
     form = CheckingForm(codec.shape(name))
     form.read(bytes(data), found)

@@ -132,7 +132,9 @@ class RunningMachines:
         """
         reached: dict[int, str] | None = {} if is_checked else None
         return [
-            KeptMachine(machine._spec.name, codec.keep(machine, reached), context.random.state)
+            KeptMachine(
+                machine._spec.name, codec.keep(machine, reached, is_sparse=True), context.random.state
+            )
             for machine, codec, context in zip(self.machines, self.codecs, self.contexts, strict=True)
         ]
 

@@ -223,7 +223,7 @@ class ExactForm:
         inner = missing_value(like)
         content = [
             self._write_many(keys, key),
-            self._write_many([dict.__getitem__(found, it) for it in keys], value, inner),
+            self._write_many(list(dict.values(found)), value, inner),
         ]
         if cls is defaultdict:
             return ["defaultdict", factory_name(found, like), *content]

@@ -54,11 +54,25 @@ class Reached:
             raise SharedError
         self.ids |= ids
 
+    def passes_clock(self) -> bool:
+        """Return whether the check goes on behind a time that the plain form would change."""
+        return False
+
     def replace(self, content: object, found: object) -> None:
         """Replace the copied content of a container by the container itself."""
         if id(content) in self.ids:
             self.ids.remove(id(content))
             self.ids.add(id(found))
+
+
+class ReachedPastClocks(Reached):
+    """Notes such a time instead. It contains no mutable object, so the search for those stays complete."""
+
+    has_odd_clock = False
+
+    def passes_clock(self) -> bool:
+        self.has_odd_clock = True
+        return True
 
 
 class _Plan(NamedTuple):
@@ -161,7 +175,8 @@ class Clock(Shape):
         if set(map(type, items)) - {self.cls}:
             return False
         zones = set(map(id, map(attrgetter("tzinfo"), items)))
-        return zones <= {id(None), id(UTC)} and not any(map(attrgetter("fold"), items))
+        is_plain = zones <= {id(None), id(UTC)} and not any(map(attrgetter("fold"), items))
+        return is_plain or reached.passes_clock()
 
 
 class Items(Shape):

@@ -49,11 +49,13 @@ from sequencer.state_machine._codec._round_trip import (
     UNKNOWN,
     Leaf,
     Reached,
+    ReachedPastClocks,
     Shape,
     SharedError,
     shapes_in,
 )
 from sequencer.state_machine._codec._sharing import CONTAINERS, PLAIN, check_reached_once
+from sequencer.state_machine._codec._sparse_form import SparseForm
 from sequencer.state_machine._codec._unions import blank_type, is_blank, union_members
 from sequencer.state_machine._errors import MisuseError, UnkeptStateError
 from sequencer.state_machine._machine import StateMachine
@@ -129,7 +131,12 @@ class StateCodec:
         return map_of(encoded)
 
     def keep(
-        self, machine: StateMachine, reached: _Reached | None = None, *, omitted: Collection[str] = ()
+        self,
+        machine: StateMachine,
+        reached: _Reached | None = None,
+        *,
+        omitted: Collection[str] = (),
+        is_sparse: bool = False,
     ) -> KeptAttributes:
         """Encode the state for a snapshot.
 
@@ -137,6 +144,7 @@ class StateCodec:
             reached: Mutable objects of the service's other state machines, to check rule 1; this call adds those of
                 this one. None disables the check.
             omitted: Attributes to leave out.
+            is_sparse: Whether the bytes may differ from those of earlier releases; see `_sparse_form`.
 
         Raises:
             MisuseError: Two attributes share an object, or a type cannot be saved.
@@ -144,10 +152,12 @@ class StateCodec:
         values = self.values(machine)
         # Attributes in slots come last, as in the snapshots of earlier releases.
         names = sorted(values.keys() - omitted, key=lambda name: (name in self._slots, name))
-        kept = {name: self.keep_one(name, values[name], reached) for name in names}
+        kept = {name: self.keep_one(name, values[name], reached, is_sparse=is_sparse) for name in names}
         return join_attributes(kept, self.deleted(machine))
 
-    def keep_one(self, name: str, found: object, reached: _Reached | None = None) -> Kept:
+    def keep_one(
+        self, name: str, found: object, reached: _Reached | None = None, *, is_sparse: bool = False
+    ) -> Kept:
         """Encode one attribute for a snapshot; see `keep`."""
         if name in self.tables:
             table = self.tables[name].keep(typing.cast(BaseTable, found))
@@ -157,6 +167,11 @@ class StateCodec:
             data = self.plain(name, found) if self._comes_back(name, found, reached) else None
             if data is not None and self._is_accepted(name, data):
                 return Kept(data, is_exact=False)
+            if is_sparse and name in self._forms and not self._forms[name].is_judged:
+                # The exact form below explains a failure.
+                with suppress(MisuseError):
+                    if self.plain(name, found) is not None:
+                        return Kept(self._exact(name, found, SparseForm(self._shapes[name])), is_exact=True)
         return Kept(self._exact(name, found), is_exact=True)
 
     def comparable(self, name: str, found: object) -> bytes:
@@ -392,7 +407,7 @@ class StateCodec:
             raise MisuseError(f"it cannot be saved: {error}", path=self.path(name)) from error
 
     def _exact(self, name: str, found: object, other: ExactForm | None = None) -> bytes:
-        """Encode an attribute in the exact form; with `other`, in a form that nobody decodes."""
+        """Encode an attribute in the exact form; with `other`, in that variant and without a test."""
         try:
             form = other or self._forms.get(name, _UNDECLARED)
             data = form.write(found, self._initial.get(name))
@@ -408,7 +423,7 @@ class StateCodec:
             return type(found) in ATOMS
         if reached is None or self.has_hooks:
             return self._fits(name, found, FREE)
-        local = Reached()
+        local = ReachedPastClocks()
         try:
             fits = self._fits(name, found, local)
             is_known = fits and reached.keys().isdisjoint(local.ids)
@@ -419,7 +434,7 @@ class StateCodec:
         else:
             # This check is slower, but its error names both references.
             check_reached_once(found, self.path(name), reached)
-        return fits
+        return fits and not local.has_odd_clock
 
     def _fits(self, name: str, found: object, reached: Reached) -> bool:
         if self.has_hooks:
