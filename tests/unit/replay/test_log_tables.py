@@ -53,6 +53,7 @@ def log(tmp_path: Path) -> RecordedLog:
     built.add(FrameKind.MESSAGE, encode(Close()), schema=(2, 1))
     built.add(FrameKind.MESSAGE, encode(Fill(Decimal("0.10"))), schema=(1, 1))
     built.message()
+    built.time_ns += 999
     built.add(FrameKind.OUTPUT, encode(Order((), Side.BUY, tags={"ü": 1})), schema=(1, 2), source=7, cause=72)
     built.add(FrameKind.MESSAGE, b"\xc1", schema=(1, 2))
     writer = LogWriter(tmp_path / "log", str(uuid4()), Position(0), Term(0))
@@ -151,3 +152,10 @@ def test_an_export_destroys_no_other_file(log, tmp_path, monkeypatch, capsys):
         assert "is not an export" in capsys.readouterr().err
     assert run([*words, "out.parquet"]) == 0
     assert {one: one.read_bytes() for one in before} == before
+
+
+def test_times_in_microseconds_become_datetimes_without_pandas(log):
+    exact = [one.value for one in log.to_arrow(Order)["time"]]
+    assert any(one % 1000 for one in exact)
+    rows = log.to_arrow(Order, time_unit="us").to_pylist()
+    assert [round(row["time"].timestamp() * 1e6) for row in rows] == [one // 1000 for one in exact]

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from importlib.util import find_spec
 from itertools import chain
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple
 
 import msgspec
 
@@ -188,6 +188,7 @@ class LogHistory(ABC):
         begin: int = 0,
         until: int | None = None,
         decimal_places: int | None = 18,
+        time_unit: Literal["ns", "us"] = "ns",
     ) -> "pyarrow.Table":
         """Return the committed messages and outputs of these classes, one row each, in the order of the log.
 
@@ -201,13 +202,17 @@ class LogHistory(ABC):
             begin: Position of the first frame to read.
             until: Position at which the last frame ends; None for the end of the committed log.
             decimal_places: Scale of the columns for `Decimal`, which have 38 digits; None for text. Nothing is rounded.
+            time_unit: `us` cuts `time` to microseconds. Without pandas, `to_pylist` needs that.
 
         Raises:
             ConfigError: pyarrow is not installed, no message class is given, or as `survey`.
             RejectedError: A value would lose its meaning in its column.
             CorruptionError, StorageError: As `survey` and `parts`.
         """
-        return self._batches(messages, Position(begin), until, decimal_places).read_all()
+        table = self._batches(messages, Position(begin), until, decimal_places).read_all()
+        from sequencer.replay._tables import with_time_unit
+
+        return with_time_unit(table, time_unit)
 
     def to_parquet(
         self,

@@ -65,6 +65,12 @@ def read_batches(
     return pa.RecordBatchReader.from_batches(_batch([], columns, _Undecoded()).schema, batches())
 
 
+def with_time_unit(table: pa.Table, unit: str) -> pa.Table:
+    """Cut the column `time` to a unit of Arrow."""
+    times = table["time"].cast(pa.timestamp(unit, "UTC"), safe=False)
+    return table.set_column(table.column_names.index("time"), "time", times)
+
+
 def count_rows(
     parts: Iterable[tuple[Position, Term, bytes]], messages: Sequence[type[msgspec.Struct]]
 ) -> int:
