@@ -1,6 +1,6 @@
 """Reads the catalogue of a cluster, and frees schemas."""
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 from sequencer import _native
 from sequencer._problems import Problem
@@ -26,11 +26,13 @@ class SchemaAdmin:
 
     def catalogue(self, *, timeout_s: float = WAIT_S) -> Catalogue:
         """Return the committed catalogue, with the owners of all schemas. The identity must read the whole log."""
+        return self._read("catalogue", timeout_s)
+
+    def _read(self, topic: Literal["catalogue", "inputs"], timeout_s: float = WAIT_S) -> Catalogue:
+        """Read all pages. `inputs` has only the messages of clients, and needs only the permission `publish`."""
         pages: list[dict[str, Any]] = []
         while not pages or pages[-1]["next"] is not None:
-            page = self._admin.log.lookup(
-                "catalogue", str(pages[-1]["next"] if pages else 0), timeout_s=timeout_s
-            )
+            page = self._admin.log.lookup(topic, str(pages[-1]["next"] if pages else 0), timeout_s=timeout_s)
             if page is None:
                 return Catalogue()
             pages.append(page)

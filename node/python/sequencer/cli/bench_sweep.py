@@ -183,7 +183,7 @@ def _open_source(
 
 def _parsed(struct: type[msgspec.Struct], path: Path, descriptor: int) -> Iterator[msgspec.Struct]:
     name = f"the file {path}"
-    for batch in join_objects(read_lines(descriptor, name=name), name=name):
+    for batch in join_objects(read_lines(descriptor, name=name, is_json=True), name=name):
         for number, text in batch:
             try:
                 yield parse_message(struct, text)

@@ -18,7 +18,7 @@ _STDIN = "standard input"
 
 
 def read_lines(
-    descriptor: int, line_bytes_max: int = JSON_BYTES_MAX, *, name: str = _STDIN
+    descriptor: int, line_bytes_max: int = JSON_BYTES_MAX, *, name: str = _STDIN, is_json: bool = False
 ) -> Iterator[list[bytes]]:
     """Read lines without their line endings, as soon as they arrive.
 
@@ -28,13 +28,17 @@ def read_lines(
     Args:
         line_bytes_max: Length from which the end of a line is no longer awaited.
         name: What errors call the input.
+        is_json: Whether CR alone ends a line too. Other input may contain it as data.
 
     Raises:
         FailedError: The input cannot be read, has a longer line, or is UTF-16 or UTF-32, in which line ends cannot be
             found in this way.
     """
-    rest, count = b"", 0
+    rest, count, follows_cr = b"", 0, False
     while data := _read_available(descriptor, name):
+        if is_json:
+            data, follows_cr = data.removeprefix(b"\n" * follows_cr), data.endswith(b"\r")
+            data = data.replace(b"\r\n", b"\n").replace(b"\r", b"\n")
         rest += data
         if not count and b"\n" in rest:
             rest = _without_mark(rest, name)

@@ -172,7 +172,9 @@ def _typed_batches(struct: type[msgspec.Struct], texts: list[bytes] | None) -> I
     """Parse the texts, or else standard input. Each batch is parsed as a whole before any of it is published."""
     if texts is not None:
         return [_parsed(struct, enumerate(texts, 1), "message")]
-    return (_parsed(struct, batch, "line") for batch in join_objects(read_lines(sys.stdin.fileno())))
+    return (
+        _parsed(struct, batch, "line") for batch in join_objects(read_lines(sys.stdin.fileno(), is_json=True))
+    )
 
 
 def _parsed(

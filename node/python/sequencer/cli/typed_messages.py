@@ -14,7 +14,7 @@ from sequencer._problems import Problem, Step
 from sequencer._project import read_types
 from sequencer.admin import Admin
 from sequencer.cli.output import print_note
-from sequencer.errors import ConfigError, FailedError, SequencerError
+from sequencer.errors import ConfigError, FailedError, NotAuthorizedError, SequencerError
 
 if TYPE_CHECKING:
     from sequencer.catalogue.values import Catalogue
@@ -89,7 +89,14 @@ def find_message_class(name: str, options: "ConnectionOptions") -> type[msgspec.
         return load_message_class(name)
     from sequencer.catalogue.decoding import CatalogueTypes
 
-    catalogue = read_catalogue(options)
+    try:
+        catalogue = read_catalogue(options)
+    except NotAuthorizedError as refusal:
+        try:
+            catalogue = Admin(options.connection()).schemas._read("inputs")
+            catalogue.find(name)
+        except (NotAuthorizedError, FailedError):
+            raise refusal from None
     if (struct := CatalogueTypes(catalogue).classes.get(find_schema(catalogue, name))) is None:
         text = f"This release cannot build {name} from the catalogue."
         step = Step("Name its class as MODULE:CLASS.")
