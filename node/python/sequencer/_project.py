@@ -5,6 +5,7 @@ of the project's code. A misspelt table or field would drop a service or a setti
 """
 
 import re
+import sys
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from difflib import get_close_matches
@@ -226,6 +227,47 @@ def listed_services(words: Collection[str]) -> list[ServiceEntry] | None:
     if not all(map(_NAME.fullmatch, words)) or (words and not read_project().services):
         return None
     return require_project().chosen_services(words)
+
+
+def listed_entry(word: str, kind: Literal["gateway", "reader"]) -> EdgeEntry | None:
+    """Return the gateway or reader that a command line names. Otherwise as `listed_services`."""
+    if not _NAME.fullmatch(word) or not (project := read_project()).entries:
+        return None
+    return named(project.gateways if kind == "gateway" else project.readers, word, kind)
+
+
+def listed_service(words: Collection[str]) -> ServiceEntry | None:
+    """As `listed_services`, for a command that takes one service."""
+    listed = listed_services(words) if words else None
+    if listed and len(listed) > 1:
+        raise ConfigError(f"This command takes one service, not {' and '.join(words)}.", path="machines")
+    return listed[0] if listed else None
+
+
+def service_with(entrypoints: Collection[str]) -> ServiceEntry | None:
+    """Return the listed service with these classes. The caller has not asked for the list, so it may be invalid."""
+    try:
+        return next((one for one in read_project().services if one.entrypoints == tuple(entrypoints)), None)
+    except ConfigError:
+        return None
+
+
+def project_root(start: Path) -> Path | None:
+    """Return the nearest directory with a project file, from an absolute path upwards."""
+    return next((one for one in (start, *start.parents) if _paths.is_file(one / PROJECT_FILE)), None)
+
+
+def source_folders(directory: Path) -> list[str]:
+    """Return the folder `src` of a project, unless that is missing or a package itself."""
+    folder = directory / "src"
+    return [str(folder)] if _paths.is_dir(folder) and not _paths.exists(folder / "__init__.py") else []
+
+
+def add_to_module_path(directory: Path) -> None:
+    """Let imports find a project. `src` comes last, because an installed copy may have compiled parts."""
+    if str(directory) not in sys.path:
+        sys.path.insert(0, str(directory))
+    sys.path += [one for one in source_folders(directory) if one not in sys.path]
 
 
 def read_types(directory: Path = Path()) -> list[str]:

@@ -127,7 +127,7 @@ def test_a_log_that_cannot_be_restored_is_refused_with_the_reason(tmp_path: Path
 
 
 def test_a_drill_needs_a_snapshot_if_the_log_does_not_begin_at_the_start(
-    stored: Stored, tmp_path: Path
+    stored: Stored, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     start = Position(restore_cluster([stored.store], cluster=NEW).origin.start)
     frame = encode_new_term(
@@ -139,6 +139,12 @@ def test_a_drill_needs_a_snapshot_if_the_log_does_not_begin_at_the_start(
     done = sequencer("backup", "drill", *words)
     assert done.returncode != 0
     assert "no snapshot of version 1 of echo" in done.stderr
+
+    monkeypatch.chdir(tmp_path)
+    Path("pyproject.toml").write_text(
+        f'[tool.sequencer.services.listed]\nentrypoints = ["{words[0]}"]\nversion = 2'
+    )
+    assert "no snapshot of version 2 of listed" in sequencer("backup", "drill", "listed", *words[3:]).stderr
 
 
 def test_a_restore_that_fails_does_not_end_the_old_cluster(stored: Stored) -> None:

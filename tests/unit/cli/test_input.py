@@ -3,6 +3,7 @@
 Input: command lines, run in this process with the real parser.
 """
 
+import os
 import tomllib
 from datetime import timedelta
 from pathlib import Path
@@ -12,6 +13,7 @@ import pytest
 import typer
 from sequencer.cli.app import run, run_app
 from sequencer.cli.exits import ExitCode
+from sequencer.cli.input_lines import join_objects, read_lines
 from sequencer.cli.option_groups import Commands
 
 ROOT = Path(__file__).parents[3]
@@ -69,3 +71,21 @@ def test_a_deleted_working_directory_is_named(tmp_path, monkeypatch, capsys):
     tmp_path.rmdir()
     assert run(["new", "shop"]) == ExitCode.FAILED
     assert "current directory was deleted" in capsys.readouterr().err
+
+
+def test_a_catalogue_that_is_too_large_gets_a_sentence(tmp_path, capsys):
+    with (file := tmp_path / "large.json").open("wb") as opened:
+        opened.truncate(17 << 20)
+    assert run(["schema", "check", "m:S", "--against", str(file), "-o", "json"]) == ExitCode.FAILED
+    assert '"wrong_file"' in capsys.readouterr().err
+
+
+def test_json_may_have_any_line_ends_even_between_two_reads():
+    source, sink = os.pipe()
+    objects = join_objects(read_lines(source, is_json=True))
+    os.write(sink, b"{}\r{\r}\r")
+    assert next(objects) == [(1, b"{}"), (2, b"{\n}")]
+    os.write(sink, b"\n{}\r\n")
+    os.close(sink)
+    assert list(objects) == [[(4, b"{}")]]
+    os.close(source)

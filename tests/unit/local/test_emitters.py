@@ -24,6 +24,7 @@ from sequencer.local.project import emitters, project_files
         ("book.py", "class Book:\n def on(s, c): c.emit(Matcher().cross())", True),
         ("book.py", "DONE = Filled(0)\nclass Book:\n def on(s, c): c.emit(DONE)", True),
         ("cash.py", "class Cash:\n @handles(Filled)\n def on(s, c): c.emit(Held(rules.fill(1)))", False),
+        ("book.py", "class Book:\n @handles(Filled)\n def on(s, c): it = Filled(1); c.emit(it)", True),
         ("pay.py", "def main(): call(Filled(1))\nclass Cash:\n def on(s, c): c.emit(Held())", False),
         ("door.py", "class Door:\n def on(s): s.publish(Filled(1))  # emit", False),
         ("test_book.py", "def fake(ctx): ctx.emit(Filled(1))", False),

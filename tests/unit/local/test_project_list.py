@@ -18,6 +18,7 @@ from sequencer.errors import ConfigError, RejectedError
 from sequencer.gateway._settings import group_id
 from sequencer.hosting.imports import imported_sources, named_modules
 from sequencer.local._devloop._dev_edges import GatewaySupervisor
+from sequencer.local._devloop._dev_settings import DevGateway, DevService, plan_run
 from sequencer.local._toml_text import toml_text
 from sequencer.node.reader_health import why_off
 from sequencer.node.status import Restore, Retention
@@ -251,3 +252,11 @@ def test_a_gateway_with_new_code_finds_no_stored_snapshot(shop):
         return len(list(stored.newest()))
 
     assert [snapshots_after_start(code) for code in ("a = 1", "a = 1", "a = 2")] == [0, 1, 0]
+
+
+def test_dev_takes_one_service_and_one_gateway_by_their_names(shop):
+    prepend('[tool.sequencer.gateways.front]\nentrypoint = "door:Door"\nconfig.port = 1')
+    planned, _ = plan_run(None, DevService(machines=["stock"]), DevGateway(gateway="front"))
+    assert planned.entries == (read_project().service("stock"), *read_project().gateways)
+    with pytest.raises(ConfigError, match="Its gateways: front"):
+        plan_run(None, None, DevGateway(gateway="door"))

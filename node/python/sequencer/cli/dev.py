@@ -9,7 +9,10 @@ import typer
 
 from sequencer._cluster_file import DEFAULT_DIRECTORY
 from sequencer._problems import Problem, Step
-from sequencer._project import read_project
+from sequencer._project import (
+    listed_entry,
+    read_project,
+)
 from sequencer._system._stop_requests import stop_event
 from sequencer.cli.dev_events import EventPrinter
 from sequencer.cli.failures import usage_error
@@ -35,7 +38,7 @@ def dev(
     machines: Annotated[
         list[str] | None,
         typer.Argument(
-            metavar="[MODULE:CLASS]...",
+            metavar="[MODULE:CLASS|NAME]...",
             help="State machines to run as one service. Default: everything that ./pyproject.toml lists.",
         ),
     ] = None,
@@ -75,7 +78,7 @@ def dev(
         str | None,
         typer.Option(
             "--gateway",
-            metavar="MODULE:CLASS",
+            metavar="MODULE:CLASS|NAME",
             help="Gateway class to run as an active and a warm gateway, which share their port.",
         ),
     ] = None,
@@ -179,7 +182,10 @@ def dev(
         # Import the SDK only here: it loads slowly. A wrong class or file is reported before anything starts.
         from sequencer.gateway.loader import load_gateway
 
-        load_gateway(gateway, config)
+        if (entry := listed_entry(gateway, "gateway")) is None:
+            load_gateway(gateway, config)
+        else:
+            load_gateway(entry.entrypoint, config or entry.config_source)
         gateways = DevGateway(gateway=gateway, config=config)
     settings = ClusterSettings(nodes=nodes, durability=durability, idle=idle, base_port=base_port)
     with (

@@ -6,6 +6,9 @@ from typing import Annotated
 
 import typer
 
+from sequencer._project import (
+    listed_entry,
+)
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.old_spellings import OldFlag
@@ -16,15 +19,21 @@ _MIB = 1 << 20
 
 
 def gateway(
+    *,
     gateway: Annotated[
-        str, typer.Argument(metavar="MODULE:CLASS", help="Gateway class, derived from Gateway.")
-    ],
-    group: Annotated[
         str,
-        typer.Option(
-            "--group", metavar="NAME", help="Name of the group. One gateway of each group is active."
+        typer.Argument(
+            metavar="MODULE:CLASS|NAME", help="Class derived from Gateway, or a gateway in ./pyproject.toml."
         ),
     ],
+    group: Annotated[
+        str | None,
+        typer.Option(
+            "--group",
+            metavar="NAME",
+            help="Name of the group; required with a class. One gateway of each group is active.",
+        ),
+    ] = None,
     name: Annotated[str, typer.Option("--name", metavar="NAME", help="Name of this gateway in the group.")],
     options: ConnectionOptions,
     public: Annotated[
@@ -73,7 +82,9 @@ def gateway(
     ] = "",
     config: Annotated[
         Path | None,
-        typer.Option("--config", metavar="PATH", help="TOML configuration file for the gateway class."),
+        typer.Option(
+            "--config", metavar="PATH", help="TOML configuration of the class; may contain ${VARIABLE}."
+        ),
     ] = None,
     takeover_after: Annotated[
         float,
@@ -167,6 +178,11 @@ def gateway(
 
     Example: sequencer gateway desk:DeskGateway --group desk --name a --public 10.0.0.7:8080
     """
+    listed = None
+    if (entry := listed_entry(gateway, "gateway")) is not None:
+        gateway, group, listed = entry.entrypoint, group or entry.name, entry.config_source
+    if group is None:
+        raise typer.BadParameter("--group is required with a class.")
     found = options.admin().resolved()
     # Import the SDK only here: it loads slowly, and other commands do not need it.
     from sequencer.gateway import GatewaySettings
@@ -197,7 +213,7 @@ def gateway(
         accept_code=accept_code,
     )
     settings.check()
-    made = load_gateway(gateway, config)
+    made = load_gateway(gateway, config or listed)
     start_logging({"group": group, "name": name}, level=log_level)
     run_gateway_process(
         settings,

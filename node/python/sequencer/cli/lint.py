@@ -50,7 +50,7 @@ def lint(
         if output is Output.JSON:
             print_json(one)
         else:
-            print_text(f"{one.path}:{one.line}:{one.column}: {one.name}: {one.why}")
+            print_text(str(one))
     entries = {one.name: one for one in listed or ()}
     for name, text in shared_outputs(dict(zip(entries, map(sent_schemas, loaded), strict=False))).items():
         raise entries[name].error(text)

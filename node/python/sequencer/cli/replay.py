@@ -36,13 +36,16 @@ COMMAND_EPILOG = EPILOG.removesuffix(".") + "; 6 this code and the log differ, o
 MachinesArgument = Annotated[
     list[str],
     typer.Argument(
-        metavar="MODULE:CLASS...",
-        help="State machine classes, in the order of the service.",
+        metavar="MODULE:CLASS...|NAME",
+        help="State machine classes, in the order of the service; or a service in ./pyproject.toml.",
         show_default=False,
     ),
 ]
 BadInputOption = Annotated[
-    str, typer.Option("--bad-input", metavar="skip|stop", help="The same value as the replicas use.")
+    str | None,
+    typer.Option(
+        "--bad-input", metavar="skip|stop", help="The same value as the replicas use.", show_default="skip"
+    ),
 ]
 
 

@@ -8,6 +8,9 @@ import msgspec
 import typer
 
 from sequencer._problems import Problem, Step
+from sequencer._project import (
+    listed_service,
+)
 from sequencer._text._text_files import read_text_file
 from sequencer.catalogue.changes import field_text
 from sequencer.catalogue.check import SchemaFinding, without_accepted
@@ -109,8 +112,9 @@ def check(
     machines: Annotated[
         list[str] | None,
         typer.Argument(
-            metavar="[MODULE:CLASS]...",
-            help="State machines of one service. Default: all services, gateways and readers in ./pyproject.toml.",
+            metavar="[MODULE:CLASS|NAME]...",
+            help="State machines or name of one service. Default: all services, gateways and readers in "
+            "./pyproject.toml.",
         ),
     ] = None,
     options: ConnectionOptions,
@@ -141,6 +145,8 @@ def check(
 
     if name is not None and not machines:
         raise typer.BadParameter("--name needs the state machines of the service, as MODULE:CLASS.")
+    if (entry := listed_service(machines or ())) is not None:
+        machines, name = [*entry.entrypoints], name or entry.name
     project = None if machines else require_project()
     catalogue = read_catalogue(options) if against is None else read_saved_catalogue(against)
     parts = project_parts(project, catalogue) if project else [machines_part(machines or (), name, catalogue)]
@@ -237,8 +243,8 @@ def read_saved_catalogue(file: Path, *, needs_all: bool = False) -> Catalogue:
     """Read the JSON output of `list`, or that of `show` unless the caller needs all messages."""
     try:
         return read_listing(read_text_file(file), needs_all=needs_all)
-    except (FileNotFoundError, ValueError, RecursionError) as error:
-        text = f"{file} is no catalogue: {error}."
+    except (OSError, ValueError, RecursionError) as error:
+        text = f"{file} is no catalogue: {getattr(error, 'strerror', error)}."
         step = Step("Write it with {command}.", "schema list", ("-o", "json"))
         raise Problem("wrong_file", text, {"path": str(file)}, (step,)).error(FailedError) from error
 

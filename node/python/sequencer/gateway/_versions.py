@@ -13,6 +13,8 @@ from typing import Final
 
 import msgspec
 
+from sequencer.hosting.imports import loaded_files, package_records
+
 RELEASED: Final = ""
 """Version of the gateways of releases 0.1.0 and 0.2.0, which name none and answer no canary."""
 _KEPT: Final = 16
@@ -34,14 +36,11 @@ def _code_of(gateway: type) -> str:
     )
     places = sysconfig.get_paths()
     installed = tuple(sorted({places[name] for name in ("stdlib", "platstdlib", "purelib", "platlib")}))
-    # The file RECORD of a package contains the hashes of its files.
-    files = [record for place in installed for record in sorted(Path(place).glob("*.dist-info/RECORD"))]
+    files = package_records(installed)
     own = gateway.__module__.partition(".")[0]
-    for name, module in sorted(sys.modules.copy().items()):
-        file, package = getattr(module, "__file__", None), name.partition(".")[0]
-        if file and (
-            package == own or not (package in ("sequencer", "__main__") or file.startswith(installed))
-        ):
+    for name, file in loaded_files():
+        package = name.partition(".")[0]
+        if package == own or not (package in ("sequencer", "__main__") or file.startswith(installed)):
             files.append(Path(file))
     for path in files:
         try:

@@ -1,4 +1,4 @@
-"""Finds the files of a project that modules import, by reading them. An import would run a script."""
+"""The files of user code: those that are loaded, and those that import statements name, which are only read."""
 
 import ast
 import contextlib
@@ -13,6 +13,9 @@ from types import CodeType, ModuleType
 from typing import Final, NamedTuple
 
 import sequencer
+from sequencer._project import (
+    source_folders,
+)
 from sequencer._system import _paths
 from sequencer.environment import SYSTEM
 from sequencer.state_machine._guard import is_watched
@@ -33,6 +36,18 @@ def is_own(path: Path) -> bool:
     """Return whether a path lies outside of Python itself and of installed packages."""
     installed = (Path(os.__file__).parent, Path(sequencer.__file__).parent)
     return _FOREIGN.isdisjoint(path.parts) and not any(map(path.is_relative_to, installed))
+
+
+def loaded_files() -> list[tuple[str, str]]:
+    """Return name and file of each loaded module, sorted. Each digest of code selects its files from these."""
+    # `getattr` would run the code of a lazy module.
+    files = ((name, getattr(one, "__dict__", {}).get("__file__")) for name, one in sys.modules.copy().items())
+    return sorted((name, file) for name, file in files if isinstance(file, str) and file)
+
+
+def package_records(folders: Iterable[str]) -> list[Path]:
+    """Return the file RECORD of each package in these folders. It contains the hashes of the package's files."""
+    return [record for folder in folders for record in sorted(Path(folder).glob("*.dist-info/RECORD"))]
 
 
 def named_modules(words: Iterable[str]) -> list[str]:
@@ -138,6 +153,7 @@ def _file_of(name: str) -> Path | None:
     try:
         # The second search also finds packages that are installed as editable.
         spec = PathFinder.find_spec(top, [str(Path.cwd()), *sys.path]) or find_spec(top)
+        spec = spec or PathFinder.find_spec(top, source_folders(Path.cwd()))
     except (ImportError, ValueError):
         return None
     if spec is None:

@@ -2,19 +2,21 @@
 
 import importlib
 import os
-import sys
 import sysconfig
 import traceback
 from pathlib import Path
 from types import ModuleType
 
+from sequencer._project import (
+    add_to_module_path,
+)
 from sequencer._system import _paths
 from sequencer.errors import ConfigError
 from sequencer.state_machine import MisuseError
 
 
 def load_class(name: str, *, path: str) -> tuple[ModuleType, type]:
-    """Import a class named `module:Class`; modules are also searched in the current directory.
+    """Import a class named `module:Class`; modules are also searched in the current directory and its `src`.
 
     Args:
         path: Name of the setting, for the error.
@@ -37,9 +39,7 @@ def load_module(name: str, *, path: str) -> ModuleType:
     Raises:
         ConfigError: The module cannot be imported.
     """
-    here = str(Path.cwd())
-    if here not in sys.path:
-        sys.path.insert(0, here)
+    add_to_module_path(Path.cwd())
     name = _module_name(name, path)
     try:
         return importlib.import_module(name)

@@ -19,7 +19,7 @@ from sequencer.canary.decoding import Decoding
 from sequencer.canary.differences import Answer
 from sequencer.catalogue.decoding import CatalogueTypes
 from sequencer.errors import FailedError, SequencerError
-from sequencer.hosting.imports import is_own
+from sequencer.hosting.imports import is_own, loaded_files
 from sequencer.local.code import CodeRecord, digest_of
 from sequencer.replay import RecordedLog, Replayer, ShadowReport
 from sequencer.replay._native_replay import AnyKernel
@@ -28,6 +28,7 @@ from sequencer.service import load_machines
 from sequencer.service.machine_loader import client_schemas_of, default_name, input_names, python_machines
 from sequencer.state_machine._machine import START
 from sequencer.state_machine.inputs import BadInputPolicy, BadInputReason
+from sequencer.state_machine.lint import lint_warning
 from sequencer.state_machine.sent_messages import sent_schemas
 from sequencer.state_machine.versions import UNKNOWN_VERSION
 from sequencer.types import service_id
@@ -56,6 +57,7 @@ def check(
         inputs={schema: names.get(schema, "") for schema in client_schemas_of(classes)},
         outputs=sent_schemas(python_machines(classes)),
         has_timers=any(name != START for cls in python_machines(classes) for name in cls._spec.timers),
+        lint=lint_warning(python_machines(classes)),
     )
     service, log = service_id(record.name), RecordedLog(data)
     kernels: list[AnyKernel] = []
@@ -111,9 +113,7 @@ def _describe_skipped(kernel: AnyKernel, names: Mapping[int, str]) -> str:
 
 def _imported_files() -> tuple[str, ...]:
     """Return the files of all imported modules, except those of Python and of installed packages."""
-    paths = {
-        Path(file) for module in list(sys.modules.values()) if (file := getattr(module, "__file__", None))
-    }
+    paths = {Path(file) for _, file in loaded_files()}
     return tuple(sorted(str(one) for one in paths if one.suffix == ".py" and is_own(one)))
 
 

@@ -143,7 +143,7 @@ class RunningCluster:
         """
         words = [gateway, f"--dir={self.directory}", f"--group={group}", f"--name={name}", *options]
         command = ["sequencer.cli", "gateway", *words, "--stop-with-stdin"]
-        return self._start(f"gateway {group}/{name}", command, f"{group}-{name}")
+        return self._start(f"gateway {group}/{name}", command, f"{group}-{name}", {"PYTHONUNBUFFERED": "1"})
 
     def start_reader(
         self, reader: str, *, name: str, instance: str = "a", options: Sequence[str] = ()

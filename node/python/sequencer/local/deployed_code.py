@@ -13,7 +13,11 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from sequencer._project import PROJECT_FILE, ServiceEntry
+from sequencer._project import (
+    PROJECT_FILE,
+    ServiceEntry,
+    source_folders,
+)
 from sequencer.errors import ConfigError, FailedError, SequencerError
 from sequencer.local.manifests import load_list
 from sequencer.service.machine_loader import Machines, load_machines, python_machines
@@ -123,6 +127,8 @@ def _answer(entry: ServiceEntry, new_version: int, backup: Backup | None) -> Dep
 
 
 def _main(file: Path) -> None:
+    # The deployed code comes before an installed copy of the new one.
+    sys.path[1:1] = source_folders(Path.cwd())
     versions, backup = msgspec.msgpack.decode(file.read_bytes(), type=tuple[dict[str, int], Backup | None])
     try:
         services = [one for one in load_list().services if one.name in versions]

@@ -43,7 +43,7 @@ from sequencer.local._fix_files import CONFIG_KEY, MOUNT_PATH, fix_files
 from sequencer.local._resource_check import check_resource, schemas, with_quantities
 from sequencer.local._toml_text import toml_text
 from sequencer.local._yaml_text import Commented, yaml_text
-from sequencer.local.project import emitters, project_files
+from sequencer.local.project import project_emitters
 from sequencer.reader import Reader
 from sequencer.reader.config import make_reader
 from sequencer.service.machine_loader import (
@@ -177,9 +177,7 @@ def _client_schemas(project: Project, machines: dict[str, Machines]) -> dict[str
         uses[entry.name] = SchemaUse(inputs, sent_schemas(python_machines(own)), entry.client_schemas)
     for name, text in shared_outputs({name: use.outputs for name, use in uses.items()}).items():
         raise project.service(name).error(text)
-    return choose_client_schemas(
-        uses, emitters(file for file in project_files(()) if file.is_relative_to(Path.cwd()))
-    )
+    return choose_client_schemas(uses, project_emitters())
 
 
 def _machine_fields(

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from sequencer._system import _paths
 from sequencer.hosting.imports import is_own
+from sequencer.state_machine.sent_messages import sent_names
 
 _ENTRIES_MAX = 20_000
 """Limit for the directory entries of one search, because the command may run in a home directory."""
@@ -23,7 +24,7 @@ _HANDLED = re.compile(rb"@(?:handles|answers)\(\s*(?:\w+\.)*(\w+)")
 
 
 class _Definition(NamedTuple):
-    """A class, function or constant of a module, with the names that it calls, reads and handles."""
+    """A class, function or constant of a module, with the names that it calls, reads, and handles without sending."""
 
     name: str
     is_constant: bool
@@ -73,13 +74,18 @@ def _search(imported: Iterable[str]) -> tuple[list[Path], set[str]]:
     return files, seen
 
 
+def project_emitters() -> dict[str, str]:
+    """Return `emitters` for the files below the current directory."""
+    return emitters(file for file in project_files(()) if file.is_relative_to(Path.cwd()))
+
+
 def emitters(files: Iterable[Path]) -> dict[str, str]:
     """Return the names of the classes that state machines in these files may emit, each with the place.
 
     A message may travel through variables and helpers before `emit`. So every class counts that is called by a class or
-    function that emits anything, or by its helpers and constants in any file, unless that class handles it. Tests do
-    not count. In doubt a class counts, because clients could forge the outputs of a service with its schema. So a file
-    with a syntax error counts as one definition.
+    function that emits anything, or by its helpers and constants in any file, unless that class only handles it.
+    Tests do not count. In doubt a class counts, because clients could forge the outputs of a service with its schema.
+    So a file with a syntax error counts as one definition.
     """
     sources: dict[Path, bytes] = {}
     homes: dict[str, set[Path]] = defaultdict(set)
@@ -147,4 +153,6 @@ def _definitions(module: ast.Module) -> Iterator[_Definition]:
             if name_of(call.func) in ("handles", "answers")
             for one in call.args
         }
+        if handled:
+            handled -= {aliases.get(one, one).rpartition(".")[2] for one in sent_names([scope])}
         yield _Definition(name, is_constant, called, set(map(name_of, ast.walk(scope))), handled)

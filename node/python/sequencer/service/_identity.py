@@ -18,7 +18,14 @@ from typing import Final, NamedTuple
 import msgspec
 
 from sequencer.canary import Expectation
-from sequencer.hosting.imports import Sources, imported_names, imported_sources, pin_sources
+from sequencer.hosting.imports import (
+    Sources,
+    imported_names,
+    imported_sources,
+    loaded_files,
+    package_records,
+    pin_sources,
+)
 from sequencer.service.machine_loader import Machines
 from sequencer.service.previous_code import PACKAGE_PREFIX
 
@@ -62,7 +69,7 @@ def build_of(machines: Machines) -> int:
 
 @cache
 def _installed_digest(folders: tuple[str, ...]) -> str:
-    records = (path for folder in folders for path in Path(folder).glob("*.dist-info/RECORD"))
+    records = package_records(folders)
     return _digest(sorted(_digest(sorted(_CODE_FILE.findall(_read(path)))) for path in records))
 
 
@@ -165,9 +172,8 @@ def _modules(machines: Machines) -> Iterator[tuple[str, str, bool]]:
     """Yield name and file of each loaded module that no installed package accounts for, and whether it is own code."""
     own = _packages(machines)
     folders = tuple(f"{folder}/" for name in own if (folder := _folder_of(name)) is not None)
-    for name, module in list(sys.modules.items()):
-        package, file = name.partition(".")[0], getattr(module, "__dict__", {}).get("__file__")
-        if not isinstance(file, str) or package.startswith(PACKAGE_PREFIX):
+    for name, file in loaded_files():
+        if (package := name.partition(".")[0]).startswith(PACKAGE_PREFIX):
             continue
         if package in own:
             if package != "sequencer":

@@ -17,6 +17,9 @@ from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from pathlib import Path
 from types import CodeType, ModuleType
 
+from sequencer._project import (
+    source_folders,
+)
 from sequencer._system import _paths
 from sequencer.errors import ConfigError
 from sequencer.service._unchanged_classes import unchanged_classes
@@ -70,6 +73,9 @@ def load_from(directory: Path, names: Sequence[str], version: int) -> list[type[
         raise ConfigError(
             f"There is no directory {str(directory)!r} with version {version}.", path="previous"
         )
+    top = names[0].partition(":")[0].partition(".")[0]
+    homes = (directory, *map(Path, source_folders(directory)))
+    directory = next((one for one in homes if _has_module(one, top)), directory)
     scope = _Scope(directory.resolve(), f"{PACKAGE_PREFIX}{version}")
     separate = scope.load(names)
     if not (unchanged := unchanged_classes(scope.package, separate)):
@@ -81,6 +87,10 @@ def load_from(directory: Path, names: Sequence[str], version: int) -> list[type[
         return separate
     SEPARATE.update(zip(sharing, separate, strict=True))
     return sharing
+
+
+def _has_module(directory: Path, name: str) -> bool:
+    return _paths.is_file(directory / f"{name}.py") or _paths.is_dir(directory / name)
 
 
 class _Scope(MetaPathFinder):
@@ -125,8 +135,8 @@ class _Scope(MetaPathFinder):
         return spec
 
     def _owns(self, name: str) -> bool:
-        top = self.directory / name.partition(".")[0]
-        return top.name not in _OF_THE_HOST and (_paths.is_file(top.with_suffix(".py")) or _paths.is_dir(top))
+        top = name.partition(".")[0]
+        return top not in _OF_THE_HOST and _has_module(self.directory, top)
 
     def _import(
         self,

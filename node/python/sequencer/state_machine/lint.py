@@ -32,6 +32,10 @@ class LintFinding(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     why: str
 
+    def __str__(self) -> str:
+        """Return the line that editors understand."""
+        return f"{self.path}:{self.line}:{self.column}: {self.name}: {self.why}"
+
 
 class LintReport(msgspec.Struct, frozen=True, kw_only=True):
     """Names of the modules that were read, and the findings in them."""
@@ -48,6 +52,21 @@ def lint_machines(classes: Sequence[type[StateMachine]]) -> LintReport:
         ConfigError: The source of a class cannot be read.
     """
     Kernel(classes, service=1, version=1).check_state()
+    return _lint_source(classes)
+
+
+def lint_warning(classes: Sequence[type[StateMachine]]) -> str:
+    """Return the findings for one service as lines, or why there can be none; empty if the code has passed."""
+    try:
+        lines = [f"  {one}" for one in _lint_source(classes).findings]
+    except ConfigError as error:
+        return f"The code was not linted. {error}"
+    # Projects filter warnings by the first three words.
+    head = f"Replicas may differ. Correct each line, or exempt it with `# {_EXEMPTION}`:"
+    return "\n".join([head, *lines]) if lines else ""
+
+
+def _lint_source(classes: Sequence[type[StateMachine]]) -> LintReport:
     # A timer may be set in one module and handled in another.
     timers = {f"timer {name!r}" for cls in classes for name in cls._spec.timers}
     modules = modules_of(classes)

@@ -32,16 +32,23 @@ def sent_schemas(classes: Iterable[type], *, follows_variables: bool = True) -> 
             source = inspect.getsource(owner)
             # The class may be indented.
             tree = ast.parse(f"if True:\n{source}" if source[0].isspace() else source)
-            names = [ast.unparse(one.func) for one in _sent_values(tree) if isinstance(one, ast.Call)]
-            if follows_variables and not owner.__module__.startswith("sequencer."):
-                _follow(tree.body, {}, names)
-            for name in names:
+            follows = follows_variables and not owner.__module__.startswith("sequencer.")
+            for name in sent_names(tree.body, follows_variables=follows):
                 value: object = sys.modules.get(owner.__module__)
                 for part in name.split("."):
                     value = getattr(value, part, None)
                 if isinstance(value, type) and is_message(value):
                     found[schema_of(value, name).schema_id] = name
     return found
+
+
+def sent_names(block: list[ast.stmt], *, follows_variables: bool = True) -> list[str]:
+    """Return the classes that statements visibly send, as the source spells them."""
+    values = (value for statement in block for value in _sent_values(statement))
+    names = [ast.unparse(one.func) for one in values if isinstance(one, ast.Call)]
+    if follows_variables:
+        _follow(block, {}, names)
+    return names
 
 
 def shared_outputs(services: Mapping[str, Mapping[int, str]]) -> dict[str, str]:

@@ -1,5 +1,6 @@
 """In-memory log for tests: what clients and an operator do to it. `_leader` orders and delivers the frames."""
 
+import warnings
 from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import timedelta
 from pathlib import Path
@@ -30,7 +31,7 @@ from sequencer.state_machine.sent_messages import sent_schemas, shared_outputs
 from sequencer.state_machine.versions import LogVersion
 from sequencer.testing._check import check_replay
 from sequencer.testing._leader import MemoryLeader
-from sequencer.testing._project_code import ProjectCode
+from sequencer.testing._project_code import ProjectCode, lint_if_listed
 from sequencer.testing._reading import TestedReader
 from sequencer.testing._replicas import Replicas
 from sequencer.testing._service import TestedService, read_answer
@@ -84,7 +85,7 @@ class MemoryLog(MemoryLeader):
 
         Args:
             directory: Directory of the project, or one below it; by default the current one. The project's directory
-                is added to `sys.path`.
+                and its `src` are added to `sys.path`.
             services: Names of the services to start; by default all.
             readers: Names of the readers to run, with their configuration from the list; by default none.
 
@@ -475,9 +476,14 @@ class MemoryLog(MemoryLeader):
     def check(self) -> None:
         """Check that a replay gives the same results, in one piece and with restarts from snapshots.
 
+        It also warns of what `sequencer lint` finds in the services that pyproject.toml lists.
+
         Raises:
             ReplayMismatchError: A replay gives other results.
             MisuseError: The state cannot be saved in a snapshot.
         """
         for replicas in (*self._replaced, *self._services):
             check_replay(replicas, self._inputs, self._skipped(replicas))
+        classes: list[type] = [cls for replicas in self._services for cls in replicas.machines]
+        for text in dict.fromkeys(filter(None, map(lint_if_listed, classes))):
+            warnings.warn(text, stacklevel=2)

@@ -1,4 +1,4 @@
-"""Imports the classes that a project lists, for `MemoryLog.from_project`.
+"""Imports the classes that a project lists, for `MemoryLog.from_project`, and lints them.
 
 An error in a module stays the exception that it is, because a test shows its traceback.
 """
@@ -6,15 +6,27 @@ An error in a module stays the exception that it is, because a test shows its tr
 import importlib
 import sys
 from collections.abc import Mapping
+from functools import cache
 from pathlib import Path
 from typing import TypeVar
 
-from sequencer._project import PROJECT_FILE, Entry, ServiceEntry, named, require_project
+from sequencer._project import (
+    PROJECT_FILE,
+    Entry,
+    ServiceEntry,
+    add_to_module_path,
+    named,
+    project_root,
+    read_project,
+    require_project,
+)
 from sequencer._system import _paths
 from sequencer.errors import ConfigError
 from sequencer.reader import Reader
 from sequencer.reader.config import make_reader
 from sequencer.state_machine import StateMachine
+from sequencer.state_machine.instances import look_up
+from sequencer.state_machine.lint import lint_warning
 
 _C = TypeVar("_C", StateMachine, Reader)
 
@@ -28,14 +40,13 @@ class ProjectCode:
 
     def __init__(self, directory: Path) -> None:
         start = directory.resolve()
-        root = next((one for one in (start, *start.parents) if _paths.is_file(one / PROJECT_FILE)), None)
+        root = project_root(start)
         if root is None or not _paths.is_dir(start):
             text = f"There is no project with a {PROJECT_FILE} in or above {start}. Pass its directory."
             raise ConfigError(text, path="directory")
         self._root = root
         self.list = require_project(root)
-        if str(root) not in sys.path:
-            sys.path.insert(0, str(root))
+        add_to_module_path(root)
 
     def machines(self, entry: ServiceEntry) -> list[type[StateMachine]]:
         """Return the classes of a service."""
@@ -49,6 +60,25 @@ class ProjectCode:
         )
         reader.name = name
         return reader
+
+
+@cache
+def lint_if_listed(cls: type) -> str:
+    """Return the linter's warning for the listed service of a class. Other classes may share a module with tests."""
+    file = getattr(sys.modules.get(cls.__module__), "__file__", None)
+    if file is None or (root := project_root(Path(file).absolute().parent)) is None:
+        return ""
+    try:
+        services = read_project(root).services
+    except ConfigError:
+        return ""
+    for entry in services:
+        listed = [look_up(one) for one in entry.entrypoints]
+        if cls in listed:
+            return lint_warning(
+                [one for one in listed if isinstance(one, type) and issubclass(one, StateMachine)]
+            )
+    return ""
 
 
 def _load(entry: Entry, entrypoint: str, base: type[_C]) -> type[_C]:

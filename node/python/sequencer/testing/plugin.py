@@ -5,11 +5,25 @@ Enable them with `pytest_plugins = ["sequencer.testing.plugin"]` in the topmost 
 The plugin requires pytest, which this package does not install.
 """
 
+import sys
 from collections.abc import Iterator
 
 import pytest
 
+from sequencer._project import (
+    source_folders,
+)
 from sequencer.testing._log import MemoryLog
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Let tests import the modules in `src`."""
+    sys.path += [one for one in source_folders(config.rootpath) if one not in sys.path]
+
+
+def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
+    """With `-p`, let `conftest.py` import them too."""
+    pytest_configure(early_config)
 
 
 @pytest.fixture

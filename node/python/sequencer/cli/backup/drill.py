@@ -6,6 +6,9 @@ from typing import Annotated
 
 import typer
 
+from sequencer._project import (
+    listed_service,
+)
 from sequencer.cli.backup.stores import open_stores, source_cluster
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.old_spellings import OldFlag, old_option, without_variable
@@ -21,10 +24,12 @@ def drill(
     options: ConnectionOptions,
     machines: MachinesArgument,
     service: Annotated[
-        str,
-        typer.Option("--service", metavar="NAME", help="Service to test; required.", show_default=False),
+        str | None,
+        typer.Option(
+            "--service", metavar="NAME", help="Service to test; required with classes.", show_default=False
+        ),
         OldFlag("--name"),
-    ],
+    ] = None,
     version: Annotated[
         int | None,
         typer.Option(
@@ -44,7 +49,7 @@ def drill(
             "directory.",
         ),
     ] = None,
-    bad_input: BadInputOption = "skip",
+    bad_input: BadInputOption = None,
     previous: PreviousOption = None,
     all_epochs: Annotated[
         bool,
@@ -71,8 +76,13 @@ def drill(
     """
     from sequencer.replay import run_drill
 
+    if (entry := listed_service(machines)) is not None:
+        machines, service = [*entry.entrypoints], service or entry.name
+        version, bad_input = version or entry.read("version", int, None), bad_input or entry.bad_input
+    if service is None:
+        raise typer.BadParameter("--service is required.")
     cluster = source_cluster(options, old_cluster, default=os.environ.get("SEQUENCER_CLUSTER") or None)
-    policy, stores = policy_of(bad_input), open_stores(options)
+    policy, stores = policy_of("skip" if bad_input is None else bad_input), open_stores(options)
     collect_rarely()
     with byte_progress(core="reading the log", survey="verifying", replay="replaying") as show:
         found = run_drill(

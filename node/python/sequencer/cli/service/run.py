@@ -1,17 +1,21 @@
 """`sequencer service run`: runs one replica of a service."""
 
 import logging
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import wraps
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
+from sequencer._project import (
+    service_with,
+)
+from sequencer.admin import Admin
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.option_groups import StdinOption
 from sequencer.cli.service.options import PreviousOption, ServiceOptions, name_of, policy_of
-from sequencer.errors import ConfigError
+from sequencer.cli.service.selection import registered_name, service_entry
 from sequencer.node.config import Idle
 from sequencer.node.logs import LogLevel, start_logging
 from sequencer.types import service_id
@@ -82,8 +86,9 @@ class _Replica:
 @dataclass(frozen=True)
 class _Versions:
     version: Annotated[
-        int, _option("Versions", "--version", "Version of the code.", metavar="VERSION", min=1)
-    ] = 1
+        int | None,
+        _option("Versions", "--version", "Version of the code.", metavar="VERSION", min=1, show_default="1"),
+    ] = None
     standby: Annotated[
         bool,
         _option(
@@ -133,6 +138,10 @@ class _Versions:
     ] = None
 
 
+class _CanaryVersions(_Versions):
+    """The options of `canary start`, whose service must exist."""
+
+
 @dataclass(frozen=True)
 class _Messages:
     from_clients: Annotated[
@@ -165,14 +174,15 @@ class _Messages:
         ),
     ] = 0
     bad_input: Annotated[
-        str,
+        str | None,
         _option(
             "Messages",
             "--bad-input",
             "Skip messages that cannot be decoded, or halt at them.",
             metavar="skip|stop",
+            show_default="skip",
         ),
-    ] = "skip"
+    ] = None
     agree: Annotated[
         int,
         _option(
@@ -186,7 +196,7 @@ class _Messages:
         ),
     ] = 1
     start: Annotated[
-        str,
+        str | None,
         _option(
             "Messages",
             "--start",
@@ -194,8 +204,9 @@ class _Messages:
             "Takes effect at the registration.",
             metavar="registration|history",
             envvar="SEQUENCER_START",
+            show_default="registration",
         ),
-    ] = "registration"
+    ] = None
     tick: Annotated[
         float,
         _option(
@@ -259,8 +270,9 @@ def run(
     machines: Annotated[
         list[str],
         typer.Argument(
-            metavar="MODULE:CLASS...",
-            help="State machine classes, in the order in which they process each input; or one class in Rust.",
+            metavar="MODULE:CLASS...|NAME",
+            help="State machine classes, in the order in which they process each input; or one class in Rust; or a "
+            "service in ./pyproject.toml, whose table gives the defaults of name, version and messages.",
         ),
     ],
     name: Annotated[
@@ -285,28 +297,40 @@ def run(
 
     Example: sequencer service run ledger:Ledger --from-clients --replica 1 --replicas 2
     """
-    for machine in machines:
-        if ":" not in machine:
-            raise ConfigError(
-                f"{machine!r} is neither a command of `sequencer service` nor a state machine. Write module:Class.",
-                path="machines",
-            )
+    entry = service_entry(machines)
+    listed = entry if entry.name else service_with(machines)
+    name, version = (entry.name or None) if name is None else name, versions.version or entry.version
     connection = options.admin().resolved()
     # Import the SDK only here: it loads slowly, and other commands do not need it.
     from sequencer.canary import read_expectation, read_outside_gate
     from sequencer.service import ServiceSettings
-    from sequencer.service.machine_loader import client_schemas_of, default_name
+    from sequencer.service.machine_loader import client_schemas_of, default_name, input_names
     from sequencer.service.program import ReplicaCode, run_until_signal
 
     code = ReplicaCode.load(
-        machines, previous=versions.previous or (), recomputes=versions.recompute, is_standby=versions.standby
+        entry.entrypoints,
+        previous=versions.previous or (),
+        recomputes=versions.recompute,
+        is_standby=versions.standby,
     )
     expectations = [read_expectation(text) for text in versions.expected or ()]
     outside = [read_outside_gate(text) for text in versions.gates or ()]
     is_named = name is not None or options.service_id is not None
     name = name_of(name, options.service_id) if is_named else default_name(code.machines)
-    default_state = options.local_directory() / "services" / f"{name}-{versions.version}-{this.replica}"
-    handled = client_schemas_of(code.machines) if messages.from_clients else ()
+    if isinstance(versions, _CanaryVersions) and options.service_id is None:
+        name = registered_name(
+            Admin(connection), [name] if is_named or listed is None else [name, listed.name]
+        )
+    default_state = options.local_directory() / "services" / f"{name}-{version}-{this.replica}"
+    schemas, doubtful = [*(messages.client_schemas or entry.client_schemas or ())], dict[int, str]()
+    if messages.from_clients or (entry.name and not schemas and entry.client_schemas is None):
+        handled = client_schemas_of(code.machines)
+        if listed is not None:
+            from sequencer.local.project import project_emitters
+
+            emitted, names = project_emitters(), input_names(code.machines)
+            doubtful = {one: emitted[names[one]] for one in handled if names.get(one) in emitted}
+        schemas += [one for one in handled if one not in doubtful]
     settings = ServiceSettings(
         cluster=connection.cluster,
         addresses=tuple(connection.addresses),
@@ -321,13 +345,13 @@ def run(
         read_at=this.read_at,
         idle=this.idle.value,
         role=this.role,
-        version=versions.version,
+        version=version,
         check_code=versions.check_code,
-        client_schemas=(*(messages.client_schemas or ()), *handled),
+        client_schemas=tuple(schemas),
         client_class=messages.client_class,
-        bad_input=policy_of(messages.bad_input),
+        bad_input=policy_of(entry.bad_input if messages.bad_input is None else messages.bad_input),
         agree=messages.agree,
-        start=messages.start,
+        start=entry.start if messages.start is None else messages.start,
         tick_s=messages.tick,
         state=snapshots.state or default_state,
         snapshot_bytes=round(snapshots.snapshot_mib * _MIB),
@@ -339,7 +363,13 @@ def run(
     start_logging(
         {"service": name, "version": settings.version, "replica": settings.replica}, level=log_level
     )
-    if not is_named:
+    for schema in sorted(doubtful.keys() - schemas):
+        _LOG.info(
+            "%s seems to emit schema %d; if clients send it, add --client-schema", doubtful[schema], schema
+        )
+    if not is_named and listed is not None and listed.name != name:
+        _LOG.warning("pyproject.toml lists this code as %s; to run that service, write its name", listed.name)
+    elif not is_named and name == default_name(code.machines):
         _LOG.info("the service is named after its first state machine; change the name with --name")
     run_until_signal(
         settings,
@@ -355,4 +385,6 @@ def run(
 def start(*, versions: _Versions, **options: Any) -> None:  # noqa: ANN401  # those of `run`
     """Run a replica that is a standby, unless it has another way to get its state."""
     has_state = bool(versions.previous or versions.recompute)
-    run(versions=replace(versions, standby=versions.standby or not has_state), **options)
+    run(
+        versions=_CanaryVersions(**vars(versions) | {"standby": versions.standby or not has_state}), **options
+    )

@@ -12,13 +12,17 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import ClassVar, Final, Generic, TypeVar
 
-from sequencer._project import EdgeEntry, ProgramEntry
+from sequencer._project import (
+    EdgeEntry,
+    ProgramEntry,
+    source_folders,
+)
 from sequencer._records._reader_records import reader_group
 from sequencer._system import _paths
-from sequencer._text._printable import printable
 from sequencer._text._variables import expand_variables
 from sequencer.errors import ConfigError, FailedError
 from sequencer.hosting.imports import Sources, imported_sources, named_modules
+from sequencer.local._devloop._dev_output import of_application, show_output
 from sequencer.local._devloop._dev_service import advice_in
 from sequencer.local._devloop._dev_settings import REPLICAS_MAX, RunOptions
 from sequencer.local._devloop._dev_snapshots import delete_stored_snapshots, has_whole_log
@@ -35,10 +39,7 @@ from sequencer.node.status import NodeStatus
 _E = TypeVar("_E", EdgeEntry, ProgramEntry)
 _ACTIVE: Final = re.compile(r'message(=|": ?")active([ "]|$)')
 _STOPPED: Final = re.compile(r'message(=|": ?")stopped([ "]|$)')
-_LOGGED: Final = re.compile(r'time=|\{"time"')
 """These match both formats of the log."""
-_LINES_SHOWN: Final = 40
-"""Largest number of lines of one process in one turn."""
 
 
 class EdgeSupervisor(ABC, Generic[_E]):
@@ -167,10 +168,7 @@ class EdgeSupervisor(ABC, Generic[_E]):
         self._report(ProjectNotice(kind=kind, name=self.entry.name, pid=pid, text=text))
 
     def _show(self, process: Process, lines: list[str]) -> None:
-        if len(lines) > _LINES_SHOWN:
-            lines = [f"({len(lines) - _LINES_SHOWN} more lines are in {process.log})", *lines[-_LINES_SHOWN:]]
-        if lines:
-            self._notify("output", "\n".join(map(printable, lines)), process.pid)
+        show_output(self._report, self.entry.name, process, lines)
 
     def _title(self, instance: str) -> str:
         return f"{self.kind} {self.entry.name}" + (f"/{instance}" if instance else "")
@@ -252,6 +250,8 @@ class GatewaySupervisor(_ClassSupervisor):
     def _read(self, instance: str, process: Process, lines: list[str]) -> None:
         if text := self._activation(instance, process, lines):
             self._report(GatewayNotice(kind="gateway_active", name=instance, pid=process.pid, text=text))
+        if instance == self._active:
+            self._show(process, of_application(lines))
 
     def _last_words(self, process: Process, how: str) -> str:
         return "." if how.startswith("SIG") else f":\n{process.log_tail(3)}"
@@ -261,7 +261,7 @@ class GatewaySupervisor(_ClassSupervisor):
 
 
 class ReaderSupervisor(_ClassSupervisor):
-    """The instances of a reader. What its handlers print is shown."""
+    """The instances of a reader. What its handlers print or log is shown."""
 
     kind = "Reader"
     _is_reported_stopped = False
@@ -298,7 +298,7 @@ class ReaderSupervisor(_ClassSupervisor):
             self._has_logged_stop = False
             self._notify("reader_active", text, process.pid)
         self._has_logged_stop |= any(map(_STOPPED.search, lines))
-        self._show(process, [line for line in lines if not _LOGGED.match(line)])
+        self._show(process, of_application(lines))
 
     def _report_end(self, instance: str, process: Process, text: str) -> None:
         self._notify("reader_ended", text, process.pid)
@@ -317,6 +317,14 @@ class ProgramSupervisor(EdgeSupervisor[ProgramEntry]):
         entry = self.entry
         command = [expand_variables(word) for word in entry.command]
         variables = {name: expand_variables(value) for name, value in entry.env.items()}
+        for folder in source_folders(Path.cwd()):
+            sources = self._sources()
+            modules = zip(sources.modules, sources.files, strict=True)
+            if any(
+                Path(file).is_relative_to(folder) and not name.startswith("src.") for name, file in modules
+            ):
+                before = variables.get("PYTHONPATH", os.environ.get("PYTHONPATH"))
+                variables["PYTHONPATH"] = os.pathsep.join(filter(None, (before, folder)))
         port = None if entry.port is None else expand_variables(str(entry.port))
         if port is not None and not (port.isdecimal() and 0 < int(port) < 1 << 16):
             raise entry.error(f"{port!r} is no port. Write a number from 1 to 65535.")

@@ -24,6 +24,7 @@ from sequencer._project import ServiceEntry
 from sequencer._text._printable import printable
 from sequencer.admin import judge_services, wait_for
 from sequencer.errors import FailedError, SequencerError
+from sequencer.local._devloop._dev_output import of_application, show_output
 from sequencer.local._devloop._dev_settings import REPLICAS_MAX, RunOptions
 from sequencer.local._devloop._dev_snapshots import delete_stored_snapshots
 from sequencer.local._restarts import SupervisedProcess
@@ -192,6 +193,7 @@ class ServiceSupervisor:
                 self._stop_replicas()
                 self._start(leader, client_schemas)
         for number, one in self._replicas.items():
+            live = []
             # A connected replica may not have registered its schemas yet.
             for line in one.new_lines():
                 if has_event(line, "ready"):
@@ -199,6 +201,10 @@ class ServiceSupervisor:
                 elif has_event(line, "start_history_ignored") and number == min(self._replicas):
                     text = f'Warning: {self.code.name} has begun without history, so start = "history" has no effect.'
                     self.notify("warning", f"{text} To get the history, give the service a new name.")
+                elif number == min(self._replicas) and number not in self._unready:
+                    # Until it is ready, a replica handles old messages again.
+                    live.append(line)
+            show_output(self._report, self.code.name, one.process, of_application(live))
             if (how := one.poll()) is not None:
                 self._unready.add(number)
                 self._report_end(number, one, how)
@@ -296,9 +302,15 @@ class ServiceSupervisor:
         name, version, machines = self.code.name, self.code.version, self.code.machines
         first = (version - 1) * (REPLICAS_MAX + 1) + 1
         self._words = self._options_for(client_schemas)
+        if self.code.lint:
+            self.notify("warning", f"Warning for {name}: {self.code.lint}")
         for replica in range(first, first + self._options.replicas):
             process = self._cluster.start_replica(
-                machines, service=name, replica=replica, options=self._words
+                machines,
+                service=name,
+                replica=replica,
+                options=self._words,
+                variables={"PYTHONUNBUFFERED": "1"},
             )
             self._replicas[replica] = SupervisedProcess(process)
         self._unready = set(self._replicas)

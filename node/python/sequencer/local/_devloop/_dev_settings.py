@@ -1,12 +1,19 @@
 """What `run_dev` runs. A service or gateway that the caller names becomes a list of its own, like that of a project."""
 
-import contextlib
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from sequencer._project import EdgeEntry, Project, ServiceEntry, read_project, require_project
+from sequencer._project import (
+    EdgeEntry,
+    Project,
+    ServiceEntry,
+    listed_entry,
+    listed_service,
+    require_project,
+    service_with,
+)
 from sequencer.errors import ConfigError
 
 REPLICAS_MAX: Final = 9
@@ -35,7 +42,7 @@ class DevService:
     If ./pyproject.toml lists a service with these state machines, its name and settings apply.
 
     Attributes:
-        machines: State machines as `module:Class`.
+        machines: State machines as `module:Class`, or the name of a listed service.
         replicas: Number of replicas, at most 9.
         reload: Whether each change of the code is checked and promoted. Otherwise only the code at the start is.
         client_schemas: Ids of the schemas that clients send. If empty, these are the handled messages that no state
@@ -57,6 +64,7 @@ class DevGateway:
 
     Attributes:
         gateway: Its class, as `module:Class`. The group has the name of the class, in lower case.
+            Or the name of a listed gateway.
         config: TOML file for the class.
     """
 
@@ -113,15 +121,15 @@ def plan_run(
 
 
 def _service_entry(service: DevService) -> ServiceEntry:
-    entry = ServiceEntry(name="", entrypoints=tuple(service.machines))
-    # The caller has not asked for the list, so a fault in it is no obstacle.
-    with contextlib.suppress(ConfigError):
-        entry = next((one for one in read_project().services if one.entrypoints == entry.entrypoints), entry)
+    words = tuple(service.machines)
+    entry = listed_service(words) or service_with(words) or ServiceEntry(name="", entrypoints=words)
     return replace(entry, client_schemas=tuple(service.client_schemas) or entry.client_schemas)
 
 
 def _gateway_entry(gateway: DevGateway) -> EdgeEntry:
     config = None if gateway.config is None else str(gateway.config)
+    if (entry := listed_entry(gateway.gateway, "gateway")) is not None:
+        return replace(entry, config=config or entry.config)
     return EdgeEntry(
         name=gateway.gateway.rpartition(":")[2].lower(), entrypoint=gateway.gateway, config=config
     )
