@@ -317,7 +317,8 @@ def run(
     outside = [read_outside_gate(text) for text in versions.gates or ()]
     is_named = name is not None or options.service_id is not None
     name = name_of(name, options.service_id) if is_named else default_name(code.machines)
-    if isinstance(versions, _CanaryVersions) and options.service_id is None:
+    # Outside a project, a script with --name may start a canary before its service.
+    if isinstance(versions, _CanaryVersions) and options.service_id is None and (listed or not is_named):
         name = registered_name(
             Admin(connection), [name] if is_named or listed is None else [name, listed.name]
         )
