@@ -13,7 +13,7 @@ ROOT = Path(__file__).parents[2]
 NO_ADVICE = {
     "cli/option_groups.py": 1,
     "cli/service/app.py": 1,
-    "cli/service/run.py": 1,
+    "cli/service/selection.py": 1,
     "cli/wait.py": 1,
     "connectors/sql/_postgres.py": 2,
     "kubernetes/_access.py": 1,
