@@ -3,7 +3,17 @@
 import re
 
 import pytest
-from support.fix.operation import fix, is_refused, log_on, log_out, receive, session, trade, wait_for_session
+from support.fix.operation import (
+    administration,
+    fix,
+    is_refused,
+    log_on,
+    log_out,
+    receive,
+    session,
+    trade,
+    wait_for_session,
+)
 from support.fix.quickfix import Terms
 from support.fix.venue import UNTIMED, counterparties, run_venue
 from support.fix.wire import Peer, order, timestamp
@@ -14,6 +24,8 @@ SETTINGS = {
     "paris": {"comp_id": "BANK", "sub_id": "PAR"},
     "modern": {"encoding": "utf-8", "timestamps": "microseconds"},
     "copy": {"drop_copy_of": ["modern"]},
+    "mover": {},
+    "watcher": {"drop_copy_of": ["mover"], "account": "strict"},
     "loose": {"field_order": "lenient"},
     "late": {"order_age_s_max": 600},
     "picky": {"heartbeat_s_min": 5, "heartbeat_s_max": 60},
@@ -40,6 +52,8 @@ def test_sub_ids_tell_sessions_apart_and_stand_once_in_each_message(venue):
     with log_on(venue, "bank", "50=LDN|57=FX") as london, log_on(venue, "bank", "50=PAR|57=ANY") as paris:
         london.send("35=1|112=a", "35=D|50=ann|11=invalid")
         messages = [receive(london, "0"), receive(london, "3"), trade(london, "a"), trade(paris, "b")]
+        london.send(order("astray").replace("|", "|50=PAR|", 1))
+        assert receive(london, "j")[379] == "astray"
     assert [sorted(it for it in one.fields if it[0] in (50, 57)) for one in messages] == [
         [(50, "FX"), (57, "LDN")],
         [(50, "FX"), (57, "ann")],
@@ -125,3 +139,19 @@ def test_messages_outlast_any_number_of_resets(venue):
             log_out(peer)
     found = fix(venue, "log", "often", "--text", "order-", "--from-time", timestamp(-3600)).out
     assert re.findall(r"order-(\d)", found) == list("00112233") and "remark" not in found
+
+
+def test_a_drop_copy_follows_the_terms_that_are_in_force(venue, pytestconfig):
+    settings = venue.counterparties["mover"]
+    with log_on(venue, "mover") as mover, log_on(venue, "watcher") as watcher:
+        settings["account"] = "second"
+        venue.rewrite()
+        wait_for_session(venue, "mover", lambda one: one.account == "second", "has its new account")
+        settings |= {
+            "account": "third",
+            "dictionary": str(pytestconfig.rootpath / "tests/data/fix/orders.xml"),
+        }
+        venue.rewrite()
+        wait_for(lambda: administration(venue).sessions().ignored.get("mover"), "terms that are not in force")
+        report, copied = trade(mover, "a"), receive(watcher, "8")
+        assert (copied.number, copied[17]) == (2, report[17])

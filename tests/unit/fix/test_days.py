@@ -19,19 +19,28 @@ DAYS = {10: [11, 12], 20: [21, 22], 30: [], 40: [41, 42], 50: [51]}
 """Each number is both a position and a time."""
 
 
-@pytest.fixture
-def gateway(tmp_path, monkeypatch):
-    monkeypatch.setattr("sequencer.fix._day_files.PART_BYTES", 1)
-    store = Store(tmp_path / "files" / "fix")
-    for day, times in DAYS.items():
-        store.open(session := SessionState(name="acme", day=day, previous_day=day - 10, changes=[]))
+def follow(directory, days=DAYS, body=b"", **options):
+    store = Store(directory)
+    for day, times in days.items():
+        store.open(
+            session := SessionState(name="acme", day=day, previous_day=day - 10, changes=[]), **options
+        )
         for one in times:
-            data, session.digest = encode_entry((session.next_out, 1, one, b"8", b""), one, session.digest)
+            data, session.digest = encode_entry((session.next_out, 1, one, b"8", body), one, session.digest)
             session.next_out += 1
             store.append(session, data, one)
             store.flush()
+    return store, session
+
+
+@pytest.fixture
+def gateway(tmp_path, monkeypatch):
+    monkeypatch.setattr("sequencer.fix._day_files.PART_BYTES", 1)
+    store, session = follow(tmp_path / "files" / "fix")
     return SimpleNamespace(
-        store=store, state=SimpleNamespace(sessions={"acme": session}), folder=store.directory / "acme"
+        store=store,
+        state=SimpleNamespace(sessions={"acme": session}, doubts={}),
+        folder=store.directory / "acme",
     )
 
 
@@ -71,3 +80,37 @@ def test_days_expire_by_time_except_the_last_two(gateway, keep_days, left):
         gateway.store.tick()
     assert list_days(gateway.folder) == left
     assert found(gateway, 0)[0] == (11 if 10 in left else 0)
+
+
+@pytest.mark.parametrize(
+    "days", [DAYS, {day: [] for day in DAYS} | {50: [51]}], ids=["differs", "computes-none"]
+)
+def test_other_code_that_reads_the_log_again_changes_no_finished_day(gateway, tmp_path, days):
+    wanted = MessageFilter(until_ns=50)
+    before = list(read_day(tmp_path, "acme", wanted))
+    follow(gateway.store.directory, days, b"58=never sent")
+    assert list(read_day(tmp_path, "acme", wanted)) == before
+
+
+def test_a_day_in_doubt_has_a_remark_until_corrected_code_completes_it(gateway):
+    shutil.rmtree(gateway.folder)
+    follow(gateway.store.directory, DAYS | {40: [41]}, was_in_doubt=True)
+    assert found(gateway, 41)[-3:] == [41, 0, 51]
+    follow(gateway.store.directory)
+    assert found(gateway, 41) == [41, 42, 51]
+
+
+def test_kept_files_of_a_removed_session_say_where_they_end(gateway, tmp_path):
+    gateway.store.remove("acme", keeps_files=True)
+    gateway.store.expire(1)
+    gateway.store.tick()
+    assert [one.time_ns for one in read_day(tmp_path, "acme", MessageFilter(until_ns=60))] == [
+        11,
+        12,
+        21,
+        22,
+        41,
+        42,
+        51,
+        0,
+    ]

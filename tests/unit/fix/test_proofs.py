@@ -132,3 +132,15 @@ def test_no_order_counts_behind_a_logout_and_the_wait_for_the_answer_ends():
     line.wait(5)
     assert (line.counted, line.session.delivered_below) == (3, 0)
     assert line.session.ending
+
+
+def test_each_answer_behind_a_logout_counts():
+    line = Line()
+    line.report()
+    line.wait(10)
+    line.wait(1)
+    line.receive("5")
+    before = line.counted
+    for question in line.questions:
+        line.receive("0", question)
+    assert line.counted == before + 2 and line.session.ending

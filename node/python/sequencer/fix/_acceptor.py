@@ -88,7 +88,9 @@ class Acceptor:
 
     def on_day(self, session: SessionState) -> None:
         """Begin new files."""
-        self.store.open(session)
+        self.store.open(
+            session, was_in_doubt=self.state.doubted_days.get(session.name) == session.previous_day
+        )
         self.delivered_below[session.name] = 0
 
     def on_entry(self, session: SessionState, entry: Entry, data: bytes, position: Position) -> None:
@@ -104,7 +106,7 @@ class Acceptor:
         """Let the connection of a session follow a record."""
         self.publisher.on_record(record)
         if isinstance(record, Removed):
-            self.store.remove(record.name)
+            self.store.remove(record.name, keeps_files=self.setup.config.keep_days is not None)
             self.delivered_below.pop(record.name, None)
         elif isinstance(record, Agreed) and self.link.may_speak:
             _LOG.info("FIX session %s: has new terms, with mapping %d", record.name, record.terms.mapping)
@@ -209,7 +211,8 @@ class Acceptor:
         """Check all timeouts."""
         link, steady_ns = self.link, self.clocks()[1]
         self.store.tick()
-        self.store.expire(self.setup.config.keep_days)
+        if link.state is not GatewayState.STARTING:
+            self.store.expire(self.setup.config.keep_days or 1)
         if (self._repairing is None or self.store.has_dropped) and link.state is not GatewayState.STARTING:
             self.store.has_dropped = False
             self.repair()

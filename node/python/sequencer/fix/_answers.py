@@ -13,7 +13,7 @@ from sequencer.errors import RefusedError, StorageError
 from sequencer.fix._acceptor import Acceptor
 from sequencer.fix._changes import plan
 from sequencer.fix._handshake import NOT_FINALIZED
-from sequencer.fix._history import LoggedMessage, pieces_for, scan
+from sequencer.fix._history import LoggedMessage, pieces_for, remark, scan
 from sequencer.fix._records import NewDay
 from sequencer.fix._requests import (
     Change,
@@ -126,6 +126,10 @@ async def _read(acceptor: Acceptor, request: ReadMessages) -> Found:
             "that it has written itself; try the files of another gateway with --state.",
         )
     messages: list[LoggedMessage] = []
+    if request.cursor is None and not request.previous and request.name in acceptor.state.doubts:
+        messages.append(
+            remark(0, "The session is in doubt: its last messages are missing here, or may differ.")
+        )
     size, until_s = 0, time.monotonic() + _WORK_S
     for piece in (one for one in pieces if (*one.place, 0) < end):
         found = []

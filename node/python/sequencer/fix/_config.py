@@ -105,7 +105,7 @@ class FixConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     """Address on which the gateway listens; `0.0.0.0` for all."""
     tls: TlsConfig | None = None
     """TLS for all connections."""
-    keep_days: Annotated[int, msgspec.Meta(ge=1, le=36_500)] = 1
-    """Days for which the gateway keeps all messages, at least, for `sequencer fix log`."""
+    keep_days: Annotated[int, msgspec.Meta(ge=1, le=36_500)] | None = None
+    """Days for which the gateway keeps all messages, at least. By default one, and none after `fix remove`."""
     counterparties: dict[str, CounterpartyConfig] = {}
     """Sessions by name. A name has up to 64 letters, digits, dots, dashes and underscores."""

@@ -298,7 +298,7 @@ class Connection(asyncio.Protocol):
                 raise Refuse(REJECT)
             if self._is_leaving:
                 raise Refuse("The session is logging out. The message has no effect.", reason=NOT_AVAILABLE)
-            check_order(message, terms, self.party.config, self._clocks()[0])
+            check_order(message, terms, self.party.config, self._acceptor.setup, self._clocks()[0])
             translator = self._acceptor.translators[terms.mapping]
             result = translator.receive(message, terms.counterparty)
             self._acceptor.halts.has_orders = True

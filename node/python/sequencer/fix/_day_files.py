@@ -29,6 +29,7 @@ class DayFiles:
     Attributes:
         trusted: The point from which all entries can be read.
         head: The point behind the last entry.
+        is_finished: Whether the files have the day up to its end, so that no entry is written again.
         unwritten: Entries that wait for `flush`.
         trouble: Why the entries in front of `trusted` cannot be rebuilt; empty while that is still tried.
     """
@@ -37,7 +38,7 @@ class DayFiles:
         self.directory = directory
         self.trusted = self._written = head
         self.unwritten = bytearray()
-        self.trouble = ""
+        self.trouble, self.is_finished = "", False
         self.head: tuple[int, int, int] = head
         self._parts: list[Point] = []
         self._older: list[Point] = []
@@ -54,8 +55,11 @@ class DayFiles:
 
     def append(self, data: bytes, position: int, next_out: int, digest: int) -> None:
         """Add an encoded entry, with the session's state behind it."""
-        self.unwritten += data
         self.head = position + 1, next_out, digest
+        if self.is_finished:
+            self.trusted = self._written = Point(*self.head)
+        else:
+            self.unwritten += data
 
     def flush(self) -> None:
         """Write the entries. Call it only between two frames of the log.

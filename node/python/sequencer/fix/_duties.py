@@ -153,7 +153,7 @@ class Duties:
         mapping = party.config.mapping
         if mapping is None:
             mapping = max(self._acceptor.translators) if session is None else session.terms.mapping
-        return msgspec.structs.replace(party.terms, mapping=mapping)
+        return self._acceptor.state.with_originals(msgspec.structs.replace(party.terms, mapping=mapping))
 
     def _is_news(self, party: Party, session: SessionState) -> bool:
         return party.written_ns >= session.written_ns and self._terms(party, session) != session.terms

@@ -9,11 +9,11 @@ import msgspec
 
 from sequencer.errors import ConfigError, FailedError
 from sequencer.fix._day_files import BEGINNING, list_parts, part_path
-from sequencer.fix._days import Piece, list_days, pieces_of_day, pieces_since
+from sequencer.fix._days import Piece, last_entry, list_days, pieces_of_day, pieces_since
 from sequencer.fix._entries import Entry, Point, decode_entries
 
 _ENTRIES_PER_STEP: Final = 128
-_EARLIER: Final = "These files may lack earlier messages. Try another gateway, and check keep_days."
+_EARLIER: Final = "These files do not vouch for the time before. Try another gateway, and check keep_days."
 _NUMBER: Final = re.compile(rb"\x0134=(\d{1,18})\x01")
 _TYPE: Final = re.compile(rb"\x0135=([^\x01]*)")
 _SECRET: Final = re.compile(rb"(?<=\x01)(554|925)=[^\x01]*")
@@ -73,13 +73,15 @@ def scan(folder: Path, piece: Piece, wanted: MessageFilter) -> Iterator[tuple[in
     """
     directory, part, following = folder / str(piece.day), piece.part, piece.following
     if part is None:
-        yield 0, _missing(BEGINNING, following) if following else _remark(piece.day, _EARLIER)
+        yield 0, _missing(BEGINNING, following) if following else remark(piece.day, _EARLIER)
         return
     try:
         data = part_path(directory, part).read_bytes()
     except FileNotFoundError:
         data = b""
-    needles = {wanted.text.replace("|", "\x01").encode(one, "replace") for one in ("latin-1", "utf-8")}
+    sought = wanted.text.replace("|", "\x01")
+    encodings = ("utf-8", "latin-1") if max(sought, default="") <= "\xff" else ("utf-8",)
+    needles = {sought.encode(one, "surrogateescape") for one in encodings}
     index, reached, is_torn = 0, part, bool(data)
     for entry, position, before, digest, end in decode_entries(data):
         if before != reached.digest or (following is not None and position >= following.position):
@@ -97,10 +99,11 @@ def _missing(start: Point, end: Point | None) -> LoggedMessage:
     """Return the remark that the files lack the messages between two points."""
     until = "on" if end is None else f"until outgoing number {end.number}"
     text = f"These files lack messages of both directions, from outgoing number {start.number} {until}."
-    return _remark(start.position, text)
+    return remark(start.position, text)
 
 
-def _remark(position: int, text: str) -> LoggedMessage:
+def remark(position: int, text: str) -> LoggedMessage:
+    """Return a remark on what the files lack."""
     return LoggedMessage(direction="remark", number=0, type="", time_ns=0, position=position, text=text)
 
 
@@ -162,3 +165,5 @@ def read_day(
         raise FailedError(f"{state} has only one day of the FIX session {name}. Omit --previous-day.")
     for piece in reversed(pieces_for(folder, days[-1 - previous], wanted, None, previous=previous)):
         yield from (found[1] for found in scan(folder, piece, wanted) if found is not None)
+    if not previous and last_entry(folder, days[-1])[0] < (wanted.until_ns or wanted.since_ns or 0):
+        yield remark(0, "These files end before that time. If this gateway has stopped, try another one.")

@@ -66,6 +66,7 @@ def _broken(store: Store) -> list[tuple[str, DayFiles]]:
 
 
 async def _repair(state: FixState, store: Store, translators: Mapping[int, Translator], link: Link) -> None:
+    store.reopen()
     tried: dict[DayFiles, tuple[Point, Point]] = {}
     while broken := _broken(store):
         gaps = []

@@ -209,7 +209,7 @@ class Setup:
             is_utf8=one.encoding == "utf-8",
             has_microseconds=one.timestamps == "microseconds",
             reset_at=one.reset_at,
-            copies=tuple((name, str(others[name].account) or name) for name in copied),
+            copies=tuple(copied),
         )
 
     def _read_password(self, one: CounterpartyConfig) -> str:

@@ -5,12 +5,12 @@ an incoming number counts with its command, and a gateway that cannot compute a 
 """
 
 import bisect
+import itertools
 import logging
 from collections.abc import Mapping
 from typing import Protocol, assert_never
 
 import msgspec
-from msgspec.structs import replace
 
 from sequencer import _problems
 from sequencer._native import FixDictionary
@@ -44,7 +44,7 @@ from sequencer.types import FrameKind, Position
 
 _LOG = logging.getLogger(__name__)
 _Recipients = dict[str, list[tuple[SessionState, Counterparty]]]
-"""Sessions by name or account. For a drop copy, the mapping sees the name and account that it copies."""
+"""Sessions by name or account. The mapping gets the counterparty."""
 
 
 class Listener(Protocol):
@@ -69,6 +69,7 @@ class FixState:
     Attributes:
         doubts: Why this gateway cannot compute the messages of a session, by name. It must not serve these sessions,
             nor save a snapshot. A reset that takes over no message ends the doubt.
+        doubted_days: The last day of each session that has ended in doubt.
     """
 
     def __init__(
@@ -82,6 +83,7 @@ class FixState:
         self._keeps_unsent = keeps_unsent
         self.facts, self.sessions = facts, facts.sessions
         self.doubts: dict[str, str] = {}
+        self.doubted_days: dict[str, int] = {}
         self._translators, self._listener = translators, listener
         self._schemas = {
             schema_of(one, it.name).schema_id for it in translators.values() for one in it.classes
@@ -163,14 +165,17 @@ class FixState:
 
     def _find_routes(self) -> dict[int, list[tuple[Sender, _Recipients]]]:
         self._routes = {}
+        versions: dict[int, dict[str, _Recipients]] = {
+            one: {"account": {}, "name": {}} for one in self._translators
+        }
+        for session, by in itertools.product(self.sessions.values(), ("account", "name")):
+            # A drop copy gets one report for an account, however many of its originals share it.
+            unique = {getattr(one, by): (version, one) for version, one in session.terms.recipients}
+            for key, (version, counterparty) in unique.items():
+                if version in versions:
+                    versions[version][by].setdefault(key, []).append((session, counterparty))
         for version, translator in self._translators.items():
-            indexes: dict[str, _Recipients] = {"account": {}, "name": {}}
-            for session in (one for one in self.sessions.values() if one.terms.mapping == version):
-                own = session.terms.counterparty
-                copied = [replace(own, name=name, account=key) for name, key in session.terms.dialect.copies]
-                for by, index in indexes.items():
-                    for key, counterparty in {getattr(one, by): one for one in (own, *copied)}.items():
-                        index.setdefault(key, []).append((session, counterparty))
+            indexes = versions[version]
             for schema_id, senders in translator.senders.items() if indexes["name"] else ():
                 self._routes.setdefault(schema_id, []).extend((one, indexes[one.by]) for one in senders)
         return self._routes
@@ -291,11 +296,24 @@ class FixState:
         else:
             self.change(session, change)
         session.written_ns, session.ends_ns = record.written_ns, record.ends_ns
+        # Invariant: a drop copy follows new terms of an original at the same position, so it misses no report.
+        for one in self.sessions.values():
+            if one.terms.dialect.copies and (terms := self.with_originals(one.terms)) != one.terms:
+                self.change(one, Change(position, terms, restore.position))
         # The active gateway publishes a dictionary again unless a session uses it now; see `Duties`.
         used = {change.terms.dictionary for one in self.sessions.values() for change in one.changes}
         for digest in self.facts.dictionaries.keys() - used:
             del self.facts.dictionaries[digest]
         self._dictionaries = {codec: one for codec, one in self._dictionaries.items() if codec[0] in used}
+
+    def with_originals(self, terms: Terms) -> Terms:
+        """Return terms as they would be in force now."""
+        names = terms.dialect.copies
+        return (
+            terms.copying(self.sessions[one].terms for one in names if one in self.sessions)
+            if names
+            else terms
+        )
 
     def add_session(self, session: SessionState) -> None:
         """Follow a session from here on."""
@@ -332,6 +350,8 @@ class FixState:
 
     def _begin_day(self, session: SessionState, position: Position, remainder: Remainder | None) -> Unsent:
         """Reset the numbers, and return the messages that must get new ones."""
+        if session.name in self.doubts:
+            self.doubted_days[session.name] = session.day
         remainder = remainder or Remainder()
         unsent, session.unsent = session.unsent, Unsent()
         unsent.confirm(remainder.sent_below)
@@ -384,7 +404,7 @@ class FixState:
             self._listener.on_entry(session, entry, data, position)
 
     def _check_mapping(self, session: SessionState) -> None:
-        if (version := session.terms.mapping) not in self._translators:
+        for version in {session.terms.mapping, *dict(session.terms.recipients)} - self._translators.keys():
             self._doubt(
                 session, f"it uses version {version} of the mapping. Deploy code that has it in `mappings`"
             )

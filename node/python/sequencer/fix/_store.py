@@ -16,7 +16,7 @@ from sequencer._system import _paths
 from sequencer.environment import SYSTEM
 from sequencer.errors import StorageError
 from sequencer.fix._day_files import BEGINNING, DayFiles
-from sequencer.fix._days import Link, list_days, write_link
+from sequencer.fix._days import Link, is_finished, list_days, write_link
 from sequencer.fix._entries import Point
 from sequencer.fix._facts import SessionState
 from sequencer.hosting.failed_saves import FailedSaves
@@ -50,11 +50,14 @@ class Store:
         self._full: dict[DayFiles, None] = {}
         self._trash: dict[Path, None] = {}
         self._kept_from: dict[str, int] = {}
-        self._unswept: list[str] = []
+        self._unswept: list[Path] = []
         self._sweep_s = 0.0
 
-    def open(self, session: SessionState) -> None:
-        """Continue or begin the day of a session. The log is applied behind its state, so later entries are deleted."""
+    def open(self, session: SessionState, *, was_in_doubt: bool = False) -> None:
+        """Continue or begin the day of a session. The log is applied behind its state, so later entries are deleted.
+
+        Invariant: reading the log again changes no finished day. Other code may compute other messages, or none.
+        """
         head = (
             Point(session.last_position + 1, session.next_out, session.digest)
             if session.last_position
@@ -63,15 +66,26 @@ class Store:
         folder, before = self.directory / session.name, self.days.get(session.name)
         files = self.days[session.name] = DayFiles(folder / str(session.day), head)
         with storage_errors(folder):
-            files.drop_from(head.position)
+            files.is_finished = is_finished(folder, session.day)
+            if not files.is_finished:
+                files.drop_from(head.position)
         self._kept_from[session.name] = session.previous_day or session.day
-        write_link(files.directory, Link(session.previous_day, *(before.head[1:] if before else (0, 0))))
+        end = (0, 0) if before is None or before.is_finished or was_in_doubt else before.head[1:]
+        write_link(files.directory, Link(session.previous_day, *end))
 
-    def remove(self, name: str) -> None:
-        """Delete the days of a session."""
-        if (files := self.days.pop(name, None)) is not None:
+    def reopen(self) -> None:
+        """The log is read to its end. A day that still seems finished has ended only in a lost history."""
+        for files in self.days.values():
+            if files.is_finished:
+                with storage_errors(files.directory):
+                    files.drop_from(files.head[0])
+                files.is_finished = False
+
+    def remove(self, name: str, *, keeps_files: bool) -> None:
+        """End a session. Its days are deleted now, or when they expire."""
+        self._kept_from.pop(name, None)
+        if (files := self.days.pop(name, None)) is not None and not keeps_files:
             files.unwritten.clear()
-            del self._kept_from[name]
             # If the log is read again, later days belong to a session that gets this name later.
             with storage_errors(folder := files.directory.parent):
                 for day in list_days(folder):
@@ -80,15 +94,15 @@ class Store:
 
     def expire(self, keep_days: int) -> None:
         """Look for old days of one session. Each has its turn once a minute."""
-        if not self._unswept and time.monotonic() >= self._sweep_s:
-            self._unswept, self._sweep_s = list(self.days), time.monotonic() + _SWEEP_EVERY_S
-        if self._unswept:
-            folder, until_s = self.directory / self._unswept.pop(), time.time() - keep_days * 86_400
-            with contextlib.suppress(OSError):
+        with contextlib.suppress(OSError):
+            if not self._unswept and time.monotonic() >= self._sweep_s:
+                self._sweep_s = time.monotonic() + _SWEEP_EVERY_S
+                self._unswept = list(self.directory.iterdir())
+            if self._unswept:
+                folder, until_s = self._unswept.pop(), time.time() - keep_days * 86_400
+                kept_from = self._kept_from.get(folder.name, math.inf)
                 for day in list_days(folder):
-                    if day >= self._kept_from.get(folder.name, 0) or not self._discard(
-                        folder / str(day), until_s
-                    ):
+                    if day >= kept_from or not self._discard(folder / str(day), until_s):
                         break
 
     def _discard(self, day: Path, until_s: float) -> bool:

@@ -1,8 +1,10 @@
 """What the log says about a counterparty, so that all gateways of a group treat it alike."""
 
+from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from sequencer.fix._message import Counterparty
 from sequencer.fix._schedule import Schedule
@@ -18,8 +20,10 @@ class Dialect(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, for
     is_utf8: bool = False
     has_microseconds: bool = False
     reset_at: str = ""
-    copies: tuple[tuple[str, str], ...] = ()
-    """Name and account of the counterparties whose reports a drop copy gets."""
+    copies: tuple[str, ...] = ()
+    """Names of the counterparties whose reports a drop copy gets."""
+    originals: tuple[tuple[int, Counterparty], ...] = ()
+    """Version of the mapping and counterparty for each of them, from the terms in force; see `Terms.copying`."""
 
 
 PLAIN: Final = Dialect()
@@ -76,6 +80,25 @@ class Terms(msgspec.Struct, frozen=True, array_like=True, gc=False):
         """What decides the bytes of a message."""
         dialect = self.dialect
         return self.dictionary, dialect.is_utf8, dialect.has_microseconds
+
+    @property
+    def recipients(self) -> tuple[tuple[int, Counterparty], ...]:
+        """With which versions of the mapping, and for whom, its reports are computed."""
+        return self.dialect.originals if self.dialect.copies else ((self.mapping, self.counterparty),)
+
+    def copying(self, others: Iterable["Terms"]) -> "Terms":
+        """Return the terms of a drop copy with those of its originals. It keeps its version of FIX, and its options."""
+        own = self.counterparty
+        originals = tuple(
+            (
+                one.mapping,
+                replace(
+                    one.counterparty, version=own.version, options=one.counterparty.options | own.options
+                ),
+            )
+            for one in others
+        )
+        return replace(self, party=(own, replace(self.dialect, originals=originals)))
 
     def reset_after(self, time_ns: int) -> int:
         """Return the time of the next scheduled reset; 0 for none.

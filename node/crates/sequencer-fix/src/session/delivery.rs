@@ -38,6 +38,10 @@ impl Delivery {
         self.unproven.is_some() || self.has_order
     }
 
+    pub(super) fn is_settled(&self) -> bool {
+        !self.lacks_proof() && self.questions.is_empty()
+    }
+
     pub(super) fn on_order(&mut self) {
         self.has_order = true;
     }

@@ -46,8 +46,10 @@ impl Session {
         if number == self.expected && message.code() == b"0" {
             self.step(number + 1, Some(message), vec![]);
         }
+        // An answer that is left unread would be a gap at the next Logon.
+        let is_settled = self.writer.has_logged_out() && self.delivery.is_settled();
         // A request for a resend is not served any more, so no later answer can be trusted.
-        if !self.delivery.lacks_proof() || message.code() == b"2" {
+        if is_settled || message.code() == b"2" {
             self.state = State::Closing;
         }
     }

@@ -135,10 +135,10 @@ class MemoryFix:
 
     def _dictionary(self, counterparty: Counterparty) -> FixDictionary:
         state = self._gateway._acceptor.state
-        # A drop copy appears under the name that it copies.
-        ids = counterparty.version, counterparty.comp_id, counterparty.our_comp_id
-        sessions = state.sessions[counterparty.name], *state.sessions.values()
-        return state.dictionary(next(one.terms for one in sessions if one.terms.identity.ids == ids))
+        # A drop copy appears under the name of its original.
+        every = (one.terms for one in state.sessions.values())
+        copies = (terms for terms in every if any(one is counterparty for _, one in terms.dialect.originals))
+        return state.dictionary(next(copies, state.sessions[counterparty.name].terms))
 
     def _check_receivers(self) -> None:
         parties = self._gateway._acceptor.setup.parties.values()
