@@ -8,7 +8,19 @@ from sequencer.errors import SequencerError
 
 
 class Retry(SequencerError):
-    """The target is down or busy. The host repeats the message until it succeeds, as after an `OSError`."""
+    """The target is down or busy. The host repeats the message until it succeeds, as after an `OSError`.
+
+    Attributes:
+        retry_after_s: Least wait before the next attempt, if the target has named one. At most a day counts.
+        try_less: Whether a smaller transaction may succeed. The host then halves it, as after a `TimeoutError`.
+    """
+
+    retry_after_s: float = 0.0
+    try_less: bool = False
+
+    def __init__(self, *args: object, retry_after_s: float = 0.0, try_less: bool = False) -> None:
+        super().__init__(*args)
+        self.retry_after_s, self.try_less = float(retry_after_s), try_less
 
 
 class StopReading(SequencerError):

@@ -103,6 +103,15 @@ class Reader:
         """Prepare for messages, for example connect. Called at the activation, and after each failure."""
 
     @_async_or_plain
+    def prove_login(self) -> object:
+        """Raise an exception unless the target admits this instance. By default it calls `open`; `close` follows.
+
+        A new instance calls it while another one is active, and counts as started only after a success. Override it if
+        `open` would disturb the active instance, for example by a lock.
+        """
+        return self.open()
+
+    @_async_or_plain
     async def close(self) -> None:
         """Release what `open` has taken. Called after each failure, also of `open`, and when the role ends."""
 
