@@ -91,7 +91,7 @@ MUTATIONS = {
     ),
     # Poisoned messages.
     "outage-counts-as-poison": _mutation(
-        20, "outage", ("sequencer.reading._turn:is_outage", "", "return False")
+        20, "outage", ("sequencer.reading._remedies:is_outage", "", "return False")
     ),
     "first-of-the-batch-is-blamed": _mutation(
         9, "poison", (f"{_DELIVERER}._blame", "len(suspects) > 1", "False")

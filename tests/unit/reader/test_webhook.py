@@ -38,9 +38,13 @@ class Receiver(BaseHTTPRequestHandler):
         self.close_connection = self.server.hangs_up
         if self.server.status:
             self.send_response(self.server.status)
+            self.send_header("retry-after", self.server.retry_after)
             self.send_header("location", "/elsewhere")
             self.send_header("content-length", "0")
             self.end_headers()
+
+    def date_time_string(self):
+        return "Sun, 06 Nov 1994 08:50:00 GMT"
 
     def log_message(self, *_):
         pass
@@ -49,7 +53,7 @@ class Receiver(BaseHTTPRequestHandler):
 @pytest.fixture
 def server():
     with ThreadingHTTPServer(("127.0.0.1", 0), Receiver) as server:
-        server.requests, server.status, server.hangs_up = [], 204, False
+        server.requests, server.status, server.hangs_up, server.retry_after = [], 204, False, ""
         server.hooks = Hooks(
             WebhookConfig(url=f"http://127.0.0.1:{server.server_port}/in?a=b", secret=f"{OLD} {NEW}")
         )
@@ -143,3 +147,45 @@ def test_two_events_of_one_handler_never_share_an_id(server):
         log.publish(Paid("plain"))
     ids = [headers["webhook-id"] for _, _, headers in server.requests]
     assert len(set(ids)) == len(ids) == 3
+
+
+@pytest.mark.parametrize(
+    ("status", "asked", "wait_s"),
+    [
+        (429, "120", 120),
+        (413, "1.5", 1.5),
+        (503, "Sun, 06 Nov 1994 08:51:00 GMT", 60),
+        (503, "Sunday, 06-Nov-94 08:51:00 GMT", 60),
+        (503, "Sun Nov  6 08:51:00 1994", 60),
+        *((503, one, 0) for one in ("Sun, 06 Nov 1994 08:00:00 GMT", "6 Nov 99999 08:00 GMT", "-5", "²", "")),
+    ],
+)
+def test_retry_after_is_seconds_or_a_date_by_the_clock_of_the_receiver(server, status, asked, wait_s):
+    server.status, server.retry_after, log = status, asked, MemoryLog()
+    log.read(server.hooks)
+    with pytest.raises(Retry) as raised:
+        log.publish(Paid("ann"))
+    assert raised.value.retry_after_s == wait_s
+
+
+def test_headers_come_from_the_configuration_and_from_the_handler(server):
+    class Signed(Webhook):
+        @handles(Paid)
+        def paid(self, paid, delivery):
+            self.post("one", paid, delivery)
+            self.post("two", paid, delivery, headers={"AUTHORIZATION": "Bearer b", "User-Agent": "shop"})
+
+    log = MemoryLog()
+    log.read(Signed(msgspec.structs.replace(server.hooks.config, headers={"Authorization": "Bearer a\n"})))
+    log.publish(Paid("ann"))
+    sent = [(one["authorization"], one["user-agent"].split("/")[0]) for *_, one in server.requests]
+    assert sent == [("Bearer a", "sequencer"), ("Bearer b", "shop")]
+
+
+@pytest.mark.parametrize(
+    "headers", [{"Key: hidden": ""}, {"Key": "hidden\r\nA: b"}, {"Webhook-Id": "hidden"}]
+)
+def test_an_invalid_header_is_refused_without_printing_it(headers):
+    with pytest.raises(ConfigError) as raised:
+        Hooks(WebhookConfig(url="http://127.0.0.1/", secret=OLD, headers=headers))
+    assert raised.value.path == "headers" and "hidden" not in str(raised.value)

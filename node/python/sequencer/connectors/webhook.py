@@ -9,14 +9,19 @@ import binascii
 import hashlib
 import hmac
 import http.client
+import re
 import time
 import zlib
+from collections.abc import Mapping
+from email.utils import mktime_tz, parsedate_tz
 from http import HTTPStatus
+from importlib.metadata import version
 from typing import Final
 from urllib.parse import urlsplit
 
 import msgspec
 
+from sequencer._problems import Problem, Step
 from sequencer.errors import ConfigError
 from sequencer.reader import Delivery, EffectRefused, Reader, Retry, StopReading
 
@@ -30,6 +35,15 @@ _ABOUT_THE_MESSAGE: Final = (
     HTTPStatus.UNPROCESSABLE_ENTITY,
 )
 _ANSWER_BYTES_MAX: Final = 1 << 16
+_USER_AGENT: Final = f"sequencer/{version('sequencer-node')}"
+_OWN_HEADERS: Final = {
+    "webhook-id",
+    "webhook-timestamp",
+    "webhook-signature",
+    "content-length",
+    "transfer-encoding",
+}
+_HEADER_NAME: Final = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
 
 
 class WebhookConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -41,13 +55,15 @@ class WebhookConfig(msgspec.Struct, frozen=True, kw_only=True):
     """`whsec_` and at least 24 random bytes in base64. During a change, give both with a space between."""
     timeout_s: float = 15.0
     """Longest silence of the endpoint."""
+    headers: dict[str, str] = {}
+    """Further headers of each request, such as `Authorization`. They may replace `User-Agent` and `Content-Type`."""
 
 
 class Webhook(Reader):
     """Reader whose handlers call `post`. Write them without `async`; they run in a thread, one after another.
 
     Raises:
-        ConfigError: The URL or a secret is invalid.
+        ConfigError: The URL, a secret or a header is invalid.
     """
 
     config_type = WebhookConfig
@@ -67,11 +83,24 @@ class Webhook(Reader):
                 path="url",
             )
         self._url = urlsplit(config.url)
+        self._common_headers = {
+            "content-type": "application/json",
+            "user-agent": _USER_AGENT,
+            **_checked(config.headers),
+        }
         self._connection: http.client.HTTPConnection | None = None
         self._posted: tuple[Delivery | None, dict[str, bytes]] = None, {}
         """The current call of a handler, and the bodies that it has posted, by id."""
 
-    def post(self, kind: str, data: object, delivery: Delivery, *, key: str | None = None) -> None:
+    def post(
+        self,
+        kind: str,
+        data: object,
+        delivery: Delivery,
+        *,
+        key: str | None = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> None:
         """Send `{"type": kind, "timestamp": ..., "data": data}` as JSON, and wait for a status of 2xx.
 
         Args:
@@ -79,12 +108,15 @@ class Webhook(Reader):
             data: Any value that msgspec can encode, such as the message itself.
             key: Names the event in place of `Delivery.key`, such as the id of a payment. The receiver drops all later
                 events of this kind and key, also if a restore has given their messages another `Delivery.key`.
+            headers: Headers beside or in place of the configured ones, such as a token that expires.
 
         Raises:
             ValueError: The key is empty.
-            StopReading: The handler has posted other data with this kind and key, so the receiver would drop this one.
+            ConfigError: A header is invalid.
+            StopReading: The endpoint is gone (410). Or the handler has posted other data with this kind and key, so the
+                receiver would drop this one.
             EffectRefused: The endpoint refuses this message (400, 413, 422). If it keeps doing so, the reader stops.
-            Retry, OSError: Any other failure. The host repeats the message until it succeeds.
+            Retry, OSError: Any other failure. The host repeats the message until it succeeds, and obeys `Retry-After`.
         """
         if key == "":
             raise ValueError(
@@ -103,16 +135,16 @@ class Webhook(Reader):
             )
         signed = f"{identifier}.{now}.".encode() + body
         signatures = (base64.b64encode(hmac.digest(one, signed, "sha256")).decode() for one in self._keys)
-        headers = {
-            "content-type": "application/json",
+        sent = {
+            **self._common_headers,
+            **_checked(headers or {}),
             "webhook-id": identifier,
             "webhook-timestamp": now,
             "webhook-signature": " ".join(f"v1,{one}" for one in signatures),
         }
-        status = self._send(body, headers)
-        if not HTTPStatus.OK <= status < HTTPStatus.MULTIPLE_CHOICES:
-            error = EffectRefused if status in _ABOUT_THE_MESSAGE else Retry
-            raise error(f"{self._url.hostname} answers the webhook with status {status}")
+        answer = self._send(body, sent)
+        if not HTTPStatus.OK <= answer.status < HTTPStatus.MULTIPLE_CHOICES:
+            raise self._failure_of(answer, delivery)
 
     async def close(self) -> None:
         """Drop the connection. A handler that still waits in its thread keeps its own."""
@@ -120,7 +152,31 @@ class Webhook(Reader):
         if connection is not None:
             connection.close()
 
-    def _send(self, body: bytes, headers: dict[str, str]) -> int:
+    def _failure_of(self, answer: http.client.HTTPResponse, delivery: Delivery) -> Exception:
+        text = f"{self._url.hostname} answers the webhook with status {answer.status}"
+        if answer.status == HTTPStatus.GONE:
+            steps = (
+                Step(
+                    "Correct `url` and restart the reader, or run {command} once it is back.",
+                    "reader retry",
+                    (self.name,),
+                ),
+                Step(
+                    "If it is gone for good, stop the reader and run {command}.",
+                    "reader delete",
+                    (self.name,),
+                ),
+            )
+            problem = Problem("endpoint_gone", f"{text}: the endpoint wants no more requests.", {}, steps)
+            return problem.error(StopReading, position=delivery.position)
+        wait_s = _retry_after_s(answer.headers)
+        # With Retry-After, 413 is temporary.
+        is_temporary = wait_s and answer.status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE
+        if answer.status in _ABOUT_THE_MESSAGE and not is_temporary:
+            return EffectRefused(text)
+        return Retry(text, retry_after_s=wait_s)
+
+    def _send(self, body: bytes, headers: dict[str, str]) -> http.client.HTTPResponse:
         url, kept = self._url, self._connection
         self._connection = None
         connect = http.client.HTTPSConnection if url.scheme == "https" else http.client.HTTPConnection
@@ -140,7 +196,36 @@ class Webhook(Reader):
             self._connection = connection
         else:
             connection.close()
-        return answer.status
+        return answer
+
+
+def _retry_after_s(headers: http.client.HTTPMessage) -> float:
+    """Return the pause that an answer asks for; 0 for none. A date counts from the endpoint's own clock."""
+    asked = str(headers.get("retry-after", "")).strip()
+    if re.fullmatch(r"[0-9]+(\.[0-9]+)?", asked):
+        return float(asked)
+    return max(0.0, _time_s(asked) - (_time_s(str(headers.get("date", ""))) or time.time()))
+
+
+def _time_s(date: str) -> float:
+    try:
+        parts = parsedate_tz(date)
+        return 0.0 if parts is None else float(mktime_tz(parts))
+    except (ValueError, OverflowError):
+        return 0.0
+
+
+def _checked(headers: Mapping[str, str]) -> dict[str, str]:
+    """Return headers with names in lower case, and without the line break with which a secret often ends."""
+    found = {name.lower(): value.strip() for name, value in headers.items()}
+    for name, value in found.items():
+        if not _HEADER_NAME.fullmatch(name):
+            raise ConfigError("The name of a header must be one word, such as X-Api-Key.", path="headers")
+        if name in _OWN_HEADERS:
+            raise ConfigError(f"A webhook sets the header {name} itself. Remove it.", path="headers")
+        if not (value.isascii() and value.isprintable()):
+            raise ConfigError(f"The header {name} must be one line of ASCII.", path="headers")
+    return found
 
 
 def _key_of(secret: str) -> bytes:

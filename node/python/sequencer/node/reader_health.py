@@ -10,10 +10,11 @@ from collections.abc import Sequence
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
-from sequencer._problems import Problem, Step, steps_of
+from sequencer._problems import Problem, Step
+from sequencer._records._reader_problems import decode_problem
 from sequencer._text._units import size_text, span_text
-from sequencer._wordings import Wording
 from sequencer.node.reader_status import ReaderStatus
 from sequencer.node.status import NodeStatus, Retention
 from sequencer.performance._verdicts import make_verdict
@@ -105,8 +106,9 @@ def _verdict(
     is_critical: bool,
     behind_s: float | None = None,
     position: int = 0,
+    cause: Problem | None = None,
 ) -> PerformanceVerdict:
-    return make_verdict(
+    verdict = make_verdict(
         kind,
         f"Reader {name} {text}",
         steps,
@@ -115,6 +117,9 @@ def _verdict(
         behind_s=behind_s,
         position=position or None,
     )
+    if cause is None or (problem := verdict.problem) is None:
+        return verdict
+    return replace(verdict, problem=replace(problem, code=cause.code, facts={**cause.facts, **problem.facts}))
 
 
 def why_off(retention: Retention) -> tuple[str, list[Step]]:
@@ -139,41 +144,52 @@ def _absent(reader: ReaderStatus) -> PerformanceVerdict:
         Step("Start it, or look at the log of its process."),
         Step("If it is no longer needed", "reader delete", (reader.name,)),
     )
-    stop = f" Its last instance {_stop_text(reader)}" if reader.state == "stopped" else ""
-    return _verdict(VerdictKind.READER_ABSENT, reader.name, f"{text}{held}.{stop}", steps, is_critical=True)
+    last = {
+        "stopped": f" Its last instance {_stop_text(reader)}",
+        "retrying": f" Its last failure: {_reported(reader).text}",
+    }.get(reader.state, "")
+    return _verdict(VerdictKind.READER_ABSENT, reader.name, f"{text}{held}.{last}", steps, is_critical=True)
+
+
+def _reported(reader: ReaderStatus) -> Problem:
+    """Return the problem in the newest report. The reader knows best what helps."""
+    kind = VerdictKind.READER_STOPPED if reader.state == "stopped" else VerdictKind.READER_RETRYING
+    problem = decode_problem(reader.problem, kind.value)
+    return replace(problem, text=f"{problem.text.rstrip('. ')}.")
 
 
 def _stop_text(reader: ReaderStatus) -> str:
     where = f" at position {reader.problem_at}" if reader.problem_at else ""
-    return f"has stopped{where}: {Wording.BEFORE_ADVICE.pattern.split(reader.problem)[0].rstrip('. ')}."
+    return f"has stopped{where}: {_reported(reader).text}"
 
 
 def _stopped(reader: ReaderStatus) -> PerformanceVerdict:
-    # The reader knows best what helps, and says so behind the problem.
-    remedy = Wording.BEFORE_ADVICE.pattern.split(reader.problem, maxsplit=1)[1:]
+    cause = _reported(reader)
     retry = Step("Remove the cause, and run {command}.", "reader retry", (reader.name,))
-    steps = steps_of(remedy[0]) if remedy else (retry,)
     return _verdict(
         VerdictKind.READER_STOPPED,
         reader.name,
         _stop_text(reader),
-        steps,
+        cause.steps or (retry,),
         is_critical=True,
         position=reader.problem_at,
+        cause=cause,
     )
 
 
 def _retrying(reader: ReaderStatus, behind_s: float) -> PerformanceVerdict:
+    cause = _reported(reader)
     behind = f"is {span_text(behind_s)} behind, and " if behind_s >= _LAGGING_S else ""
-    text = f"{behind}tries again after a failure: {reader.problem.rstrip('. ')}."
-    advice = f"Check its target. It continues by itself; the log of {reader.holder_name} has the whole error."
+    steps = cause.steps or (Step("Check its target."),)
     return _verdict(
         VerdictKind.READER_RETRYING,
         reader.name,
-        text,
-        [Step(advice)],
+        f"{behind}tries again after a failure: {cause.text}",
+        (*steps, Step(f"The log of {reader.holder_name} has the details.")),
         is_critical=behind_s >= _CRITICAL_S,
         behind_s=behind_s,
+        position=reader.problem_at,
+        cause=cause,
     )
 
 

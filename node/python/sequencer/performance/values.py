@@ -69,7 +69,8 @@ class PerformanceVerdict(Struct, frozen=True, kw_only=True):
     problem: Annotated[
         Problem | None,
         Meta(
-            description="The same for programs; its code is the kind. A node up to release 0.3.0 sends none."
+            description="The same for programs; its code is the kind, or the cause that a reader reports. "
+            "A node up to release 0.3.0 sends none."
         ),
     ] = None
 

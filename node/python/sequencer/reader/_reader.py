@@ -73,7 +73,8 @@ class Reader:
     After a crash, the messages of the last moments are delivered again, so pass `Delivery.key` to the receiver.
 
     If a handler raises `Retry` or `OSError`, or takes too long, the host repeats it until it succeeds. After any other
-    exception it tries `attempts` times, and then stops the reader at that message.
+    exception it tries `attempts` times, and then stops the reader at that message. If a method goes on beyond its
+    timeout, the instance gives up its role.
 
     Class attributes:
         config_type: Struct with the fields of the configuration; None for no configuration.
@@ -100,7 +101,7 @@ class Reader:
 
     @_async_or_plain
     async def open(self) -> None:
-        """Prepare for messages, for example connect. Called at the activation, and after each failure."""
+        """Connect, or prepare otherwise. Called at the activation, after each failure, and by `prove_login`."""
 
     @_async_or_plain
     def prove_login(self) -> object:
@@ -123,7 +124,7 @@ class Sink(Reader, Generic[Effect]):
     they must keep nothing else. Derive from this class to connect a new kind of target.
 
     Class attributes:
-        batch_size: Largest number of messages in one transaction.
+        batch_size: Largest number of messages in one transaction. A timeout halves it for a while.
         can_clear: Whether `commit` can remove all earlier effects. Such a sink begins again if its checkpoint is gone;
             any other sink stops.
 
@@ -155,6 +156,7 @@ class Sink(Reader, Generic[Effect]):
         Raises:
             CheckpointMoved: The target has another checkpoint than `expected`.
             EffectRefused: The target refuses the data.
+            Retry: The target asks for a pause, or for a smaller transaction.
             StopReading: A person must act.
         """
         raise NotImplementedError

@@ -22,38 +22,47 @@ class Caller:
 
     The thread lasts as long as this object, because a connection such as that of `sqlite3` is bound to its thread. A
     method that hangs does not keep the process alive.
+
+    Attributes:
+        unfinished: The calls that run or wait for the thread, oldest first. A cancellation does not end a plain one.
     """
 
     def __init__(self) -> None:
         self._calls: _Calls | None = None
+        self.unfinished: list[partial[Any]] = []
 
     async def __call__(self, method: Callable[..., Any], *args: object, **kwargs: object) -> Any:  # noqa: ANN401  # the user's
         """Call a method, and return its result."""
         call = partial(method, *args, **kwargs)
         if inspect.iscoroutinefunction(method):
-            return await _awaited(call())
+            return await self._awaited(call, call())
         if self._calls is None:
             calls: _Calls = SimpleQueue()
             threading.Thread(target=_work, args=[calls], name=_NAME, daemon=True).start()
             weakref.finalize(self, calls.put, None)
             self._calls = calls
         future: Future[Any] = Future()
+        unfinished = self.unfinished
+        unfinished.append(call)
+        future.add_done_callback(lambda _: unfinished.remove(call))
         self._calls.put((future, call))
         result = await asyncio.wrap_future(future)
         # A decorator may hide a coroutine in a plain function.
-        return await _awaited(result) if inspect.isawaitable(result) else result
+        return await self._awaited(call, result) if inspect.isawaitable(result) else result
 
-
-async def _awaited(work: Awaitable[Any]) -> Any:  # noqa: ANN401  # the user's
-    """Wait for a method. It fails like any other if it exits, or if something that it awaits is cancelled."""
-    task = asyncio.current_task()
-    try:
-        return await work
-    except BaseException as error:
-        is_ending = task is None or task.cancelling() or isinstance(error, GeneratorExit)
-        if isinstance(error, Exception) or is_ending or is_interruption(error):
-            raise
-        raise _ordinary(error) from error
+    async def _awaited(self, call: partial[Any], work: Awaitable[Any]) -> Any:  # noqa: ANN401  # the user's
+        """Wait for a method. It fails like any other if it exits, or if something that it awaits is cancelled."""
+        task = asyncio.current_task()
+        self.unfinished.append(call)
+        try:
+            return await work
+        except BaseException as error:
+            is_ending = task is None or task.cancelling() or isinstance(error, GeneratorExit)
+            if isinstance(error, Exception) or is_ending or is_interruption(error):
+                raise
+            raise _ordinary(error) from error
+        finally:
+            self.unfinished.remove(call)
 
 
 def _ordinary(error: BaseException) -> Exception:

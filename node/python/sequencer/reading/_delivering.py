@@ -5,6 +5,7 @@
 2. The cursor in the log moves only after the commit. So the hold never passes the checkpoint.
 3. Every failure ends the attempt. The next one reads the checkpoint again, so an unclear commit needs no other rule.
 4. The reader stops at a message only if that message has failed alone, several times, and not by an outage.
+   `_remedies.py` has the rules.
 
 A reader without a target keeps its checkpoint in the cursor record, so it repeats what it did after the last record.
 """
@@ -12,6 +13,8 @@ A reader without a target keeps its checkpoint in the cursor record, so it repea
 import asyncio
 import contextlib
 import logging
+import math
+from collections import Counter
 from collections.abc import AsyncGenerator, Sequence
 from typing import Final
 
@@ -20,12 +23,14 @@ from sequencer._records._anchors import Anchor
 from sequencer.client import Batch
 from sequencer.client.refusals import NotStoredError
 from sequencer.errors import SubscriptionEndedError, UndecodableError
-from sequencer.reader import Checkpoint, EffectRefused, Reader, Sink, StopReading
+from sequencer.reader import Checkpoint, CheckpointMoved, EffectRefused, Reader, Sink, StopReading
 from sequencer.reader.calling import Caller
 from sequencer.reader.dispatch import Dispatcher, Pass
 from sequencer.reading._backlog import Backlog
+from sequencer.reading._batch_limit import BatchLimit
+from sequencer.reading._remedies import Work, asked_wait_s, asks_for_less, is_outage, poisoned
 from sequencer.reading._resume import lost_history, resume, with_schemas
-from sequencer.reading._turn import IDLE_REPORT_S, POLL_S, REPORT_S, Turn, TurnOver, describe, is_outage
+from sequencer.reading._turn import IDLE_REPORT_S, POLL_S, REPORT_S, Turn, TurnOver
 from sequencer.state_machine import Input
 from sequencer.state_machine.inputs import AT, SCHEMA_ID, TIMESTAMP_NS
 from sequencer.types import Position
@@ -39,12 +44,12 @@ class _Failed(Exception):
     """A delivery has failed; the cause says why.
 
     Attributes:
-        suspects: Messages that may be to blame, beginning with the first one of the delivery; none for an outage.
+        suspects: Messages that may be to blame, beginning with the first one of the delivery.
+        is_outage: Whether the cause says nothing about them.
     """
 
-    def __init__(self, first: int, suspects: Sequence[Input] = ()) -> None:
-        self.first = first
-        self.suspects = suspects
+    def __init__(self, suspects: Sequence[Input], *, is_outage: bool) -> None:
+        self.suspects, self.is_outage = suspects, is_outage
 
 
 class Deliverer:
@@ -58,10 +63,10 @@ class Deliverer:
         self._reader, self._call = reader, call
         self._sink = reader if isinstance(reader, Sink) else None
         self.dispatcher = Dispatcher(reader)
-        self._narrowed = 0, 0
-        """Position up to which the search for a refused message goes on, and the size of its transactions."""
-        self._failures = 0, 0
-        """Position of the message that has failed last, and the number of its failures."""
+        self._batch = BatchLimit()
+        self._failed_at = 0
+        self._failures: Counter[bool] = Counter()
+        """Failures of the deliveries that began at `_failed_at`, by whether they looked like an outage."""
 
     async def attempt(self, turn: Turn) -> None:
         """Deliver messages until something fails.
@@ -69,7 +74,11 @@ class Deliverer:
         Raises:
             StopReading: A person must act.
         """
+        if isinstance(size := turn._inherited.get("batch_size"), int):
+            self._batch.shrink(size)
+        turn._inherited = {}
         checkpoint = await self._claim(turn)
+        turn._work = Work()
         try:
             async with Backlog(_follow(turn, checkpoint), self.dispatcher.decoders) as backlog:
                 await self._drain(turn, checkpoint, backlog)
@@ -115,7 +124,7 @@ class Deliverer:
         moved_s, known_end = now(), turn.facts.end
         while True:
             await backlog.wait(POLL_S if turn.state != "running" else REPORT_S)
-            inputs = backlog.inputs[: self._limit(checkpoint)]
+            inputs = backlog.inputs[: self._limit()]
             if inputs:
                 turn.waiting_ns, anchor = inputs[0][TIMESTAMP_NS], inputs[-1][:3]
             else:
@@ -132,7 +141,10 @@ class Deliverer:
                     continue
                 anchor = newest.at, newest.end, newest.time_ns
             async with turn.busy:
+                turn._work, began_s = self._work_of(inputs), now()
                 checkpoint = await self._deliver(turn, checkpoint, inputs, anchor)
+                turn._work = Work()
+                self._batch.note_success(len(inputs), now() - began_s, self._reader.timeout_s or math.inf)
                 turn.advance(checkpoint.position, checkpoint.to_text().encode())
                 # Only an effect shows that the trouble is over: the message behind a skipped one may fail too.
                 if any(one[AT] not in turn.facts.skips for one in inputs):
@@ -143,18 +155,21 @@ class Deliverer:
             # A handler need not await anything.
             await asyncio.sleep(0)
 
-    def _limit(self, checkpoint: Checkpoint) -> int:
-        until, size = self._narrowed
-        if self._sink is None:
-            return 1
-        return size if checkpoint.position <= until and size else self._sink.batch_size
+    def _limit(self) -> int:
+        most = 1 if self._sink is None else self._sink.batch_size
+        return min(most, self._batch.size or most)
+
+    def _work_of(self, inputs: Sequence[Input]) -> Work:
+        if not inputs:
+            return Work()
+        first = inputs[0]
+        return Work(len(inputs), first[AT], self.dispatcher.decoders.classes[first[SCHEMA_ID]].__qualname__)
 
     async def _deliver(
         self, turn: Turn, checkpoint: Checkpoint, inputs: list[Input], anchor: tuple[int, int, int]
     ) -> Checkpoint:
         """Cause the effects of consecutive messages, and return the checkpoint behind a frame."""
         run, sink = self.dispatcher.pass_from(checkpoint, frozenset(turn.facts.skips)), self._sink
-        first = inputs[0][AT] if inputs else 0
         if sink is None:
             await turn.confirm_if_old()
         try:
@@ -163,7 +178,7 @@ class Deliverer:
             raise
         except Exception as error:
             handled = inputs if run.current is None else inputs[: inputs.index(run.current) + 1]
-            raise _Failed(first, () if is_outage(error) else handled) from error
+            raise _Failed(handled, is_outage=is_outage(error)) from error
         new = run.after(anchor)
         if sink is not None:
             try:
@@ -172,7 +187,7 @@ class Deliverer:
             except StopReading:
                 raise
             except Exception as error:
-                raise _Failed(first, inputs if isinstance(error, EffectRefused) else ()) from error
+                raise _Failed(inputs, is_outage=not (inputs and isinstance(error, EffectRefused))) from error
         return new
 
     async def _call_handlers(self, run: Pass, inputs: list[Input]) -> None:
@@ -186,37 +201,31 @@ class Deliverer:
                 await self._call(handler, message, delivery)
 
     async def _blame(self, turn: Turn, failure: _Failed) -> None:
-        """Narrow a failure down to one message, and stop there if it keeps failing."""
+        """Narrow a failure down to one message, and name that if it keeps failing."""
         error, suspects = failure.__cause__, failure.suspects
         assert isinstance(error, Exception)  # noqa: S101  # it is always raised from one
-        if len(suspects) > 1:
-            self._narrowed = suspects[-1][AT], len(suspects) // 2
+        work = self._work_of(suspects)
+        if not failure.is_outage and len(suspects) > 1:
+            self._batch.shrink(work.size // 2)
             return
-        if suspects:
-            at, count = self._failures
-            self._failures = failure.first, (count + 1 if at == failure.first else 1)
-            is_final = isinstance(error, (UndecodableError, StopReading))
-            if is_final or self._failures[1] >= self._reader.attempts:
-                self._failures = self._narrowed = 0, 0
-                _LOG.error(
-                    "a message has failed", extra={"facts": {"position": failure.first}}, exc_info=error
-                )
-                raise self._poisoned(turn, suspects[0], error) from error
-        await turn.back_off(error, failure.first, failures=self._failures[1] if suspects else 0)
-
-    def _poisoned(self, turn: Turn, item: Input, error: Exception) -> StopReading:
-        name, at = turn.settings.name, item[AT]
-        message = self.dispatcher.decoders.classes[item[SCHEMA_ID]].__qualname__
-        if isinstance(error, UndecodableError):
-            what = str(error)
+        if work.at != self._failed_at:
+            self._failed_at, self._failures = work.at, Counter()
+        self._failures[failure.is_outage] += 1
+        count = self._failures[failure.is_outage]
+        keeps_failing = count >= self._reader.attempts
+        if failure.is_outage:
+            # Between two such failures, the target of a sink has committed a claim. So it is not simply down.
+            is_explained = asked_wait_s(error) or isinstance(error, CheckpointMoved)
+            blamed = work if asks_for_less(error) or (keeps_failing and not is_explained) else Work()
+            if blamed.size:
+                self._batch.shrink(blamed.size // 2)
+            await turn._back_off(error, work.at, 0, blamed)
+        elif keeps_failing or isinstance(error, (UndecodableError, StopReading)):
+            self._failures.clear()
+            _LOG.error("a message has failed", extra={"facts": {"position": work.at}}, exc_info=error)
+            raise poisoned(turn.settings.name, error, work).error(StopReading, position=work.at) from error
         else:
-            why = str(error) if isinstance(error, StopReading) else describe(error)
-            what = f"{message} has failed: {why[:600].rstrip('.')}."
-        steps = (
-            Step("Deploy corrected code, run {command} once the cause is gone,", "reader retry", (name,)),
-            Step("or leave the message out with {command}.", "reader skip", (name, str(at))),
-        )
-        return Problem("delivery_failed", what, {"message": message}, steps).error(StopReading, position=at)
+            await turn.back_off(error, work.at, failures=count)
 
     def _unreadable(self, turn: Turn, error: SubscriptionEndedError) -> StopReading:
         if error.reason != "trimmed":

@@ -1,15 +1,24 @@
-"""Runs one instance of a reader. The instance delivers messages only while it holds the reader's role."""
+"""Runs one instance of a reader. The instance delivers messages only while it holds the reader's role.
+
+Invariants:
+- A new instance waits in line behind an active one only after it has proved its login.
+- An instance has no session while one of its methods hangs. No other method runs beside that one, which could go on
+  with the connection of a later attempt.
+"""
 
 import asyncio
 import contextlib
 import logging
+import math
 from collections import Counter
 from collections.abc import Callable, Coroutine, Iterator
 from typing import Any, Final
 
 import msgspec
 
+from sequencer._backoff import Backoff
 from sequencer._problems import Step
+from sequencer._records._reader_problems import encode_problem
 from sequencer._records._reader_records import READERS_CLUSTER_VERSION, reader_group
 from sequencer.client import Client, Session
 from sequencer.client._facts import ReaderFacts
@@ -27,12 +36,20 @@ from sequencer.reader import Reader
 from sequencer.reader.calling import Caller
 from sequencer.reading._candidate import ReaderCandidate
 from sequencer.reading._delivering import Deliverer
+from sequencer.reading._remedies import Work, asked_wait_s, code_waits, hung, login_failed
+from sequencer.reading._restart import Restart
 from sequencer.reading._settings import ReaderSettings
-from sequencer.reading._turn import POLL_S, Source, Turn, TurnOver
+from sequencer.reading._turn import POLL_S, Source, Turn, TurnOver, close_reader
+from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
 _FINISH_S: Final = 10.0
 """Longest wait for the current delivery after a stop request."""
+_UNWIND_S: Final = (1.0, 5.0)
+"""Bounds of the time that a method gets to end after its timeout; between them, it gets `timeout_s` again."""
+_LOGIN_BACKOFF_S: Final = (1.0, 30.0)
+_VACANT_S: Final = 2.0
+"""Time for which an instance without a login leaves a free role to others. The oldest session gets the role."""
 _WAITS: Final = {
     "unfinalized": Step(
         "waiting: readers need cluster version 4; upgrade all members, and run {command}", "finalize"
@@ -49,7 +66,7 @@ class ReaderHost:
     """One instance of a reader. Create it in the event loop that runs it.
 
     Attributes:
-        state: `starting`, `unfinalized`, `off`, `warm` or `active`.
+        state: `starting`, `unfinalized`, `off`, `warm`, `active`, or `hung` while a method outlives its timeout.
         turn: The current turn; None while the instance is not active.
         counts: Event counters by name.
 
@@ -74,7 +91,9 @@ class ReaderHost:
         self._session: Session | None = None
         self.state = "starting"
         self._wait = "", ""
-        """Why its code may not take the role yet: `conflict` or `comparing`, and a text. Both are empty if it may."""
+        """Why it may not take the role yet, and a text: `conflict`, `comparing`, or `stopped` for a failed login."""
+        self._needs_proof = True
+        self._restart = Restart() if settings.restarts_process else None
         self.turn: Turn | None = None
         self.counts: Counter[str] = Counter()
 
@@ -86,7 +105,7 @@ class ReaderHost:
             FencedError: Another process has opened the session's name.
             RejectedError: The cluster refuses the session, the credentials or the reader.
         """
-        serving, stop = asyncio.create_task(self._serve()), asyncio.create_task(stopping.wait())
+        serving, stop = asyncio.create_task(self._supervise(stopping)), asyncio.create_task(stopping.wait())
         try:
             await asyncio.wait((serving, stop), return_when=asyncio.FIRST_COMPLETED)
             if serving.done():
@@ -108,6 +127,50 @@ class ReaderHost:
             await _end(serving, stop)
             await self._client.close()
 
+    async def _supervise(self, stopping: asyncio.Event) -> None:
+        """Serve, but leave the role to others while a method hangs."""
+        while True:
+            serving, hang = asyncio.create_task(self._serve()), asyncio.create_task(self._await_hang())
+            try:
+                await asyncio.wait((serving, hang), return_when=asyncio.FIRST_COMPLETED)
+                if serving.done():
+                    return serving.result()
+                serving.cancel()
+                await self._give_up(hang.result())
+                if self._restart is not None and not stopping.is_set():
+                    _LOG.warning("restarting, to end the method that hangs")
+                    self._restart()
+                while self._call.unfinished or not serving.done():  # noqa: ASYNC110  # another thread ends the call
+                    await asyncio.sleep(POLL_S)
+            finally:
+                await _end(serving, hang)
+            await close_reader(self.reader, self._call)
+            self.state = "starting"
+
+    async def _await_hang(self) -> str:
+        """Return the name of a method once it has outlived its timeout. A pause of the process does not count."""
+        oldest, age_s = self._call.unfinished[:1], 0.0
+        while True:
+            await asyncio.sleep(POLL_S)
+            before, oldest = oldest, self._call.unfinished[:1]
+            age_s = age_s + POLL_S if oldest and oldest == before else 0.0
+            timeout_s = self.reader.timeout_s or math.inf
+            if age_s >= timeout_s + min(max(timeout_s, _UNWIND_S[0]), _UNWIND_S[1]):
+                return getattr(oldest[0].func, "__qualname__", "A method")
+
+    async def _give_up(self, method: str) -> None:
+        turn, self.turn, self.state = self.turn, None, "hung"
+        work = Work() if turn is None else turn._work
+        problem = hung(self.settings.name, method, self.reader.timeout_s, work)
+        _LOG.error("a method hangs", extra={"facts": {"why": problem.render(), "code": problem.code}})
+        if turn is not None:
+            turn.state, turn.problem = "retrying", encode_problem(problem)
+            turn.problem_at = Position(work.at or turn.problem_at)
+            with contextlib.suppress(TimeoutError, TurnOver, SequencerError):
+                async with asyncio.timeout(self.settings.timeout_s):
+                    await turn.store()
+        await self._close_session()
+
     async def _serve(self) -> None:
         await self._await_checks()
         while True:
@@ -119,7 +182,11 @@ class ReaderHost:
                 elif facts.is_off:
                     self._wait_as("off")
                 elif (facts.holder, facts.holder_epoch) != (session.id, session.epoch):
-                    self._wait_as("warm")
+                    if not self._needs_proof:
+                        self._wait_as("warm")
+                    elif facts.holder:
+                        await self._await_login()
+                        continue
                 elif await self._candidate.begin(facts.role_epoch):
                     await self._take_turn(session, facts)
                 else:
@@ -132,6 +199,42 @@ class ReaderHost:
             except RetryableError as error:
                 _LOG.warning("the cluster does not answer", extra={"facts": {"why": str(error)}})
             await asyncio.sleep(POLL_S)
+
+    async def _await_login(self) -> None:
+        """Leave the line until the login works, or no other instance does. Then a turn can report the failure."""
+        self.state = "starting"
+        await self._close_session()
+        await _until_one_ends(self._prove_login(), self._await_vacancy())
+        self._wait = "", ""
+
+    async def _prove_login(self) -> None:
+        reader, backoff = self.reader, Backoff(*_LOGIN_BACKOFF_S)
+        # A reader that has only coroutines needs no thread.
+        prove = reader.open if type(reader).prove_login is Reader.prove_login else reader.prove_login
+        while True:
+            try:
+                async with asyncio.timeout(reader.timeout_s):
+                    await self._call(prove)
+            except Exception as error:  # noqa: BLE001  # the method is the user's
+                problem, wait_s = login_failed(error), max(backoff.take(), asked_wait_s(error))
+                if self._wait != (wait := ("stopped", problem.render())):
+                    self._wait = wait
+                    _LOG.error(
+                        "not started", extra={"facts": {"why": wait[1], "code": problem.code}}, exc_info=error
+                    )
+            else:
+                self._needs_proof = False
+                return
+            finally:
+                await close_reader(reader, self._call)
+            await asyncio.sleep(wait_s)
+
+    async def _await_vacancy(self) -> None:
+        vacant_s = 0.0
+        while vacant_s < _VACANT_S:
+            await asyncio.sleep(POLL_S)
+            facts = await self._client._facts().reader(self.settings.name)
+            vacant_s = 0.0 if facts.holder else vacant_s + POLL_S
 
     async def _await_checks(self) -> None:
         await self._candidate.wait(self._report_wait)
@@ -151,7 +254,7 @@ class ReaderHost:
                 while not (facts := await self._client._facts().reader(self.settings.name)).holder:  # noqa: ASYNC110  # only the leader knows
                     await asyncio.sleep(POLL_S)
                 if facts.holder == session.id:
-                    await self._new_turn(session, facts).report_stop(trouble)
+                    await self._new_turn(session, facts).report_stop(encode_problem(code_waits(trouble)))
         await self._close_session()
 
     async def _close_session(self) -> None:
@@ -170,7 +273,7 @@ class ReaderHost:
         if session.end is not None:
             return
         session.set_role(facts.role_epoch)
-        self.state, self.turn = "active", turn
+        self.state, self.turn, self._needs_proof = "active", turn, False
         self.counts["promotions"] += 1
         _LOG.info("active", extra={"facts": {"token": turn.token, "position": turn.cursor}})
         declaring = asyncio.create_task(self._candidate.declare(facts.role_epoch))
@@ -178,7 +281,8 @@ class ReaderHost:
             await _until_one_ends(turn.keep(), turn.work(self.reader, self._call, self._attempt))
         finally:
             declaring.cancel()
-            self.state, self.turn = "warm", None
+            if self.turn is turn:
+                self.state, self.turn = "warm", None
 
     async def _open_session(self) -> Session:
         session, settings = self._session, self.settings

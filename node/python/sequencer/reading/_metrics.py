@@ -2,9 +2,9 @@
 
 | path | answers 200 |
 | --- | --- |
-| `/healthz` | while the event loop runs; restart an instance that fails this probe |
-| `/startedz`, `/readyz` | once the instance could take the role; also at a poisoned message, for the next rollout |
-| `/role` | always: whether this instance is the active one, and for which conflict it waits, as JSON |
+| `/healthz` | while the event loop runs and no method hangs; restart an instance that fails this probe |
+| `/startedz`, `/readyz` | once it has the role, or has proved its login; also at a stop, for the next rollout |
+| `/role` | always: whether this instance is the active one, and why it has not started, as JSON |
 """
 
 import asyncio
@@ -68,7 +68,7 @@ def serve_metrics(host: ReaderHost, address: str) -> None:
         loop.call_later(1.0, beat)
 
     def started() -> ProbeAnswer:
-        return ProbeAnswer(host.state not in ("starting", "unfinalized"), host.state)
+        return ProbeAnswer(host.state not in ("starting", "unfinalized", "hung"), host.state)
 
     def role(_: str) -> bytes:
         reason, text = host._wait
@@ -83,7 +83,9 @@ def serve_metrics(host: ReaderHost, address: str) -> None:
 
     beat()
     probes = {
-        "/healthz": lambda: ProbeAnswer(time.monotonic() - turned_s < _STILL_S_MAX, host.state),
+        "/healthz": lambda: ProbeAnswer(
+            time.monotonic() - turned_s < _STILL_S_MAX and host.state != "hung", host.state
+        ),
         "/startedz": started,
         "/readyz": started,
     }

@@ -36,6 +36,8 @@ class ReaderSettings(msgspec.Struct, frozen=True, kw_only=True):
     """Time without a sign of life after which another instance gets the role; at least four election timeouts."""
     read_at: str = "any"
     """Node to read the log from: `any`, the `leader`, an address, or `near:HOST` for the node on that host."""
+    restarts_process: bool = False
+    """Whether a method that hangs makes the process run its command line anew. Otherwise the instance waits for it."""
 
     @property
     def session(self) -> str:

@@ -4,6 +4,7 @@
    its position is the fencing token.
 2. The work notes its progress in the turn, which stores it in the log from time to time.
 3. The work runs again after each failure. A failure that needs a person waits for an order.
+4. The facts of a reported problem have its remedy, such as the end of a pause. So the next turn obeys it too.
 
 Invariant: only the result of an attempt changes the reported trouble. An order or a new turn does not, so the advice of
 a stop stays visible and valid while the reader looks again.
@@ -12,20 +13,22 @@ a stop stays visible and valid while the reader looks again.
 import asyncio
 import contextlib
 import logging
-import traceback
 from collections import Counter
 from collections.abc import Awaitable, Callable
-from pathlib import Path
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
 from sequencer._backoff import Backoff
-from sequencer._problems import problem_of
+from sequencer._records._reader_problems import cut, decode_problem, encode_problem
 from sequencer.client import Client, Session
 from sequencer.client._facts import ReaderFacts
-from sequencer.client.refusals import PartialLogError
-from sequencer.errors import NotActiveError, RejectedError, SequencerError
-from sequencer.reader import CheckpointMoved, EffectRefused, Reader, Retry, StopReading
+from sequencer.errors import NotActiveError, RejectedError
+from sequencer.reader import Reader, StopReading
 from sequencer.reader.calling import Caller
+from sequencer.reading._remedies import WAIT_S_MAX, Work, asked_wait_s, own_problem, repeated
+from sequencer.reading._remedies import describe as describe
+from sequencer.reading._remedies import is_outage as is_outage
 from sequencer.reading._settings import ReaderSettings
 from sequencer.types import Position
 
@@ -38,7 +41,6 @@ IDLE_REPORT_S: Final = 60.0
 """The same for a reader that is idle, or whose trouble lasts."""
 _BACKOFF_S: Final = (0.1, 10.0)
 _LOOK_AGAIN_S: Final = 30.0
-_PROBLEM_BYTES_MAX: Final = 1000
 
 
 class TurnOver(Exception):
@@ -102,6 +104,11 @@ class Turn:
         if facts.state != "running" and (facts.data or not facts.rewind):
             self.state, self.problem, self.problem_at = facts.state, facts.problem, facts.problem_at
             self.waiting_ns = facts.waiting_ns
+        self._inherited = decode_problem(self.problem, "").facts
+        """Facts of the problem with which the previous turn has ended."""
+        self._work = Work()
+        """The delivery that has begun and not succeeded."""
+        self._has_new_remedy = False
         self._logged = ""
         """Newest problem in the output of this process."""
         self._obeyed, self._obeying = facts.obeyed, facts.ordered
@@ -125,6 +132,7 @@ class Turn:
         """Write the progress to the log, and return the position of the committed record."""
         async with self._storing:
             progress, self._stored_s = self._progress(), self._now()
+            self._has_new_remedy = False
             try:
                 position = await self.client._facts().store_cursor(
                     self.settings.name,
@@ -160,22 +168,18 @@ class Turn:
 
     async def stop(self, problem: str, at: int = 0) -> None:
         """Report that a person must act, and wait for the next order. Without a message, wait at most half a minute."""
-        await self._stop(problem, at)
-
-    async def _stop(self, problem: str, at: int, **facts: str) -> None:
         if problem != self._logged:
-            self._logged = problem
-            _LOG.error("stopped", extra={"facts": {"why": problem, "position": at, **facts}})
-        # An order that came during the attempt may be the answer to this problem.
-        ordered = self._obeyed = max(self._obeying, self._obeyed)
-        self.state, self.problem, self.problem_at = "stopped", _cut(problem), Position(at)
-        until_s = float("inf") if at else self._now() + _LOOK_AGAIN_S
-        while self.facts.ordered == ordered and self._now() < until_s:  # noqa: ASYNC110  # `keep` polls the leader
-            await asyncio.sleep(POLL_S)
+            self._logged, found = problem, decode_problem(problem, "reader_stopped")
+            _LOG.error(
+                "stopped", extra={"facts": {"why": found.render(), "position": at, "code": found.code}}
+            )
+        self._obeyed = max(self._obeying, self._obeyed)
+        self.state, self.problem, self.problem_at = "stopped", cut(problem), Position(at)
+        await self._pause(float("inf") if at else _LOOK_AGAIN_S, self._obeyed)
 
     async def report_stop(self, problem: str) -> None:
         """Store that the instance cannot begin."""
-        self.state, self.problem, self.problem_at = "stopped", _cut(problem), Position(0)
+        self.state, self.problem, self.problem_at = "stopped", cut(problem), Position(0)
         await self.store()
 
     async def keep(self) -> None:
@@ -188,6 +192,8 @@ class Turn:
 
     async def work(self, reader: Reader, call: Caller, attempt: "Callable[[Turn], Awaitable[None]]") -> None:
         """Run attempts, until the turn is over."""
+        if isinstance(until_ns := self._inherited.get("until_ns"), int):
+            await self._pause(min((until_ns - self.facts.now_ns) / 1e9, WAIT_S_MAX), self._obeyed)
         while True:
             self._obeying = self.facts.ordered
             try:
@@ -196,11 +202,12 @@ class Turn:
                         await call(reader.open)
                     await attempt(self)
                 finally:
-                    await _close(reader, call)
+                    await close_reader(reader, call)
             except TurnOver:
                 raise
             except StopReading as stop:
-                await self._stop(str(stop), stop.position, code=problem_of(stop).code)
+                problem = own_problem(stop)
+                await self.stop(str(stop) if problem is None else encode_problem(problem), stop.position)
             except Exception as error:  # noqa: BLE001  # the work is the user's, and the target may fail in any way
                 await self.back_off(error)
 
@@ -211,20 +218,41 @@ class Turn:
             at: Position of the first message that waits; 0 keeps the known one.
             failures: Number of times that this message has failed; 0 for an outage.
         """
+        await self._back_off(error, at, failures, Work())
+
+    async def _back_off(self, error: Exception, at: int, failures: int, suspects: Work) -> None:
+        ordered = max(self._obeying, self._obeyed)
         if failures:
             self._backoff.reset(failures - 1)
         else:
-            self._obeyed = max(self._obeying, self._obeyed)
+            self._obeyed = ordered
         self.counts["failures"] += 1
-        problem = _cut(describe(error))
-        trace = None if problem == self._logged or is_outage(error) else error
-        facts = {"why": f"{type(error).__name__}: {error}", "position": at, "wait_s": self._backoff.next_s}
+        problem, wait_s = repeated(self.settings.name, error, suspects), self._backoff.take()
+        if is_longer := asked_wait_s(error) > wait_s:
+            wait_s = asked_wait_s(error)
+            # The time in the facts is as old as the last confirmation.
+            age_s = min(self._now() - self._confirmed_s, self.settings.timeout_s)
+            until_ns = self.facts.now_ns + round((age_s + wait_s) * 1e9)
+            problem = replace(problem, facts={**problem.facts, "until_ns": until_ns})
+        recorded = encode_problem(problem)
+        trace = None if recorded == self._logged or is_outage(error) else error
+        facts = {
+            "why": f"{type(error).__name__}: {error}",
+            "position": at,
+            "wait_s": wait_s,
+            "code": problem.code,
+        }
         _LOG.warning("failed, and will try again", extra={"facts": facts}, exc_info=trace)
-        self._logged = problem
+        self._logged = recorded
         if not failures or (self.state, self.problem_at) != ("stopped", at):
-            self.state, self.problem, self.problem_at = "retrying", problem, Position(at or self.problem_at)
-        ordered, until_s = self.facts.ordered, self._now() + self._backoff.take()
-        while self.facts.ordered == ordered and (left_s := until_s - self._now()) > 0:  # noqa: ASYNC110  # as in `stop`
+            self._has_new_remedy |= is_longer or problem.code != decode_problem(self.problem, "").code
+            self.state, self.problem, self.problem_at = "retrying", recorded, Position(at or self.problem_at)
+        await self._pause(wait_s, ordered)
+
+    async def _pause(self, seconds: float, ordered: int) -> None:
+        """Wait, but only until an order behind `ordered`. One that came during the attempt may be its remedy."""
+        until_s = self._now() + seconds
+        while self.facts.ordered == ordered and (left_s := until_s - self._now()) > 0:  # noqa: ASYNC110  # `keep` polls the leader
             await asyncio.sleep(min(POLL_S, max(left_s, 0.001)))
 
     @property
@@ -235,6 +263,8 @@ class Turn:
     def _is_store_due(self) -> bool:
         age_s = self._now() - self._stored_s
         if self._stored is None or (self.state, self._obeyed) != (self._stored.state, self._stored.obeyed):
+            return True
+        if self._has_new_remedy:
             return True
         if not self.has_news:
             return age_s >= (REPORT_S if self.waiting_ns and self.state == "running" else IDLE_REPORT_S)
@@ -268,30 +298,8 @@ class Source(Reader):
         raise NotImplementedError
 
 
-def is_outage(error: BaseException) -> bool:
-    """Return whether an error says that the target is away, and nothing about the message."""
-    return isinstance(error, (Retry, OSError, CheckpointMoved))
-
-
-def describe(error: BaseException) -> str:
-    """Describe an error for the log, which cannot forget: a foreign text may hold a secret or personal data."""
-    if isinstance(error, (Retry, EffectRefused, CheckpointMoved, PartialLogError)):
-        return str(error) or type(error).__name__
-    if isinstance(error, TimeoutError):
-        return "no answer within the timeout"
-    if isinstance(error, SequencerError) and type(error).__module__ == SequencerError.__module__:
-        return str(error)
-    places = traceback.extract_tb(error.__traceback__)
-    own = [one for one in places if "site-packages" not in one.filename and "/lib/python" not in one.filename]
-    where = [f" in {Path(place.filename).name}, line {place.lineno}" for place in (own or places)[-1:]]
-    return type(error).__name__ + "".join(where)
-
-
-def _cut(text: str) -> str:
-    return text.encode(errors="replace")[:_PROBLEM_BYTES_MAX].decode(errors="ignore")
-
-
-async def _close(reader: Reader, call: Caller) -> None:
+async def close_reader(reader: Reader, call: Caller) -> None:
+    """Call `close`, whose failure changes nothing."""
     with contextlib.suppress(Exception):
         async with asyncio.timeout(reader.timeout_s):
             await call(reader.close)

@@ -49,6 +49,8 @@ def service_gaps(
         if pod.wait_reason == "conflict":
             # The other program may be part of the same release.
             yield Gap("Conflict", f"{pod.name}: {pod.waits_for}", needs_person=False, is_cause=True)
+        elif pod.wait_reason == "stopped" and facts.spec.kind is ServiceKind.READER:
+            yield Gap("LoginFailed", f"{pod.name}: {pod.waits_for}", is_cause=True)
     if of_version is not None:
         yield of_version
 

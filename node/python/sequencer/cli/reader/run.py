@@ -92,6 +92,7 @@ def run(
         state=state or options.local_directory() / "readers" / name,
         timeout_s=takeover_after,
         read_at=read_at,
+        restarts_process=True,
     )
     settings.check()
     made = load_reader(reader, config or config_json)
