@@ -24,12 +24,24 @@ from support.readers.messages import SCHEMA, Numbered
 NAME = "mail"
 
 
-@pytest.fixture
-def scene(tmp_path, monkeypatch):
-    monkeypatch.chdir(Path(__file__).parents[2])
-    with running_scene(tmp_path / "cluster") as scene:
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory):
+    with running_scene(tmp_path_factory.mktemp("remedies") / "cluster") as scene:
         scene.allow(SCHEMA)
         yield scene
+
+
+@pytest.fixture
+def scene(shared, tmp_path, monkeypatch):
+    """Provide the cluster with a new reader, which is announced and gets each message from now on."""
+    monkeypatch.chdir(Path(__file__).parents[2])
+    shared.state, shared.processes = tmp_path, []
+    shared.cluster.admin.expect(readers=[NAME])
+    yield shared
+    for process in shared.processes:
+        process.stop()
+    if shared.facts(NAME).is_known:
+        shared.cluster.admin.reader(NAME).delete()
 
 
 def until(holds, what):
@@ -54,7 +66,7 @@ def follow(scene, found, command):
 
 
 class Rows(Sink):
-    start, batch_size, attempts, checkpoint = "beginning", 16, 2, None
+    batch_size, attempts, checkpoint = 16, 2, None
 
     def __init__(self):
         self.batches = []
@@ -193,15 +205,15 @@ def test_a_host_in_another_program_leaves_the_role_until_its_handler_returns(sce
 
 
 def start(scene, instance, *options, cls="Mailer"):
-    options = [f"--state={scene.cluster.directory.parent}", "--takeover-after=30", *options]
-    return scene.cluster.start_reader(
-        f"support.readers.mailer:{cls}", name=NAME, instance=instance, options=options
-    )
+    options = [f"--state={scene.state}", "--takeover-after=30", *options]
+    reader = f"support.readers.mailer:{cls}"
+    scene.processes.append(scene.cluster.start_reader(reader, name=NAME, instance=instance, options=options))
+    return scene.processes[-1]
 
 
 def sender_of(scene, number):
     """Publish a message, and return the id of the process that has sent it."""
-    (path := scene.cluster.directory.parent / "sent").touch()
+    (path := scene.state / "sent").touch()
     publish(scene, number)
     return int(until(lambda: dict(map(str.split, path.read_text().splitlines())).get(str(number)), "a line"))
 

@@ -38,7 +38,7 @@ class Mailer(Reader):
 class Narrow(Sink):
     """Hangs in each transaction of more than two messages."""
 
-    start, timeout_s, batch_size = "beginning", 0.5, 4
+    timeout_s, batch_size = 0.5, 4
 
     @handles(Numbered)
     def add(self, numbered, _delivery):

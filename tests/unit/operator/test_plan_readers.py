@@ -239,9 +239,12 @@ def test_only_a_service_that_asks_for_the_history_gets_the_flag():
 
 def test_a_pod_that_cannot_log_in_stalls_the_rollout_and_the_active_one_stays():
     old, facts = running(), running(config="a = 2")
-    warm = replace(facts.pods[0], is_ready=False, wait_reason="stopped", waits_for="No login.")
+    warm = replace(
+        facts.pods[0], is_ready=False, has_started=False, wait_reason="stopped", waits_for="No login."
+    )
     assert "till-1" in steps(replace(facts, pods=(facts.pods[0], old.pods[1])))
     facts = replace(facts, pods=(warm, old.pods[1]))
     assert "till-1" not in steps(facts)
+    facts = replace(facts, status=judge_service(facts))
     (stalled,) = (one for one in judge_service(facts).conditions if one.type == "Stalled")
     assert (stalled.status, stalled.reason, stalled.message) == ("True", "LoginFailed", "till-0: No login.")

@@ -41,6 +41,7 @@ IDLE_REPORT_S: Final = 60.0
 """The same for a reader that is idle, or whose trouble lasts."""
 _BACKOFF_S: Final = (0.1, 10.0)
 _LOOK_AGAIN_S: Final = 30.0
+_HEARTBEAT_S_MAX: Final = 1.0
 
 
 class TurnOver(Exception):
@@ -230,8 +231,8 @@ class Turn:
         problem, wait_s = repeated(self.settings.name, error, suspects), self._backoff.take()
         if is_longer := asked_wait_s(error) > wait_s:
             wait_s = asked_wait_s(error)
-            # The time in the facts is as old as the last confirmation.
-            age_s = min(self._now() - self._confirmed_s, self.settings.timeout_s)
+            # The time in the facts is older than the last confirmation, by up to a heartbeat of the leader.
+            age_s = min(self._now() - self._confirmed_s, self.settings.timeout_s) + _HEARTBEAT_S_MAX
             until_ns = self.facts.now_ns + round((age_s + wait_s) * 1e9)
             problem = replace(problem, facts={**problem.facts, "until_ns": until_ns})
         recorded = encode_problem(problem)
