@@ -26,6 +26,8 @@ from e2e.object_store import ObjectStorage
 
 FAILURES = REPOSITORY / ".cache" / "e2e-failures"
 _FAILED = pytest.StashKey[bool]()
+# Without credentials, a client of S3 would ask the metadata service of the host's cloud.
+os.environ["AWS_METADATA_ENDPOINT"] = "http://127.0.0.1:9"
 
 
 @pytest.hookimpl(wrapper=True)

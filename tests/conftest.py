@@ -24,6 +24,9 @@ for name in ("PROFILE", "ADMIN", "ADDRESSES", "CLUSTER", "DIR", "REPLICA_ADDRESS
 for name in ("TLS_DIR", "ADMIN_TOKEN_FILE", "IDENTITY", "SECRET_FILE"):
     os.environ.pop(f"SEQUENCER_{name}", None)
 
+# Without credentials, a client of S3 would ask the metadata service of the host's cloud.
+os.environ["AWS_METADATA_ENDPOINT"] = "http://127.0.0.1:9"
+
 
 @pytest.fixture(scope="module", autouse=True)
 def remove_directories_of_module(request, tmp_path_factory):

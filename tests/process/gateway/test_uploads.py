@@ -16,7 +16,7 @@ from sequencer.hosting.uploads import RETRY_S_MAX
 from sequencer.object_store import ObjectStore
 from support.environment import ManualClock, outage
 from support.processes.cluster import Cluster
-from support.processes.dev_cluster import WAIT_S
+from support.processes.dev_cluster import WAIT_S, wait_for
 from support.processes.gateways import TIMEOUT_S
 
 SNAPSHOT_BYTES = 64 << 10
@@ -101,3 +101,43 @@ def test_an_upload_outlasts_an_outage_and_a_restart(tmp_path, caplog):
             ObjectStore(str(place)), cluster=cluster.name, service=group_id("doors"), is_gateway=True
         )
         asyncio.run(story())
+
+
+def test_a_stateless_gateway_stores_a_snapshot_that_only_stateless_code_takes(tmp_path):
+    class Undeclared(Gateway):
+        async def on_start(self):
+            self.began_at = self.link.position
+
+    class Stateless(Undeclared):
+        is_stateless = True
+
+    async def start_of(gateway, name):
+        settings = GatewaySettings(
+            cluster=cluster.name,
+            addresses=tuple(cluster.addresses.values()),
+            group="doors",
+            name=name,
+            state=tmp_path / name,
+            stores=(place,),
+            timeout_s=TIMEOUT_S,
+        )
+        stopping, hosts = asyncio.Event(), []
+        async with asyncio.timeout(WAIT_S), asyncio.TaskGroup() as tasks:
+            tasks.create_task(run_gateway(settings, gateway, stopping, on_start=hosts.append))
+            await asyncio.to_thread(
+                wait_for,
+                lambda: bool(hosts) and hosts[0].may_speak and any(store.newest()),
+                "a stored snapshot",
+            )
+            stopping.set()
+        return gateway.began_at
+
+    place = str(tmp_path / "store")
+    with Cluster(tmp_path / "cluster") as cluster:
+        store = SnapshotStore(
+            ObjectStore(place), cluster=cluster.name, service=group_id("doors"), is_gateway=True
+        )
+        assert asyncio.run(start_of(Stateless(), "east")) == 0
+        stored = next(store.newest()).position
+        assert asyncio.run(start_of(Stateless(), "west")) == stored > 0
+        assert asyncio.run(start_of(Undeclared(), "west")) == 0

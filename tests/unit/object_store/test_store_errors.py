@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
+from sequencer._problems import problem_of
 from sequencer.errors import ConfigError, NotAuthorizedError, UnavailableError
 from sequencer.object_store import ObjectStore, _bucket
 from sequencer_operator.certificates import issue, new_authority
@@ -22,10 +23,10 @@ class Handler(BaseHTTPRequestHandler):
     def do_PUT(self):
         data = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         self.server.requests.append((self.path, self.headers, data))
-        status, code, message = self.server.answer(self)
+        status, code, message, *more = self.server.answer(self)
         body = (
-            f'<?xml version="1.0"?>\n<Error><Code>{code}</Code><Message>{message}</Message></Error>'.encode()
-        )
+            f'<?xml version="1.0"?>\n<Error><Code>{code}</Code><Message>{message}</Message>{"".join(more)}</Error>'
+        ).encode()
         self.send_response(status)
         self.send_header("ETag", '"1"')
         self.send_header("Content-Length", str(len(body)))
@@ -83,6 +84,26 @@ def test_an_error_keeps_its_code_and_reason(status, code, kind, advice):
             with pytest.raises(kind, match=f"{status} .*: {code}: It's so.*") as error:
                 request()
             assert advice in str(error.value)
+
+
+@pytest.mark.parametrize(
+    ("status", "code", "more", "name"),
+    [
+        (403, "InvalidObjectState", "<StorageClass>DEEP_ARCHIVE</StorageClass>", "DEEP_ARCHIVE"),
+        (403, "InvalidObjectState", "<StorageClass>A</StorageClass><AccessTier>B</AccessTier>", "A B"),
+        (403, "InvalidObjectState", "", "GLACIER, DEEP_ARCHIVE or an archive tier"),
+        (409, "BlobArchived", "", "Archive"),
+    ],
+)
+def test_an_archived_object_is_blamed_on_its_storage_class(status, code, more, name):
+    with serving(lambda _: (status, code, "Not now", more)) as server:
+        store = ObjectStore(server.url)
+        for request in (store.read, store._sample):
+            with pytest.raises(NotAuthorizedError, match=name) as error:
+                request("a")
+            problem = problem_of(error.value)
+            assert (problem.code, problem.facts["storage_class"]) == ("cold_object", name)
+            assert "credentials" not in str(error.value)
 
 
 def test_a_bucket_with_object_lock_gets_checksums(tmp_path):

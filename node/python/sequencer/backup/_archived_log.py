@@ -14,6 +14,7 @@ from sequencer.errors import (
     StorageError,
     SubscriptionEndedError,
 )
+from sequencer.object_store._bucket_errors import ColdObjectError
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
@@ -115,7 +116,7 @@ class ArchivedLog:
             piece = next(self._pieces, None)
         except NoFrameError:
             raise
-        except (CorruptionError, StorageError, RetryableError) as error:
+        except (ColdObjectError, CorruptionError, StorageError, RetryableError) as error:
             assert self._archive is not None  # noqa: S101  # it is open
             self._damaged.add(self._archive)
             _LOG.error("a part of the log cannot be read", extra={"facts": {"why": str(error)}})

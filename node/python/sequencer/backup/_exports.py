@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from sequencer._problems import problem_of
 from sequencer._records._switch_records import (
     Base,
     Converted,
@@ -34,6 +35,7 @@ from sequencer.backup._log_archive import LogArchive
 from sequencer.backup._origin import line_of
 from sequencer.errors import CorruptionError, StorageError
 from sequencer.object_store import ObjectStore
+from sequencer.object_store._bucket_errors import ColdObjectError
 from sequencer.state_machine.exports import Parent, parent_of
 from sequencer.types import Position
 
@@ -184,11 +186,12 @@ class _Search:
                     break
                 if (listed := self._listing(store, name.rpartition("/")[0]).get(name)) is None:
                     continue
-                if not self._reads and store.lacks_key(listed):
-                    problem = "needs a missing key in"
-                    continue
                 try:
-                    return "", self._read_parent(store, name, record)
+                    if self._reads or not store.lacks_key(listed):
+                        return "", self._read_parent(store, name, record)
+                    problem = "needs a missing key in"
+                except ColdObjectError as error:
+                    problem = f"must first be retrieved from storage class {problem_of(error).facts['storage_class']} in"
                 except (CorruptionError, StorageError):
                     problem = "is damaged in"
         return problem, None

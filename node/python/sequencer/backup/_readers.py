@@ -23,6 +23,7 @@ from sequencer.backup._snapshots import NEWEST_KEPT, SnapshotStore, StoredSnapsh
 from sequencer.backup._stored_anchors import contradicts
 from sequencer.errors import ConfigError, CorruptionError, StorageError, UnsupportedError
 from sequencer.object_store import ObjectStore
+from sequencer.object_store._bucket_errors import ColdObjectError
 from sequencer.types import Position, service_id
 
 _LOG = logging.getLogger(__name__)
@@ -61,6 +62,7 @@ class Readers:
 
     Attributes:
         lost: Bases whose export was needed so far, and not found.
+        cold: For each name, why its newest snapshot in a cold storage class was skipped, as replicas would skip it.
     """
 
     def __init__(
@@ -72,6 +74,7 @@ class Readers:
         self._exports: dict[tuple[int, Base], BaseExport] = {}
         self._is_whole: dict[tuple[ObjectStore, StoredSnapshot], bool] = {}
         self.lost: dict[tuple[int, Base], LostBase] = {}
+        self.cold: dict[str, ColdObjectError] = {}
 
     def only(self, reader: Reader) -> "Readers":
         """Return the service and the gateway group with the name of a reader, with what is known about them so far."""
@@ -223,14 +226,19 @@ class Readers:
     def _is_intact(self, snapshot: StoredSnapshot, place: SnapshotStore, *, reads: bool) -> bool:
         """A snapshot that has failed once counts no more, so a refusal names no point that needs it."""
         key = place.store, snapshot
-        if key not in self._is_whole:
-            self._is_whole[key] = reads or place.has_data(snapshot)
-        if reads and self._is_whole[key]:
-            try:
+        try:
+            if key not in self._is_whole:
+                self._is_whole[key] = reads or place.has_data(snapshot)
+                if not reads and self._is_whole[key]:
+                    place.store._sample(place._name_of(snapshot))
+            if reads and self._is_whole[key]:
                 place.verify(snapshot)
-            except (CorruptionError, StorageError) as error:
-                _LOG.error("a stored snapshot is skipped", extra={"facts": {"why": str(error)}})
-                self._is_whole[key] = False
+        except ColdObjectError as error:
+            self.cold.setdefault(snapshot.name, error)
+            self._is_whole[key] = False
+        except (CorruptionError, StorageError) as error:
+            _LOG.error("a stored snapshot is skipped", extra={"facts": {"why": str(error)}})
+            self._is_whole[key] = False
         return self._is_whole[key]
 
     def _is_lost(self, snapshot: StoredSnapshot) -> bool:
@@ -254,7 +262,7 @@ class Readers:
                 self._exports[key] = find_base_export(archives, service, base, end)
             since = self._exports[key].since
             problem = export_problem(self._stores, self._cluster, self._exports[key], reads=reads)
-        except (CorruptionError, StorageError) as error:
+        except (ColdObjectError, CorruptionError, StorageError) as error:
             problem = str(error)
         if problem:
             self.lost[key] = LostBase(name, base, since, problem)

@@ -8,6 +8,7 @@ point only if
    If it has a base, the export of that base stands for its registration, and older snapshots do not count. The same
    holds for each gateway group that runs, or has stored a snapshot; the start of the log stands for its registration.
 3. retention has not given it up, whether the objects are deleted yet or not.
+4. the stores return these objects. A restore reads all of them, and `obstacle` a sample of each kind.
 
 `latest` is the end of the newest stored part, and never an earlier point. Whether the code of a service can use a
 snapshot is not known here: a drill tests that.
@@ -21,7 +22,7 @@ from functools import partial
 import msgspec
 
 from sequencer._native import CoreState, decode_frames
-from sequencer._problems import Problem, Step, as_sentences, in_shell
+from sequencer._problems import Problem, Step, as_sentences, in_shell, problem_of
 from sequencer.backup._archived_log import ArchivedLog
 from sequencer.backup._core_log import OnProgress, follow_log, newest_state, no_progress
 from sequencer.backup._log_archive import LogArchive
@@ -30,6 +31,7 @@ from sequencer.backup._readers import Reader, Readers, bases_of
 from sequencer.backup._window import RestorableRange, ServiceWindow, Window, WindowFinder
 from sequencer.errors import ConfigError, CorruptionError, SequencerError, StorageError
 from sequencer.object_store import ObjectStore
+from sequencer.object_store._bucket_errors import ColdObjectError
 from sequencer.types import Position
 
 
@@ -156,7 +158,8 @@ class StoredCluster:
     def obstacle(self, state: CoreState) -> str:
         """Return why the cluster cannot be restored to the position of a known state; empty if it can.
 
-        No log is read, so a part that is listed with damaged content is not found.
+        It reads the state of the core, and the first bytes of each snapshot, of each export, and of a few parts. So it
+        finds objects that the store refuses, but no damage inside them.
         """
         newest = newest_state(self._stores, self._cluster, LogPoint(position=state.position))
         if (
@@ -164,7 +167,8 @@ class StoredCluster:
         ) < state.position or state.position > self.end:
             return self._gap(min(reach, self.end))
         self._readers.check_keys(state)
-        lack = self._stranded(state, self._starts(state, state.position))
+        starts = self._starts(state, state.position)
+        lack = self._stranded(state, starts) or self._refused(starts, newest.position, state.position)
         return "" if lack is None else lack.render()
 
     def missing_end(self) -> str:
@@ -270,7 +274,7 @@ class StoredCluster:
     def _time_behind(self, position: Position) -> datetime | None:
         """Return the time of the frame at a position; None if no store can tell it."""
         for archive in self._archives:
-            with suppress(ConfigError, CorruptionError, StorageError):
+            with suppress(ColdObjectError, ConfigError, CorruptionError, StorageError):
                 if frames := (piece := next(archive.pieces(position, Position(position + 1)))).frames:
                     return time_of(
                         decode_frames(frames, at=piece.at, previous_term=piece.term_before)[0].timestamp_ns
@@ -303,8 +307,10 @@ class StoredCluster:
             while (piece := log.read()) is not None:
                 position = piece.end
                 on_progress(min(position, end) - begin, end - begin)
-        except (CorruptionError, StorageError) as error:
+        except (ColdObjectError, CorruptionError, StorageError) as error:
             needy = [reader for reader, start in starts.items() if start is not None and start <= position]
+            if isinstance(error, ColdObjectError):
+                raise _cold(error, needy).error(ColdObjectError) from error
             raise self._damaged(error, position, f" {_lacking(needy).render()}") from error
 
     # Refusals.
@@ -320,6 +326,21 @@ class StoredCluster:
             "of the core lies between the gap and the point to restore."
         )
 
+    def _refused(
+        self, starts: dict[Reader, Position | None], core: Position, end: Position
+    ) -> Problem | None:
+        """Return the problem if no store returns the samples of the log that the core and these readers need."""
+        first = min((core, *(start for start in starts.values() if start is not None)))
+        error = None
+        for archive, samples in self._window.samples.items():
+            if len(self._archives) == 1 or archive.reach(first, end) >= end:
+                error = samples.refusal(first, end)
+                if error is None:
+                    break
+        return (
+            None if error is None else _cold(error, [one for one, start in starts.items() if start == first])
+        )
+
     def _stranded(self, state: CoreState, starts: dict[Reader, Position | None]) -> Problem | None:
         stranded = [reader for reader, start in starts.items() if start is None]
         bases = bases_of(state)
@@ -327,6 +348,8 @@ class StoredCluster:
             one.name: one for (service, base), one in self._readers.lost.items() if bases.get(service) == base
         }
         for reader in stranded:
+            if reader.name in self._readers.cold:
+                return _cold(self._readers.cold[reader.name], [reader])
             if not reader.is_gateway and reader.name in lost:
                 return _lacking([reader]).within(
                     f"{lost[reader.name].problem} Copy it from another store if one has it. "
@@ -360,13 +383,25 @@ class StoredCluster:
         return f"It can be restored to {'; or to '.join(map(str, ranges))}."
 
 
+def _cold(error: ColdObjectError, readers: Sequence[Reader]) -> Problem:
+    """Return the problem of a cold object, with the steps after which these readers no longer need it."""
+    found, lack = problem_of(error), _lacking(readers)
+    if not readers:
+        return found
+    text = f"{found.text} A restore needs it for {', '.join(map(str, readers))}."
+    return Problem("cold_object", text, {**found.facts, **lack.facts}, (*found.steps, *lack.steps))
+
+
 def _lacking(readers: Sequence[Reader]) -> Problem:
     text = (
         f"No intact snapshot of {', '.join(map(str, readers))} lies between that and the point to restore, so the "
         "state would be lost."
     )
     steps = dict.fromkeys(
-        Step("If the cluster still runs, restart a gateway, which stores a snapshot as it stops.")
+        Step(
+            "If the cluster still runs, restart a gateway, which stores a snapshot as it stops; its class must declare "
+            "its `State`, or set `is_stateless = True`."
+        )
         if one.is_gateway
         else Step(
             "If the cluster still runs, store a snapshot of a service with {command}.",

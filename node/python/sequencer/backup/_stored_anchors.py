@@ -7,6 +7,7 @@ from sequencer._records._anchors import Anchor, anchor_at
 from sequencer.backup._log_archive import LogArchive
 from sequencer.errors import ConfigError, CorruptionError, StorageError
 from sequencer.object_store import ObjectStore
+from sequencer.object_store._bucket_errors import ColdObjectError
 from sequencer.types import Position
 
 _KNOWN_MAX: Final = 1024
@@ -28,7 +29,7 @@ def contradicts(archive: LogArchive, anchor: Anchor | None) -> bool:
             return False
         if (differs := known.get((part.name, anchor))) is None:
             differs = anchor_at(archive.fetch(part), part.first, anchor.at) != anchor
-    except (ConfigError, CorruptionError, StorageError):
+    except (ColdObjectError, ConfigError, CorruptionError, StorageError):
         return False
     if len(known) >= _KNOWN_MAX:
         known.clear()

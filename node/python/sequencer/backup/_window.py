@@ -1,7 +1,7 @@
 """Finds all points that meet the invariant of `_restorable`, from the listings of the stores.
 
 A *window* is a sequence of ranges, with gaps between them. It has no point that needs a key which this process lacks,
-if the notes of the store name that key.
+if the notes of the store name that key, and none that needs log in a cold storage class.
 """
 
 from collections.abc import Iterator, Sequence
@@ -17,10 +17,12 @@ from sequencer._native import CoreState, decode_frames
 from sequencer.backup._core_log import follow_log, newest_state, stored_states
 from sequencer.backup._keys import misses_keys, readable_from
 from sequencer.backup._log_archive import LogArchive
+from sequencer.backup._log_samples import LogSamples
 from sequencer.backup._notes import oldest_point
 from sequencer.backup._points import LogPoint, time_of, write_time
 from sequencer.backup._readers import Reader, Readers, bases_of
 from sequencer.errors import CorruptionError, StorageError
+from sequencer.object_store._bucket_errors import ColdObjectError
 from sequencer.types import Position
 
 
@@ -80,6 +82,7 @@ class WindowFinder:
         self._stores = [archive.store for archive in archives]
         self._cluster = archives[0].cluster
         self._end = end
+        self.samples = {archive: LogSamples(archive) for archive in archives}
 
     @cached_property
     def runs(self) -> list[_Run]:
@@ -98,17 +101,23 @@ class WindowFinder:
 
     @cached_property
     def _readable(self) -> list[_Run]:
-        """The runs behind the newest object whose key is missing."""
+        """The runs behind the newest object whose key is missing, and behind the newest cold part."""
         first = max(
             (readable_from(one, self._cluster) for one in self._stores if misses_keys(one)), default=0
         )
-        return [run._replace(first=Position(max(run.first, first))) for run in self.runs if first <= run.end]
+        return [
+            run._replace(
+                first=self.samples[run.archive].readable_from(Position(max(run.first, first)), run.end)
+            )
+            for run in self.runs
+            if first <= run.end
+        ]
 
     def ranges(self, readers: Readers, upto: Position | None, since: int = 0) -> list[RestorableRange]:
         """Return the points between two positions at which the core and these readers can be restored."""
         found = set[RestorableRange]()
         for run in self._readable:
-            with suppress(CorruptionError, StorageError):
+            with suppress(ColdObjectError, CorruptionError, StorageError):
                 end = run.end if upto is None else min(run.end, upto)
                 if since <= end and (whole := self._range(readers, run, Position(since), end)) is not None:
                     found.update(self._without_lost_bases(readers, run, whole))
@@ -132,7 +141,11 @@ class WindowFinder:
         for state in self._states_in(run, end):
             start: Position | None = max(state.position, since)
             while start is not None and start <= end:
-                starts = readers.starts(state, self._readable_begin(start).__le__, start)
+                try:
+                    starts = readers.starts(state, self._readable_begin(start).__le__, start)
+                except ColdObjectError:
+                    # A later state has newer manifests.
+                    break
                 stranded = [one for one, at in starts.items() if at is None]
                 if not stranded:
                     try:
@@ -186,8 +199,9 @@ class WindowFinder:
                 yield state
         listed, first = stored_states(self._stores, self._cluster, end), max(run.first, self.oldest)
         for stored, states in reversed(list(takewhile(lambda one: one[0].position >= first, listed))):
-            if (loaded := states.load_intact(stored)) is not None:
-                yield (state := loaded)
+            with suppress(ColdObjectError):
+                if (loaded := states.load_intact(stored)) is not None:
+                    yield (state := loaded)
         if state is not None and state.position < end:
             # A service that has no snapshot may have been deleted since.
             state = follow_log(state, [run.archive], end, None).state

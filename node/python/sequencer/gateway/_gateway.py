@@ -209,6 +209,9 @@ class Gateway:
             version.
         needs_history: False if no message from before the group's first gateway can change the state. Without a
             snapshot, the gateway then starts where its group was created, and not at the beginning of the log.
+        is_stateless: True if the class remembers nothing of earlier messages. Its snapshots then have only the position
+            and the role, so neither a restart nor a restore needs older log. It has no effect on a class with declared
+            state or its own `snapshot`.
         config_type: Struct with the fields of the `--config` file; None for no configuration.
         request_kind: Name by which commands find the groups of a protocol, such as `FIX`; empty for no requests.
 
@@ -221,6 +224,7 @@ class Gateway:
     messages: ClassVar[Sequence[type[msgspec.Struct]]] = ()
     state_version: ClassVar[int] = 1
     needs_history: ClassVar[bool] = True
+    is_stateless: ClassVar[bool] = False
     config_type: ClassVar[type[msgspec.Struct] | None] = None
     request_kind: ClassVar[str] = ""
     _uncompared: ClassVar[tuple[str, ...]] = ()

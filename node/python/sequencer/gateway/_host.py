@@ -381,7 +381,7 @@ class GatewayHost:
             await self.member.halt(error.problem)
 
     async def _follow(self, reference: Reference | None) -> None:
-        if self.position == 0 and reference is None and not self.gateway.needs_history:
+        if self.position == 0 and reference is None and not self._snapshots.needs_history:
             await self._start_with_group()
         await self._catch_up(reference)
         self._is_live = True

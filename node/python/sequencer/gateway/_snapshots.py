@@ -45,6 +45,8 @@ _UPLOADS_EVERY_S: Final = 0.1
 _STORES_EVERY_S: Final = 10.0
 _COPY_EVERY_S: Final = 0.02
 _FETCHES: Final = 10
+_STATELESS: Final = 0
+"""`state_version` of a snapshot without state. So a class with state skips it, in every release."""
 _LAST_DIGEST_BYTES_MAX: Final = 4 << 20
 """A larger state gets no digest in the last snapshot, because the process must end in time."""
 FINISH_S = 10.0
@@ -102,6 +104,7 @@ class GatewaySnapshots:
     Attributes:
         position: Position of the newest snapshot.
         failures: Files of the directory that could not be saved.
+        needs_history: Whether a start without a snapshot needs the log from before the group.
 
     Raises:
         ConfigError: A URL names no store.
@@ -117,11 +120,15 @@ class GatewaySnapshots:
     ) -> None:
         self._settings = settings
         self._gateway = gateway
-        self._has_state = typed_state(gateway) is not None or type(gateway).snapshot is not Gateway.snapshot
+        has_state = typed_state(gateway) is not None or type(gateway).snapshot is not Gateway.snapshot
+        self._is_stateless = gateway.is_stateless and not has_state
+        self._has_snapshots = has_state or self._is_stateless
+        self._version = _STATELESS if self._is_stateless else gateway.state_version
+        self.needs_history = gateway.needs_history and not self._is_stateless
         self._code = code_of(type(gateway))
         self._saved: SavedState | None = None
         if directory is not None:
-            owner = StateOwner(group_id(settings.group), settings.group, gateway.state_version)
+            owner = StateOwner(group_id(settings.group), settings.group, self._version)
             self._saved = SavedState(settings, owner, directory, environment=environment)
         self.failures = FailedSaves(environment.clock) if self._saved is None else self._saved.failures
         self._executor = environment.executor("snapshots", 1)
@@ -166,7 +173,11 @@ class GatewaySnapshots:
             return None, None
         content = newest.content
         is_known = self._code == content.code or self._code in (content.versions or Versions()).equal
-        if is_known or not self._settings.is_compared(self._code, content.cluster_version):
+        if (
+            is_known
+            or self._is_stateless
+            or not self._settings.is_compared(self._code, content.cluster_version)
+        ):
             return newest, None
 
         def decode_older(snapshot: Snapshot) -> Start | None:
@@ -198,7 +209,7 @@ class GatewaySnapshots:
     @property
     def are_shared(self) -> bool:
         """Whether the gateway can start from the snapshots of the others."""
-        return self._has_state and self.uploads is not None
+        return self._has_snapshots and self.uploads is not None
 
     def begin(self, start: Start | None, role: RoleView) -> Position:
         """Restore the snapshot that `find` has chosen, and return its position; 0 without one.
@@ -208,7 +219,8 @@ class GatewaySnapshots:
         """
         if start is None:
             return Position(0)
-        self._gateway.restore(start.content.state)
+        if not self._is_stateless:
+            self._gateway.restore(start.content.state)
         role.grant, role.address = start.content.grant, start.content.address
         holders = start.content.holders or (() if role.grant is None else (role.grant.session,))
         role.holders.update(dict.fromkeys(holders))
@@ -225,7 +237,7 @@ class GatewaySnapshots:
         Raises:
             MisuseError: A part is lost, and this version was not accepted.
         """
-        if start is None:
+        if start is None or self._is_stateless:
             return
         position, content, _ = start
         problem = find_loss(self._gateway, content.state, position, code=self._code, saved_by=content.code)
@@ -236,7 +248,7 @@ class GatewaySnapshots:
         _LOG.warning("this accepted version changes the state", extra={"facts": dict(problem.facts)})
 
     def _decode(self, snapshot: Snapshot) -> Start | None:
-        if snapshot.head.version != self._gateway.state_version:
+        if snapshot.head.version != self._version:
             return None
         try:
             content = msgspec.msgpack.decode(snapshot.kernel, type=_Content)
@@ -282,7 +294,7 @@ class GatewaySnapshots:
             return self._write(None, self.position)
 
         def encode() -> _Encoded | None:
-            if (state := self._gateway.snapshot()) is None:
+            if (state := b"" if self._is_stateless else self._gateway.snapshot()) is None:
                 return None
             # Invariant: no digest blocks a gateway that ends. It still relays clients, and closes the connections of
             # its own ones, which wait for that before they try another gateway.
@@ -338,14 +350,21 @@ class GatewaySnapshots:
             await asyncio.sleep(_UPLOADS_EVERY_S)
 
     async def keep_stored(self, can_read: Callable[[Position], Awaitable[bool]]) -> None:
-        """Make a snapshot due whenever a store has none and the beginning of the log is gone. Runs until cancelled."""
-        if (saved := self._saved) is None or not self._has_state:
+        """Make a snapshot due whenever a store has none and the beginning of the log is gone. Runs until cancelled.
+
+        A snapshot without state is due at once: only it shows a restore that the group needs no old log.
+        """
+        if (saved := self._saved) is None or not self._has_snapshots:
             return
         while saved.uploads is not None:
             # The uploads report a store that fails.
             with suppress(SequencerError):
                 is_missing = await asyncio.wrap_future(self._listings.submit(saved.is_missing_in_a_store))
-                if is_missing and not saved.uploads.is_pending and not await can_read(Position(0)):
+                if (
+                    is_missing
+                    and not saved.uploads.is_pending
+                    and (self._is_stateless or not await can_read(Position(0)))
+                ):
                     self.require()
             await asyncio.sleep(_STORES_EVERY_S)
 
@@ -411,7 +430,7 @@ class GatewaySnapshots:
 
     def _upload(self, path: Path, position: Position, *, is_required: bool) -> None:
         if (uploads := self.uploads) is not None:
-            uploads.add(path, position, version=self._gateway.state_version, is_required=is_required)
+            uploads.add(path, position, version=self._version, is_required=is_required)
             uploads.turn()
 
     async def _unguarded(self, work: Callable[[], T]) -> T:

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple, Self
 
 from obstore.exceptions import BaseError, NotSupportedError, PermissionDeniedError, UnauthenticatedError
 
+from sequencer._problems import Problem, Step
 from sequencer._system._store_provider import RETRY_AFTER_S
 from sequencer.errors import ConfigError, NotAuthorizedError, SequencerError, UnavailableError
 from sequencer.object_store._location import Location
@@ -24,6 +25,16 @@ _CREDENTIALS: Final = {
 _LOCKED: Final = re.compile("object lock|WORM protected|retention policy", re.IGNORECASE)
 _TOKEN_REQUEST: Final = re.compile("/latest/api/token|/computeMetadata/|/metadata/identity/")
 """Paths at which a host asks its cloud for credentials."""
+_COLD: Final = {
+    "InvalidObjectState": "GLACIER, DEEP_ARCHIVE or an archive tier",
+    "BlobArchived": "Archive",
+    "BlobBeingRehydrated": "Archive",
+}
+"""Errors for an object that must be retrieved first, with its storage class in case the answer does not name it."""
+
+
+class ColdObjectError(NotAuthorizedError):
+    """The storage class of an object permits no read. That is no damage, so nothing may delete the object for it."""
 
 
 class Answer(NamedTuple):
@@ -35,6 +46,8 @@ class Answer(NamedTuple):
     """Name of the error, such as `NoSuchBucket`; empty without one."""
     reason: str
     """Status, code and message in one line; without an answer, the cause of the failure."""
+    storage_class: str = ""
+    """That of the object, with its access tier; empty if the answer does not name it."""
 
     @classmethod
     def of(cls, error: BaseException) -> Self:
@@ -45,7 +58,8 @@ class Answer(NamedTuple):
         status, number, body = found.groups()
         code, message = (_element(body, name) for name in ("Code", "Message"))
         parts = (status, code, message if code else re.sub("<[^>]*>", " ", body).strip())
-        return cls(int(number), code, _one_line(": ".join(filter(None, parts))))
+        storage_class = _one_line(f"{_element(body, 'StorageClass')} {_element(body, 'AccessTier')}")
+        return cls(int(number), code, _one_line(": ".join(filter(None, parts))), storage_class)
 
     @property
     def lacks_bucket(self) -> bool:
@@ -81,6 +95,8 @@ def explain(error: BaseException, failure: str, location: Location) -> Sequencer
         return None
     answer, variables = Answer.of(error), _CREDENTIALS[location.scheme]
     why = answer.reason
+    if answer.code in _COLD:
+        return _cold(failure, answer).error(ColdObjectError)
     if answer.code == "RequestTimeTooSkewed":
         why = f"the clock of this host differs too much from that of the store ({why})"
     elif (
@@ -110,6 +126,16 @@ def explain(error: BaseException, failure: str, location: Location) -> Sequencer
         if certificate := re.search(r"InvalidCertificate\(\s*(\w+)", str(error)):
             why = f"the certificate of the server is invalid ({certificate[1].removesuffix('Context')})"
     return UnavailableError(f"{failure}: {why}.", retry_after_s=RETRY_AFTER_S)
+
+
+def _cold(failure: str, answer: Answer) -> Problem:
+    name = answer.storage_class or _COLD[answer.code]
+    text = f"{failure}: its storage class, {name}, permits no direct read ({answer.reason})."
+    step = Step(
+        "Retrieve it and all newer objects with the provider's tools, and let lifecycle rules choose only classes "
+        "with instant access."
+    )
+    return Problem("cold_object", text, {"storage_class": name}, (step,))
 
 
 def _mistake(error: BaseException, answer: Answer, location: Location) -> str:

@@ -131,6 +131,11 @@ class ObjectStore:
         """Return whether a listed object has a key that this process lacks. Raises as `key_of`."""
         return self.key_of(stored) not in {None, PLAIN, *self.sealing.ids}
 
+    def _sample(self, name: str) -> None:
+        """Raise as a read of a listed object would, at the cost of one byte. It may have been deleted meanwhile."""
+        with contextlib.suppress(StorageError):
+            self._range(name, 0, 1)
+
     def _put(self, name: str, content: Content, *, may_replace: bool) -> bool:
         self.key_notes.admit()
         with self._errors(f"{name} cannot be written to"):

@@ -299,6 +299,7 @@ def _probe_store(
 ) -> StoreProbe:
     # The libraries for stores load slowly.
     from sequencer.backup import LogArchive, StoredCluster, log_archives, store_name
+    from sequencer.backup._log_samples import LogSamples
     from sequencer.backup._notes import CrashNote
     from sequencer.object_store import ObjectStore
 
@@ -316,11 +317,11 @@ def _probe_store(
         # A listing needs neither the permission to read nor the key of an encrypted store.
         if (last := archive.last_part()) is not None:
             archive.fetch(last)
-        # The whole log is enough for a restore. Otherwise it depends on the snapshots.
-        if runs[-1][0] > 0:
+        # The whole log is enough for a restore, if it can be read. Otherwise it depends on the snapshots.
+        if (refusal := LogSamples(archive).refusal(*runs[-1])) or runs[-1][0] > 0:
             ranges = StoredCluster([store], connection.cluster).ranges()
             is_restorable = any(one.end >= runs[-1][1] for one in ranges)
-            found = msgspec.structs.replace(found, is_restorable=is_restorable)
+            found = msgspec.structs.replace(found, is_restorable=is_restorable, cold=str(refusal or ""))
         has_check_crashed = CrashNote(store, connection.cluster).read()
     except SequencerError as error:
         return msgspec.structs.replace(found, error=str(error))

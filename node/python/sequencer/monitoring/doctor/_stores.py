@@ -83,7 +83,9 @@ def _judge_store(seen: Observations, store: StoreProbe) -> Iterator[Finding]:
             yield advised(
                 Verdict.FAILED,
                 "store_not_restorable",
-                f"{where} has the log without a gap only from {store.runs[-1][0]} on, and lacks a snapshot from "
+                f"{store.cold} Until then, or until newer snapshots are stored, the present cluster cannot be restored."
+                if store.cold
+                else f"{where} has the log without a gap only from {store.runs[-1][0]} on, and lacks a snapshot from "
                 "there on, so the present cluster cannot be restored from it.",
                 [
                     Step(

@@ -1,0 +1,118 @@
+"""Objects that a store lists but does not return. The stores are in memory; test_store_errors.py has the answers."""
+
+import random
+
+import pytest
+from sequencer._problems import problem_of
+from sequencer.admin import Connection
+from sequencer.archiving._restore_check import RestoreCheck
+from sequencer.backup import LogPoint, StoredCluster, summarize
+from sequencer.errors import NotAuthorizedError, StorageError
+from sequencer.monitoring.doctor._probes import _probe_store
+from sequencer.object_store._bucket_errors import Answer, ColdObjectError, _cold
+from support.environment import immediate
+from support.logs.aged import AgedArchive
+from support.logs.stored import OLD
+
+LARGE = 128 << 10
+
+
+def grown(directory, sizes, snapshots=()):
+    aged = AgedArchive(directory)
+    aged.register("bank")
+    aged.parts = []
+    for number, size in enumerate(sizes):
+        aged.parts.append(aged.store_part(size=size))
+        aged.store_state()
+        if number in snapshots:
+            aged.store_snapshot("bank")
+    return aged
+
+
+def freeze(aged, names):
+    def refuse(kind, name):
+        if kind == "get" and name in names:
+            raise _cold(name, Answer(403, "InvalidObjectState", "", "GLACIER")).error(ColdObjectError)
+
+    aged.memory.before_request = refuse
+
+
+def refusal(*archives, position=None):
+    try:
+        StoredCluster([one.store for one in archives], OLD).state_at(LogPoint(position=position))
+    except (NotAuthorizedError, StorageError) as error:
+        return problem_of(error)
+    return None
+
+
+def obstacle(aged):
+    check = RestoreCheck(aged.archive, lambda: aged.state, immediate(aged.clock))
+    check.check()
+    return check.obstacle
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_the_checks_agree_with_a_restore_under_a_lifecycle_rule(tmp_path, seed):
+    dice = random.Random(seed)  # noqa: S311  # a test must be repeatable
+    aged = grown(tmp_path, dice.choices([8, 8, LARGE], k=12), dice.sample(range(12), dice.randrange(3)))
+    objects, least = aged.memory.objects, dice.choice([0, LARGE, LARGE])
+    before = objects[dice.choice(aged.names("log"))][1]
+    freeze(aged, {name for name, (data, time) in objects.items() if time < before and len(data) >= least})
+    works, ranges = refusal(aged) is None, StoredCluster([aged.store], OLD).ranges()
+    assert works == (not obstacle(aged)) == any(one.end == aged.position for one in ranges)
+    assert works or "GLACIER" in obstacle(aged)
+    for part in aged.parts:
+        if any(one.start <= part.end <= one.end for one in ranges):
+            assert refusal(aged, position=part.end) is None
+
+
+@pytest.mark.parametrize("remedy", ["retrieve", "snapshot"])
+@pytest.mark.parametrize("kind", ["log", "snapshot"])
+def test_a_cold_object_is_named_until_its_advice_is_followed(tmp_path, kind, remedy):
+    def doctor():
+        connection = Connection(cluster=OLD, addresses=("127.0.0.1:9",))
+        return _probe_store(connection, aged.store.environment, "s3://memory", None, 1)
+
+    aged = grown(tmp_path, [8, LARGE, 8, 8], [2] if kind == "snapshot" else [])
+    if kind == "snapshot":
+        aged.archive.delete(aged.parts[:1])
+    freeze(aged, cold := {aged.names("log" if kind == "log" else "services")[1]})
+    problem = refusal(aged)
+    assert (problem.code, problem.facts) == ("cold_object", {"storage_class": "GLACIER", "names": ["bank"]})
+    assert problem.text in obstacle(aged) == summarize(aged.archive).obstacle
+    assert not doctor().is_restorable
+    StoredCluster([aged.store], OLD, is_ignored="bank".__eq__).state_at(LogPoint())
+    cold.clear() if remedy == "retrieve" else aged.store_snapshot("bank")
+    assert (refusal(aged), obstacle(aged), summarize(aged.archive).end) == (None, "", aged.position)
+    assert doctor().is_restorable and not doctor().error
+
+
+@pytest.mark.parametrize("snapshots", [[], [0]])
+def test_another_store_stands_in(tmp_path, snapshots):
+    cold, warm = (grown(tmp_path, [8, LARGE, 8], snapshots) for _ in range(2))
+    freeze(cold, {*cold.names("log")[:2], *cold.names("services")[1:]})
+    assert refusal(cold).code == "cold_object"
+    assert refusal(cold, warm) is None
+    assert not StoredCluster([cold.store, warm.store], OLD).obstacle(cold.state)
+
+
+def test_samples_are_few_and_do_not_stay_on_the_objects_that_they_keep_warm(tmp_path):
+    aged, read = grown(tmp_path, [8, LARGE] * 20), []
+    aged.memory.before_request = lambda kind, name: kind == "get" and "/log/" in name and read.append(name)
+    assert not StoredCluster([aged.store], OLD).obstacle(aged.state)
+    assert 0 < len(read) <= 4
+    freeze(aged, set(aged.names("log")) - set(read))
+    for _ in range(4):
+        aged.store_part(size=LARGE)
+    assert "GLACIER" in obstacle(aged)
+
+
+@pytest.mark.parametrize("ending", [".frames", ".data", ".state"])
+def test_a_missing_permission_to_read_is_an_obstacle(tmp_path, ending):
+    def refuse(kind, name):
+        if kind == "get" and name.endswith(ending):
+            raise NotAuthorizedError("The key of the bucket is disabled.")
+
+    aged = grown(tmp_path, [8] * 3, [1])
+    aged.memory.before_request = refuse
+    assert "is disabled" in obstacle(aged)
