@@ -15,10 +15,11 @@ from confluent_kafka.admin import (
     ConfigResource,
     ResourceType,
 )
+from sequencer._problems import problem_of
 from sequencer.connectors.kafka import KafkaSink, Record, SinkSettings
 from sequencer.local import free_ports
 from sequencer.reader import Checkpoint, CheckpointMoved, EffectRefused, Retry, StopReading
-from support.kafka.broker import broker, login
+from support.kafka.broker import PASSWORD, broker, login, running_broker, token
 from support.kafka.connectors import Forwarder, Sent
 from support.kafka.fixtures import name, numbers_in, scene, values, wait_for_all
 from support.processes.dev_cluster import WAIT_S, wait_for
@@ -150,6 +151,77 @@ class TestTransactions:
         sink.commit(records(topic, b"1"), None, at(8))
         wait_for_all(lambda: values(broker, topic), [b"1"])
 
+    def test_a_record_may_be_as_large_as_its_topic_permits(self, broker, connect):
+        topic, large = broker.create_topic(max_message_bytes="8000000"), [bytes(1_020_000), bytes(7_000_000)]
+        narrow, sink = connect(client={"message.max.bytes": 2_000_000}), connect()
+        with pytest.raises(EffectRefused, match=r"`message.max.bytes` \(2000000\)"):
+            narrow.commit(records(topic, *large), narrow.read(), at(8))
+        # Small records must still go in batches that a usual topic takes.
+        small = records(broker.create_topic(), *[bytes(10_000)] * 300)
+        sink.commit(records(topic, *large) + small, sink.read(), at(8))
+        wait_for_all(lambda: values(broker, topic), large)
+
+    def test_a_transaction_that_times_out_asks_for_a_smaller_one(self, broker, connect):
+        topic, sink = broker.create_topic(), connect()
+        sink.commit(records(topic, b"1"), sink.read(), at(8))
+        msgspec.structs.force_setattr(sink.sink.config, "timeout_s", 0.2)
+        broker.pause()
+        try:
+            with pytest.raises(Retry) as caught:
+                sink.commit(records(topic, b"2"), at(8), at(16))
+        finally:
+            broker.resume()
+        assert caught.value.try_less
+
+    def test_a_warm_sink_proves_its_newest_password_and_fences_nobody(self, broker, connect, name):
+        def refusal(**properties):
+            warm.client_properties = lambda: properties
+            try:
+                asyncio.run(warm.prove_login())
+            except (Retry, StopReading) as error:
+                said.append(str(error))
+                return problem_of(error).code
+            return ""
+
+        active, warm = (
+            connect(),
+            connect(brokers=broker.sasl_address, client=login("old"), timeout_s=0.5).sink,
+        )
+        asyncio.run(connect().sink.prove_login())
+        own, said = f"sequencer.{name}.checkpoint", []
+        assert not broker.partitions(own)
+        active.read()
+        assert refusal(acks=1) == "kafka_setting"
+        assert (
+            refusal(**dict.fromkeys(("sasl.password", "security.protocol"), "guessed-wrong"))
+            == "kafka_setting"
+        )
+        wait_for(lambda: refusal() == "kafka_login_refused", "the refusal")
+        wait_for(lambda: refusal(**{"sasl.password": PASSWORD}) == "kafka_denied", "the denial")
+        broker.grant("TOPIC", own, "READ")
+        wait_for(lambda: not refusal(**{"sasl.password": PASSWORD}), "the login")
+        active.commit([], None, at(8))
+        assert "guessed-wrong" not in "".join(said)
+
+    @pytest.mark.soak
+    def test_a_failing_token_service_is_an_outage_and_is_named(self, broker, connect, name):
+        def fetch(_):
+            if is_down:
+                raise ValueError("hidden")
+            return token(600)
+
+        client = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "OAUTHBEARER"}
+        sink, is_down = connect(brokers=broker.sasl_address, client=client), True
+        sink.sink.client_properties = lambda: {"oauth_cb": fetch}
+        broker.grant("TOPIC", f"sequencer.{name}.checkpoint", "CREATE", "READ", "WRITE", "DESCRIBE_CONFIGS")
+        broker.grant("TRANSACTIONAL_ID", f"sequencer.{name}", "WRITE")
+        with pytest.raises(
+            Retry, match=r"`oauth_cb` has failed: ValueError in test_kafka_sink.py, line \d+$"
+        ):
+            sink.read()
+        is_down = False
+        sink.commit([], sink.read(), at(8))
+
     def test_a_missing_topic_is_created_only_on_request(self, broker, connect, name):
         sink = connect()
         sink.read()
@@ -181,9 +253,12 @@ class TestTransactions:
         sink = connect(brokers=broker.sasl_address, client=login("guessed-wrong"), timeout_s=0.5)
 
         def explanation():
-            with pytest.raises(Retry) as caught:
+            with pytest.raises((Retry, StopReading)) as caught:
                 sink.read()
-            return str(caught.value) if "SASL authentication error" in str(caught.value) else None
+            if "SASL authentication error" not in str(caught.value):
+                return None
+            assert (caught.type, problem_of(caught.value).code) == (StopReading, "kafka_login_refused")
+            return str(caught.value)
 
         assert "guessed-wrong" not in wait_for(explanation, "the reason") + repr(sink.sink.config)
         with pytest.raises(StopReading, match=r'Invalid value "\*\*\*".*security\.protocol') as caught:
@@ -260,3 +335,16 @@ class TestSinkInItsHost:
         with scene.reader(Forwarder, f"{name}-2", transactional_id=f"sequencer.{name}", **config):
             scene.publish([Sent(2)])
             wait_for_all(lambda: numbers_in(broker, topic), [0, 1, 2])
+
+    @pytest.mark.soak
+    def test_a_sink_continues_on_another_cluster_as_it_advises(self, broker, scene, name, tmp_path):
+        with scene.reader(Forwarder, name, brokers=broker.address, topic=(topic := broker.create_topic())):
+            scene.publish([Sent(0)])
+            wait_for_all(lambda: numbers_in(broker, topic), [0])
+        scene.publish([Sent(1)])
+        with running_broker(tmp_path) as other:
+            other.send(other.create_topic(topic), [b"0"])
+            with scene.reader(Forwarder, name, brokers=other.address, topic=topic):
+                position = re.search(r"--from (\d+)", scene.problem(name, "reader rebuild"))[1]
+                scene.cluster.admin.reader(name).rebuild(int(position))
+                wait_for_all(lambda: numbers_in(other, topic), [0, 1])

@@ -4,12 +4,16 @@ The tests run connectors in their host against a real node, and follow the advic
 test_faults.py has the kills, pauses and outages.
 """
 
+import asyncio
 import contextlib
 import itertools
+import json
 import runpy
 import sys
+import time
 import tomllib
 import types
+from collections import Counter
 
 import msgspec
 import pytest
@@ -18,42 +22,35 @@ from confluent_kafka.admin import (
     NewPartitions,
 )
 from sequencer._native import decode_record
+from sequencer._problems import problem_of
 from sequencer.backup import BackupStores, LogPoint
+from sequencer.connectors.kafka import SourceSettings
 from sequencer.connectors.kafka._marks import Summary
+from sequencer.connectors.kafka._orders import move, read_summary
+from sequencer.errors import FailedError
 from sequencer.local import restore_local_cluster
 from sequencer.node.config import Limits
-from sequencer.reader import Retry
+from sequencer.reader import Retry, StopReading
 from sequencer.state_machine import message
 from sequencer.types import FrameKind
-from support.kafka.broker import broker, login
+from support.kafka.broker import broker, login, running_broker, token
 from support.kafka.connectors import Received, Receiver
-from support.kafka.fixtures import name, numbers_in, scene, values, wait_for_all
+from support.kafka.fixtures import (
+    commands,
+    name,
+    numbers_in,
+    numbers_of,
+    received,
+    scene,
+    texts,
+    values,
+    wait_for_all,
+)
 from support.kafka.scene import running_scene
 from support.processes.dev_cluster import WAIT_S, sequencer, wait_for
 from support.shown_output import ROOT, blocks
 
-__all__ = ["broker", "name", "scene"]
-
-
-def numbers_of(frames):
-    return [
-        msgspec.msgpack.decode(one.payload, type=Received).number for one in frames if one.schema_id == 3702
-    ]
-
-
-def received(scene, begin=0):
-    return numbers_of(scene.frames(begin))
-
-
-@pytest.fixture
-def commands(scene):
-    """Return a function that reads the numbers of this test's commands in the log."""
-    begin = scene.facts("anybody").end
-    return lambda: received(scene, begin)
-
-
-def texts(numbers):
-    return [str(number).encode() for number in numbers]
+__all__ = ["broker", "commands", "name", "scene"]
 
 
 def delete_records(broker, topic, below):
@@ -330,3 +327,148 @@ def test_the_classes_and_settings_of_the_guide_work(broker, scene, name, monkeyp
         assert msgspec.msgpack.decode(frame.payload) == {"account": "ann", "cents": 500}
         scene.publish([accounts.Balance("ann", 500)])
         wait_for_all(lambda: values(broker, "balances"), [b'{"account":"ann","cents":500}'])
+
+
+def refusal(reader, topic, way):
+    with pytest.raises(FailedError) as caught:
+        move(reader, topic, way, wait_s=0)
+    return problem_of(caught.value).code
+
+
+def test_a_source_moves_twice_with_kept_and_with_given_offsets(broker, scene, name, commands):
+    def copy(numbers):
+        """To a source, a topic with a new id is the same as a mirror."""
+        broker.delete_topic(topic)
+        broker.send(broker.create_topic(topic), texts(numbers))
+
+    def running(first):
+        return scene.reader(
+            Receiver, name, brokers=broker.address, topics=[topic], first_offsets={topic: first}
+        )
+
+    topic, reader = broker.create_topic(), scene.cluster.admin.reader(name)
+    broker.send(topic, texts([-1, 0, 1]))
+    with running([9]):
+        scene.problem(name, "reaches from 0 to 3, which excludes 9")
+    with running([1]):
+        wait_for_all(commands, [0, 1])
+        assert refusal(reader, topic, "kept") == "move_not_offered"
+    copy([-1, 0])
+    with running([9]):
+        scene.problem(name, "The kept offsets do not fit")
+        assert refusal(reader, topic, "kept") == refusal(reader, topic, "given") == "move_not_offered"
+        broker.send(topic, texts([1, 2]))
+        assert reader.retry(wait_s=WAIT_S).outcome == "stopped"
+        scene.follow(scene.problem(name, "The kept offsets are 3."), "move")
+        wait_for_all(commands, [0, 1, 2])
+        assert refusal(reader, topic, "kept") == "move_not_offered"
+    copy([1, 2, 3, 4])
+    with running([1]):
+        scene.problem(name, "The given offsets are 1.")
+    shown = sequencer("reader", "offsets", name, "-o", "json", "--dir", scene.cluster.directory)
+    assert json.loads(shown.stdout) == {"offsets": {topic: [4]}}
+    # An order counts only for the offsets that were shown.
+    move(reader, topic, "given", wait_s=0)
+    with running([2]):
+        scene.problem(name, "The given offsets are 2.")
+    # A successor obeys the newest order.
+    for way in ("kept", "given"):
+        move(reader, topic, way, wait_s=0)
+    with running([2]):
+        wait_for_all(commands, range(5))
+
+
+@pytest.mark.soak
+def test_two_topics_move_to_another_cluster_and_back(broker, scene, name, commands, tmp_path):
+    topics, reader = (
+        sorted(broker.create_topic(partitions=2) for _ in range(2)),
+        scene.cluster.admin.reader(name),
+    )
+    with running_broker(tmp_path) as other:
+        for topic in topics:
+            other.create_topic(topic, 2)
+        for step, current in enumerate((broker, other, broker)):
+            for one in (broker, other):
+                for index, topic in enumerate(topics):
+                    one.send(topic, texts([2 * step + index]), partition=index)
+            with scene.reader(Receiver, name, brokers=current.address, topics=topics):
+                for topic in topics if step else ():
+                    scene.problem(name, f"Topic {topic} is not the one")
+                    move(reader, topic, "kept", wait_s=WAIT_S)
+                wait_for_all(lambda: sorted(commands()), range(2 * step + 2))
+    assert not read_summary(reader).tickets
+
+
+def test_records_behind_an_open_transaction_count_as_lag(broker, scene, name, commands):
+    topic, reader = broker.create_topic(partitions=2), scene.cluster.admin.reader(name)
+    other = broker.producer(transactional_id=name, transaction_timeout_ms=900_000)
+    other.init_transactions(WAIT_S)
+    other.begin_transaction()
+    other.produce(topic, b"-1", partition=0)
+    assert not other.flush(WAIT_S)
+    broker.send(topic, texts([1]), partition=0)
+    with scene.reader(Receiver, name, brokers=broker.address, topics=[topic], timeout_s=1.5):
+        scene.problem(
+            name, f"holds back the records of topic {topic}, partition 0, from offset 0", "retrying"
+        )
+        order = reader.retry(wait_s=0).order
+        broker.send(topic, texts([0]), partition=1)
+        wait_for_all(commands, [0])
+        wait_for(lambda: scene.facts(name).obeyed == order, "the reaction")
+        assert reader.status().behind_s > 1.5
+        other.abort_transaction(WAIT_S)
+        wait_for_all(commands, [0, 1])
+        wait_for(
+            lambda: ((found := reader.status()).state, found.behind_s) == ("ok", 0), "the end of the lag"
+        )
+
+
+def test_a_mapping_gets_its_attempts_for_each_record_however_large(broker, scene, name, commands):
+    class Registry(Receiver):
+        attempts = 3
+
+        def command(self, record):
+            calls[record.offset()] += 1
+            if calls[record.offset()] <= (2, 1, 3)[record.offset()]:
+                raise RuntimeError
+            return super().command(record)
+
+    calls, topic = Counter(), broker.create_topic(max_message_bytes="8000000")
+    producer = broker.producer(message_max_bytes=8_000_000)
+    for value in (b"0" + b" " * 3_000_000, b"1", b"2"):
+        producer.produce(topic, value)
+    assert not producer.flush(WAIT_S)
+    with scene.reader(Registry, name, brokers=broker.address, topics=[topic]):
+        scene.problem(name, "offset 2 of topic")
+        assert (commands(), calls[2]) == ([0, 1], 3)
+        assert scene.cluster.admin.reader(name).retry(wait_s=WAIT_S).outcome == "running"
+        wait_for_all(commands, range(3))
+
+
+def test_a_source_outlives_its_tokens(broker, scene, name, commands):
+    def fetch(_):
+        tokens.append(token(3))
+        return tokens[-1]
+
+    class WithTokens(Receiver):
+        def client_properties(self):
+            return {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "OAUTHBEARER", "oauth_cb": fetch}
+
+    tokens, topic = [], broker.create_topic()
+    broker.grant("TOPIC", topic, "READ")
+    broker.send(topic, texts([0]))
+    with scene.reader(WithTokens, name, brokers=broker.sasl_address, topics=[topic]):
+        wait_for_all(commands, [0])
+        until_s = tokens[-1][1]
+        wait_for(lambda: time.time() > until_s, "the end of all tokens so far")
+        broker.send(topic, texts([1]))
+        wait_for_all(commands, [0, 1])
+
+
+def test_a_warm_source_proves_that_it_finds_its_topics(broker, name):
+    source = Receiver(SourceSettings(brokers=broker.address, topics=(name,), timeout_s=WAIT_S))
+    with pytest.raises(StopReading) as caught:
+        asyncio.run(source.prove_login())
+    assert problem_of(caught.value).code == "topic_unfit"
+    broker.create_topic(name)
+    asyncio.run(source.prove_login())

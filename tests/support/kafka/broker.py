@@ -3,7 +3,9 @@
 A start takes several seconds of CPU time, so the tests of a file share one broker, and each has topics of its own.
 """
 
+import base64
 import functools
+import json
 import secrets
 import shutil
 import signal
@@ -47,7 +49,10 @@ advertised.listeners=OPEN://127.0.0.1:{{0}},LOGIN://127.0.0.1:{{3}}
 listener.security.protocol.map=OPEN:PLAINTEXT,LOGIN:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT
 inter.broker.listener.name=OPEN
 controller.listener.names=CONTROLLER
-sasl.enabled.mechanisms=PLAIN
+sasl.enabled.mechanisms=PLAIN,OAUTHBEARER
+listener.name.login.oauthbearer.sasl.jaas.config=\\
+    org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub="broker";
+listener.name.login.oauthbearer.connections.max.reauth.ms=3600000
 listener.name.login.plain.sasl.jaas.config=\\
     org.apache.kafka.common.security.plain.PlainLoginModule required user_{USER}="{PASSWORD}";
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
@@ -78,7 +83,7 @@ class Broker:
 
     Attributes:
         address: The value for `bootstrap.servers`; connections there may do everything.
-        sasl_address: The same for logins with SASL/PLAIN.
+        sasl_address: The same for logins with SASL/PLAIN, or with a `token`.
     """
 
     def __init__(self, directory: Path, *, is_frugal: bool = True) -> None:
@@ -210,6 +215,13 @@ def login(password: str = PASSWORD) -> dict[str, object]:
     """Return the `client` settings of a connector for `Broker.sasl_address`."""
     sasl = {"mechanism": "PLAIN", "username": USER, "password": password}
     return {"security.protocol": "SASL_PLAINTEXT", "sasl": sasl}
+
+
+def token(life_s: float) -> tuple[str, float]:
+    """Return an unsigned token of `USER` and its expiry, as an `oauth_cb` does. The broker ends a session with it."""
+    until_s = time.time() + life_s
+    parts = (json.dumps(one).encode() for one in ({"alg": "none"}, {"sub": USER, "exp": until_s}))
+    return "".join(base64.urlsafe_b64encode(one).decode().rstrip("=") + "." for one in parts), until_s
 
 
 @contextmanager

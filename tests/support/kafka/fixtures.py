@@ -2,7 +2,9 @@
 
 import secrets
 
+import msgspec
 import pytest
+from support.kafka.connectors import Received
 from support.kafka.scene import running_scene
 from support.processes.dev_cluster import wait_for
 
@@ -19,6 +21,30 @@ def scene(tmp_path_factory):
 def name():
     """Return a new name for a reader."""
     return f"r{secrets.token_hex(4)}"
+
+
+def numbers_of(frames):
+    """Return the numbers of the commands in some frames."""
+    return [
+        msgspec.msgpack.decode(one.payload, type=Received).number for one in frames if one.schema_id == 3702
+    ]
+
+
+def received(scene, begin=0):
+    """Return the numbers of the commands in the log."""
+    return numbers_of(scene.frames(begin))
+
+
+@pytest.fixture
+def commands(scene):
+    """Return a function that reads the numbers of this test's commands in the log."""
+    begin = scene.facts("anybody").end
+    return lambda: received(scene, begin)
+
+
+def texts(numbers):
+    """Return numbers as values of records."""
+    return [str(number).encode() for number in numbers]
 
 
 def values(broker, topic):

@@ -1,13 +1,15 @@
 """The parts of the Kafka connectors that need no broker: settings, records, and the rules for missing offsets."""
 
+import random
 import sys
 from decimal import Decimal
 
 import msgspec
 import pytest
 from sequencer.connectors.kafka import KafkaSink, KafkaSource, SinkSettings, SourceSettings
+from sequencer.connectors.kafka._backlog import Backlog, End, Partition
 from sequencer.connectors.kafka._marks import Summary, TopicOffsets, apply_mark
-from sequencer.connectors.kafka._obstacles import missing_offsets
+from sequencer.connectors.kafka._obstacles import missing_offsets, recreated
 from sequencer.errors import ConfigError
 from sequencer.reader import EffectRefused, handles
 from sequencer.state_machine import message
@@ -147,3 +149,49 @@ def test_a_skip_goes_on_at_the_nearest_offsets(known, words, after):
 
 def test_the_data_of_another_kind_of_reader_is_no_summary():
     assert Summary.decode(b'{"cluster":"c"}') is None
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_a_backlog_shows_each_unread_record_and_overstates_no_age(seed):
+    dice = random.Random(seed)  # noqa: S311  # a test must be repeatable
+    backlog, written, read = Backlog(), [[], []], [0, 0]
+    for now in range(1, 600):
+        written[dice.randrange(2)] += [now] * dice.randrange(3)
+        backlog.add({Partition("t", "a", one): End(0, len(written[one])) for one in range(2)}, now)
+        if dice.random() < 0.5**seed:
+            read = [dice.randint(read[one], len(written[one])) for one in range(2)]
+        unread = written[0][read[0] :] + written[1][read[1] :]
+        since = backlog.advance({"t": TopicOffsets("a", read)})
+        assert since in (unread or [0])
+        if seed < 3 or not any(read):
+            assert since == min(unread, default=0)
+    assert backlog.advance({"t": TopicOffsets("moved", [0, 0])}) == 0
+
+
+@pytest.mark.parametrize(
+    ("end", "code"), [(None, "partition_unavailable"), (End(5, 9), "open_transaction"), (End(7, 9), None)]
+)
+def test_kafka_is_blamed_only_for_a_partition_that_it_withholds(end, code):
+    backlog, offsets, partition = Backlog(), {"t": TopicOffsets("a", [5])}, Partition("t", "a", 0)
+    for now in (10, 20):
+        backlog.add({partition: end}, now)
+    assert (backlog.advance(offsets), backlog.stall(offsets, 10)) == (10, None)
+    assert getattr(backlog.stall(offsets, 11), "code", None) == code
+    backlog.add({partition: End(5, 5)}, 30)
+    assert (backlog.advance(offsets), backlog.stall(offsets, 40)) == (0, None)
+
+
+@pytest.mark.parametrize(
+    ("kept", "given", "offered"),
+    [
+        ([5, 9], [2, 0], {"kept": [5, 9], "given": [2, 0]}),
+        ([5], [5], {"kept": [5, 0]}),
+        ([5, 5, 5], None, {}),
+        ([1, 0], [2, 10], {}),
+    ],
+)
+def test_a_move_is_offered_only_to_offsets_that_the_new_topic_has(kept, given, offered):
+    known = TopicOffsets("old", kept)
+    moves = recreated("t", "new", [2, 0], [9, 9], known=known, given=given).moves.values()
+    found = {one.way: apply_mark({"t": known}, one.remedy, 0)["t"] for one in moves}
+    assert found == {way: TopicOffsets("new", offsets) for way, offsets in offered.items()}

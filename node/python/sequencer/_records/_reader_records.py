@@ -29,6 +29,15 @@ class OrderKind(StrEnum):
     """It keeps its cursor, but holds no log until an instance reports again. This needs cluster version 5."""
 
 
+class Way(StrEnum):
+    """The offsets at which a source continues after a move. Its order is a skip of the ticket for that way."""
+
+    KEPT = "kept"
+    """Those that it has reached in the old topic."""
+    GIVEN = "given"
+    """Its `first_offsets`."""
+
+
 def reader_group(name: str) -> int:
     """Return the role group of a reader, which is the source id of its records."""
     return zlib.crc32(name.encode()) or 1

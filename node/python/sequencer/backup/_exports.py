@@ -191,7 +191,9 @@ class _Search:
                         return "", self._read_parent(store, name, record)
                     problem = "needs a missing key in"
                 except ColdObjectError as error:
-                    problem = f"must first be retrieved from storage class {problem_of(error).facts['storage_class']} in"
+                    problem = (
+                        f"must be retrieved from storage class {problem_of(error).facts['storage_class']} in"
+                    )
                 except (CorruptionError, StorageError):
                     problem = "is damaged in"
         return problem, None

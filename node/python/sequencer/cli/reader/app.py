@@ -2,6 +2,7 @@
 
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
+from sequencer.cli.reader.kafka import move, offsets
 from sequencer.cli.reader.orders import delete, rebuild, retry, skip
 from sequencer.cli.reader.run import run
 from sequencer.cli.reader.status import list_readers, status
@@ -11,5 +12,5 @@ app = Commands(
 )
 app.command(epilog=EPILOG)(run)
 app.command("list", epilog=EPILOG)(list_readers)
-for command in (status, skip, retry, rebuild, delete):
+for command in (status, skip, retry, rebuild, delete, offsets, move):
     app.command(epilog=EPILOG)(command)

@@ -1,20 +1,25 @@
 """Reads the committed records of a source's topics, and maps them to commands. Calls to Kafka block."""
 
 import logging
+import operator
 import time
-from collections.abc import Callable
-from typing import Final, NamedTuple
+from collections.abc import Sequence
+from concurrent.futures import Future
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 from confluent_kafka import IsolationLevel, KafkaError, KafkaException, Message, TopicPartition
 from confluent_kafka.admin import OffsetSpec
 
 from sequencer.connectors.kafka import _obstacles
-from sequencer.connectors.kafka._connection import SLICE_S, Connection, Topic
+from sequencer.connectors.kafka._backlog import End, Partition
+from sequencer.connectors.kafka._connection import SLICE_S, Connection, Topic, unfit_topic, wrong_setting
 from sequencer.connectors.kafka._marks import Mark, Offsets, Run, TopicOffsets
-from sequencer.connectors.kafka._settings import SourceSettings
 from sequencer.reader import Retry, StopReading
 from sequencer.reading._turn import describe, is_outage
+
+if TYPE_CHECKING:
+    from sequencer.connectors.kafka._source import KafkaSource
 
 _LOG = logging.getLogger(__name__)
 _SUMMARY_BYTES_MAX: Final = 15_000
@@ -22,7 +27,7 @@ _SUMMARY_BYTES_MAX: Final = 15_000
 _LINGER_S: Final = 0.01
 """Longest wait for more records behind the first one of a batch."""
 _CHECK_EVERY_S: Final = 1.0
-"""Interval at which an idle source looks for new partitions, and thereby notices an outage."""
+"""Interval at which a source asks for the ends of its partitions. An idle one also looks for new partitions."""
 
 
 class Batch(NamedTuple):
@@ -32,6 +37,7 @@ class Batch(NamedTuple):
         oldest_ns: Timestamp of the first record; 0 without one.
         is_behind: Whether more than another batch waits in Kafka.
         failure: What to raise behind these commands.
+        ends: Those of all partitions, if Kafka has just answered.
     """
 
     mark: Mark
@@ -39,6 +45,7 @@ class Batch(NamedTuple):
     oldest_ns: int = 0
     is_behind: bool = False
     failure: Exception | None = None
+    ends: dict[Partition, End | None] | None = None
 
 
 class TopicsChanged(Exception):
@@ -46,26 +53,34 @@ class TopicsChanged(Exception):
 
 
 class Records(Connection):
-    """The consumer of the source `name`, until its topics change or something fails."""
+    """The consumer of a source, until its topics change or something fails."""
 
-    def __init__(
-        self, settings: SourceSettings, name: str, command: Callable[[Message], object], batch_size: int
-    ) -> None:
-        super().__init__(settings, f"sequencer.{name}", f"Read on the topics {', '.join(settings.topics)}")
+    def __init__(self, source: "KafkaSource") -> None:
+        settings = source.config
+        permissions = f"Read on the topics {', '.join(settings.topics)}"
+        super().__init__(settings, f"sequencer.{source.name}", permissions, source.client_properties)
         self._names, self._begin = sorted(set(settings.topics)), settings.begin
-        self._command, self._batch_size = command, batch_size
+        self._command, self._batch_size = source.command, source.batch_size
+        self._first_offsets = source.first_offsets
         self._topics: dict[str, Topic] = {}
-        self._check_due = 0.0
+        self._check_due = self._ends_due = 0.0
+        self._asked: dict[Partition, list[Future[Any]]] = {}
+        """Unanswered requests for the stable end and the high end of each partition."""
+
+    def _look_up_topics(self) -> None:
+        self._topics = self._describe(self._names)
+        for name in self._names:
+            if name not in self._topics:
+                raise unfit_topic(name, f"Kafka has no topic {name}.", "Create it, or correct `topics`.")
 
     def assign(self, offsets: Offsets) -> Offsets:
-        """Begin to read at these offsets. If topics are new, only return where `begin` starts in them.
+        """Begin to read at these offsets. If topics are new, only return their first offsets.
 
         Raises:
             Obstacle: A topic was created again, or lacks an offset.
         """
-        self._topics = topics = self._describe(self._names)
-        if missing := [name for name in self._names if name not in topics]:
-            raise StopReading(f"Kafka has no topic {missing[0]}. Create it, or correct `topics`.")
+        self._look_up_topics()
+        topics = self._topics
         counts = {name: len(known.next) for name, known in offsets.items()}
         counts |= {name: topic.partitions for name, topic in topics.items()}
         if sum(40 + len(name) + 9 * count for name, count in counts.items()) > _SUMMARY_BYTES_MAX:
@@ -76,13 +91,14 @@ class Records(Connection):
         beginnings, places = {}, []
         for name, topic in topics.items():
             earliest = self._offsets(name, OffsetSpec.earliest())
+            latest = self._offsets(name, OffsetSpec.latest(), IsolationLevel.READ_UNCOMMITTED)
             if (known := offsets.get(name)) is None:
-                first = earliest if self._begin == "earliest" else self._offsets(name, OffsetSpec.latest())
-                beginnings[name] = TopicOffsets(topic.id, first)
+                beginnings[name] = TopicOffsets(topic.id, self._beginning(name, earliest, latest))
                 continue
             if known.id != topic.id:
-                raise _obstacles.recreated(name, topic.id, earliest)
-            latest = self._offsets(name, OffsetSpec.latest(), IsolationLevel.READ_UNCOMMITTED)
+                raise _obstacles.recreated(
+                    name, topic.id, earliest, latest, known=known, given=self._given_offsets(name)
+                )
             if obstacle := _obstacles.missing_offsets(name, known, earliest, latest):
                 raise obstacle
             wanted = [*known.next, *[0] * topic.partitions][: topic.partitions]
@@ -90,6 +106,20 @@ class Records(Connection):
         if not beginnings:
             self._open_consumer({}).assign(places)
         return beginnings
+
+    def _given_offsets(self, name: str) -> list[int] | None:
+        given = self._first_offsets(name)
+        self._extend()
+        if given is not None and not isinstance(given, Sequence):
+            raise wrong_setting(f"The first offsets of topic {name} are no list.", "`first_offsets`")
+        return None if given is None else [operator.index(offset) for offset in given]
+
+    def _beginning(self, name: str, earliest: list[int], latest: list[int]) -> list[int]:
+        if (given := self._given_offsets(name)) is None:
+            return earliest if self._begin == "earliest" else self._offsets(name, OffsetSpec.latest())
+        if why := _obstacles.why_unfit(given, earliest, latest):
+            raise wrong_setting(f"The first offsets of topic {name} do not fit: {why}.", "`first_offsets`")
+        return given
 
     def partitions(self) -> set[tuple[str, int]]:
         """Return the topic and number of each assigned partition."""
@@ -121,7 +151,30 @@ class Records(Connection):
             for place, end in ends.items()
         )
         oldest_ms = next((record.timestamp()[1] for record in records if record.error() is None), 0)
-        return Batch(mark, commands, max(oldest_ms, 0) * 1_000_000, waiting > self._batch_size, failure)
+        return Batch(
+            mark, commands, max(oldest_ms, 0) * 1_000_000, waiting > self._batch_size, failure, self._ends()
+        )
+
+    def _ends(self) -> dict[Partition, End | None] | None:
+        """Return the ends once Kafka has answered. It never waits, so a lost broker delays no other partition."""
+        if not self._asked and time.monotonic() > self._ends_due:
+            self._ends_due = time.monotonic() + _CHECK_EVERY_S
+            places = {TopicPartition(*place): OffsetSpec.latest() for place in self.partitions()}
+            for level in (IsolationLevel.READ_COMMITTED, IsolationLevel.READ_UNCOMMITTED):
+                futures = self._admin.list_offsets(
+                    places, isolation_level=level, request_timeout=self._request_s
+                )
+                for place, future in futures.items():
+                    partition = Partition(place.topic, self._topics[place.topic].id, place.partition)
+                    self._asked.setdefault(partition, []).append(future)
+        if not self._asked or not all(one.done() for both in self._asked.values() for one in both):
+            return None
+        asked, self._asked = self._asked, {}
+        ends = {
+            partition: End(*(-1 if one.exception() else one.result().offset for one in both))
+            for partition, both in asked.items()
+        }
+        return {partition: end if min(end) >= 0 else None for partition, end in ends.items()}
 
     def _map(self, records: list[Message], mark: Mark, commands: list[msgspec.Struct]) -> Exception | None:
         """Fill a mark and its commands, up to the first failure."""
@@ -158,7 +211,11 @@ class Records(Connection):
                 _LOG.error("a record has failed", extra={"facts": {"offset": offset}}, exc_info=failure)
                 why = str(failure) if isinstance(failure, StopReading) else describe(failure)
                 return _obstacles.bad_record(
-                    mark.topics[run.topic], run.partition, offset, f"has failed in `command`: {why}"
+                    mark.topics[run.topic],
+                    run.partition,
+                    offset,
+                    f"has failed in `command`: {why}",
+                    may_pass=not isinstance(failure, StopReading),
                 )
             run.end = offset + 1
         return None

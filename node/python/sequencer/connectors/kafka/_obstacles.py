@@ -1,9 +1,24 @@
 """The reasons for which a source stops until a person decides. Nothing here does I/O."""
 
-from collections.abc import Sequence
+import hashlib
+from collections.abc import Mapping, Sequence
+from typing import Final, NamedTuple
 
 from sequencer._problems import Problem, Step
+from sequencer._records._reader_records import Way
 from sequencer.connectors.kafka._marks import Mark, Offsets, Run, TopicOffsets
+
+MOVE: Final = "move "
+"""Beginning of the subject of each move."""
+_SHOWN_MAX: Final = 4
+
+
+class Move(NamedTuple):
+    """A way into another topic of the same name, for `sequencer reader move`."""
+
+    topic: str
+    way: Way
+    remedy: Mark
 
 
 class Obstacle(Exception):
@@ -16,23 +31,46 @@ class Obstacle(Exception):
         skip: What `sequencer reader skip` does.
         remedy: The mark that does so.
         first: Steps that a retry needs, which continue its sentence.
+        moves: Further remedies, by subjects of their own.
+        may_pass: Whether another attempt may succeed without a change.
     """
 
     def __init__(
-        self, subject: str, sentence: str, *first: Step, retry: str, skip: str, remedy: Mark
+        self,
+        subject: str,
+        sentence: str,
+        *first: Step,
+        retry: str,
+        skip: str,
+        remedy: Mark,
+        moves: Mapping[str, Move] | None = None,
+        may_pass: bool = False,
     ) -> None:
         super().__init__(sentence)
         self.subject, self.sentence, self.first = subject, sentence, first
         self.retry, self.skip, self.remedy = retry, skip, remedy
+        self.moves, self.may_pass = moves or {}, may_pass
 
     def as_problem(self, name: str, ticket: int) -> Problem:
         """Return the problem of the reader `name`."""
         retry = Step(f"Run {{command}} {self.retry},", "reader retry", (name,))
         skip = Step(f"or {{command}} to {self.skip}.", "reader skip", (name, str(ticket)))
-        return Problem("source_blocked", self.sentence, {"subject": self.subject}, (retry, *self.first, skip))
+        moves = [
+            Step(
+                "If it is a copy with the same offsets", "reader move", (name, one.topic, "--offsets", "kept")
+            )
+            if one.way is Way.KEPT
+            else Step("To go on at `first_offsets`", "reader move", (name, one.topic, "--offsets", "given"))
+            for one in self.moves.values()
+        ]
+        return Problem(
+            "source_blocked", self.sentence, {"subject": self.subject}, (*moves, retry, *self.first, skip)
+        )
 
 
-def bad_record(topic: tuple[str, str], partition: int, offset: int, why: str) -> Obstacle:
+def bad_record(
+    topic: tuple[str, str], partition: int, offset: int, why: str, *, may_pass: bool = False
+) -> Obstacle:
     """Return the obstacle for a record without a valid command. `topic` is a name and an id."""
     return Obstacle(
         f"record {topic[1]} {partition} {offset}",
@@ -40,16 +78,62 @@ def bad_record(topic: tuple[str, str], partition: int, offset: int, why: str) ->
         retry="once the cause is gone",
         skip="leave out this record",
         remedy=Mark([topic], [Run(0, partition, [], offset + 1)]),
+        may_pass=may_pass,
     )
 
 
-def recreated(name: str, topic_id: str, earliest: Sequence[int]) -> Obstacle:
-    """Return the obstacle for a topic with another id than the known one."""
+def move_subject(topic: str, way: Way) -> str:
+    """Return the beginning of the subject of a move."""
+    return f"{MOVE}{topic} {way} "
+
+
+def why_unfit(offsets: Sequence[int], earliest: Sequence[int], latest: Sequence[int]) -> str:
+    """Return why a topic cannot be read from these offsets; empty if it can."""
+    if len(offsets) != len(earliest):
+        return f"they are for {len(offsets)} partitions, and the topic has {len(earliest)}"
+    for partition, (offset, low, high) in enumerate(zip(offsets, earliest, latest, strict=True)):
+        if not low <= offset <= high:
+            return f"partition {partition} reaches from {low} to {high}, which excludes {offset}"
+    return ""
+
+
+def recreated(
+    name: str,
+    topic_id: str,
+    earliest: Sequence[int],
+    latest: Sequence[int],
+    *,
+    known: TopicOffsets,
+    given: list[int] | None,
+) -> Obstacle:
+    """Return the obstacle for a topic with another id than the known one.
+
+    Invariant: the subject of a move names both topics and all offsets, so its order applies to no other move.
+    """
+    ways: dict[Way, list[int] | None] = {
+        Way.KEPT: known.next + [0] * (len(earliest) - len(known.next)),
+        Way.GIVEN: given,
+    }
+    moves, notes = {}, []
+    for way, offsets in ways.items():
+        if offsets is None:
+            notes.append("For other offsets, set `first_offsets`.")
+        elif why := why_unfit(offsets, earliest, latest):
+            notes.append(f"The {way} offsets do not fit: {why}.")
+        else:
+            shown = ", ".join(map(str, offsets[:_SHOWN_MAX])) + " and more" * (len(offsets) > _SHOWN_MAX)
+            notes.append(f"The {way} offsets are {shown}.")
+            digest = hashlib.sha256(repr((known.id, known.next, topic_id, offsets)).encode()).hexdigest()[:16]
+            moves[move_subject(name, way) + digest] = Move(
+                name, way, begin_at({name: TopicOffsets(topic_id, offsets)})
+            )
     return Obstacle(
         f"topic {topic_id}",
         f"Topic {name} is not the one that this source has read: it was deleted and created again, or `brokers` names "
-        "another Kafka cluster. Unread records of the old topic may be lost, and the new one may repeat old records.",
-        retry="if Kafka has the old topic again",
+        "another Kafka cluster. Unread records of the old topic may be lost, and the new one may repeat old records. "
+        + " ".join(notes),
+        moves=moves,
+        retry="to look again",
         skip="read the new topic from its beginning",
         remedy=begin_at({name: TopicOffsets(topic_id, list(earliest))}),
     )

@@ -15,7 +15,7 @@ from sequencer.client import Positions
 from sequencer.client.messages import encoding_of
 from sequencer.connectors.kafka._history import find_sources, read_offsets
 from sequencer.connectors.kafka._marks import Mark, Offsets, Summary, TopicOffsets, apply_mark
-from sequencer.connectors.kafka._obstacles import Obstacle, bad_record, begin_at, shared, shared_subject
+from sequencer.connectors.kafka._obstacles import MOVE, Obstacle, bad_record, begin_at, shared, shared_subject
 from sequencer.errors import ConfigError, RejectedError, SessionClosedError
 from sequencer.reader import Retry, StopReading
 from sequencer.reading import Turn
@@ -151,22 +151,29 @@ class Publisher:
             self._note(turn.facts.end)
 
     async def skip_if_ordered(self, obstacle: Obstacle) -> bool:
-        """Go past an obstacle if an order says so, and return whether one has."""
-        if self._tickets.get(obstacle.subject) not in self._turn.facts.skips:
+        """Go past an obstacle if an order says so, and return whether one has. Of several orders, the newest counts."""
+        remedies = {obstacle.subject: obstacle.remedy} | {
+            key: one.remedy for key, one in obstacle.moves.items()
+        }
+        offered = {self._tickets[key]: remedy for key, remedy in remedies.items() if key in self._tickets}
+        if not (ordered := [offered[ticket] for ticket in self._turn.facts.skips if ticket in offered]):
             return False
-        await self.publish(obstacle.remedy)
-        del self._tickets[obstacle.subject]
+        await self.publish(ordered[-1])
+        self._tickets = {key: ticket for key, ticket in self._tickets.items() if key not in remedies}
         self._note(self._turn.cursor)
         return True
 
     def stop_at(self, obstacle: Obstacle) -> StopReading:
-        """Note a ticket for an obstacle, and return the exception that stops the source there."""
-        if obstacle.subject not in self._tickets:
-            self._tickets = dict(
-                [*self._tickets.items(), (obstacle.subject, self._recovered_at)][-_TICKETS_MAX:]
-            )
-            self._note(self._turn.cursor)
-        ticket = self._tickets[obstacle.subject]
+        """Note a ticket for each remedy of an obstacle, and return the exception that stops the source there."""
+        # The positions behind the first lie inside the same cursor record, so no other ticket has them.
+        own = {
+            key: self._tickets.get(key, self._recovered_at + index)
+            for index, key in enumerate((obstacle.subject, *obstacle.moves))
+        }
+        others = [one for one in self._tickets.items() if one[0] not in own and not one[0].startswith(MOVE)]
+        self._tickets = dict([*others, *own.items()][-_TICKETS_MAX:])
+        self._note(self._turn.cursor)
+        ticket = own[obstacle.subject]
         return obstacle.as_problem(self._turn.settings.name, ticket).error(StopReading, position=ticket)
 
     def _note(self, cursor: Position) -> None:

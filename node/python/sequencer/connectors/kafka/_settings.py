@@ -42,12 +42,13 @@ class KafkaSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
         if not self.brokers.strip():
             raise ValueError("`brokers` is empty; name at least one broker, as host:port")
         for name, value in _flatten(self.client):
-            # librdkafka also accepts the properties of topics with this prefix.
-            plain = name.removeprefix("topic.")
-            if reason := _RESERVED.get(plain) or (plain.startswith(_CALLBACKS) and _GUARANTEE):
+            if reason := why_reserved(name):
                 raise ValueError(f"remove `{name}` from `client`: {reason}")
             if not isinstance(value, str | int | float):
-                raise ValueError(f"`{name}` in `client` must be a text, a number or a boolean")
+                raise ValueError(
+                    f"`{name}` in `client` must be a text, a number or a boolean; "
+                    "return others from `client_properties`"
+                )
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}(brokers={self.brokers!r}, ...)"
@@ -58,10 +59,7 @@ class KafkaSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
     def without_secrets(self, text: str) -> str:
         """Remove the passwords and keys of `client` from a text of librdkafka."""
-        for name, value in _flatten(self.client):
-            if _SECRET.search(name) and value != "":
-                text = text.replace(str(value), "***")
-        return text
+        return without_secrets(text, self.client)
 
 
 class SinkSettings(KafkaSettings, frozen=True, kw_only=True):
@@ -87,12 +85,31 @@ class SourceSettings(KafkaSettings, frozen=True, kw_only=True):
     """The topics to read, each with all its partitions."""
     begin: Literal["earliest", "latest"] = "earliest"
     """Where the source begins in a topic that it has never read."""
+    first_offsets: dict[str, list[Annotated[int, msgspec.Meta(ge=0)]]] = {}
+    """For some topics, the first offset to read in each partition. They replace `begin`, and serve a move."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
         for topic in self.topics:
             if not TOPIC_NAME.fullmatch(topic):
                 raise ValueError(f"{topic!r} in `topics` is no name of a topic; {TOPIC_RULE}")
+        if unknown := self.first_offsets.keys() - set(self.topics):
+            raise ValueError(f"`first_offsets` names {min(unknown)!r}, which is not in `topics`")
+
+
+def why_reserved(name: str) -> str:
+    """Return why users may not set a property; empty if they may."""
+    # librdkafka also accepts the properties of topics with this prefix.
+    plain = name.removeprefix("topic.")
+    return _RESERVED.get(plain, _GUARANTEE if plain.startswith(_CALLBACKS) else "")
+
+
+def without_secrets(text: str, properties: Mapping[str, Any]) -> str:
+    """Remove the passwords and keys among some properties from a text."""
+    for name, value in _flatten(properties):
+        if _SECRET.search(name) and value != "":
+            text = text.replace(str(value), "***")
+    return text
 
 
 def check_config_type(cls: type[Reader], base: type[KafkaSettings]) -> None:

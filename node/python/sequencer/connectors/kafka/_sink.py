@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 
 import msgspec
 
+from sequencer.connectors.kafka._connector import KafkaConnector
 from sequencer.connectors.kafka._record import Record
 from sequencer.connectors.kafka._settings import (
     TOPIC_NAME,
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
 _encode: Final = msgspec.json.Encoder().encode
 
 
-class KafkaSink(Sink[Record]):
+class KafkaSink(Sink[Record], KafkaConnector):
     """A reader whose handlers call `produce`. Each record enters its topic exactly once, in the order of the log.
 
     Consumers must use `isolation.level=read_committed`. A rebuild cannot remove records, so it writes them again.
@@ -83,6 +84,12 @@ class KafkaSink(Sink[Record]):
             value = _encode(value)
         self.effects.append(Record(_text("topic", topic), value, _bytes("key", key), pairs))
 
+    async def prove_login(self) -> None:
+        """Log in, and ask for the checkpoint topic, which need not exist yet. This fences no producer."""
+        from sequencer.connectors.kafka._transactions import Transactions
+
+        await Transactions(self.config, self.name, self.client_properties).prove_login()
+
     async def read_checkpoint(self) -> Checkpoint | None:
         """Fence every earlier producer of this sink, and then read the checkpoint."""
         if self._is_in_memory:
@@ -90,7 +97,7 @@ class KafkaSink(Sink[Record]):
         from sequencer.connectors.kafka._transactions import Transactions
 
         await self._disconnect()
-        self._transactions = transactions = Transactions(self.config, self.name)
+        self._transactions = transactions = Transactions(self.config, self.name, self.client_properties)
         return await transactions.call(transactions.fence_and_read)
 
     async def commit(

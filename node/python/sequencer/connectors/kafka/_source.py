@@ -1,11 +1,16 @@
 """Base class of readers that turn Kafka's records into commands."""
 
+import asyncio
 import contextlib
 import inspect
+from collections import Counter
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, ClassVar
 
 import msgspec
 
+from sequencer.connectors.kafka._backlog import Backlog
+from sequencer.connectors.kafka._connector import KafkaConnector
 from sequencer.connectors.kafka._marks import Mark
 from sequencer.connectors.kafka._obstacles import Obstacle
 from sequencer.connectors.kafka._publisher import Publisher, Unregistered
@@ -21,9 +26,11 @@ if TYPE_CHECKING:
 
 _BATCH_MAX = 10_000
 """The mark of such a batch fits into a frame."""
+_FAILING_MAX = 2000
+"""Records whose failures are counted. Each partition has at most one that still fails."""
 
 
-class KafkaSource(Source):
+class KafkaSource(Source, KafkaConnector):
     """A source whose method `command` maps each committed record. Each command enters the log exactly once.
 
     The commands of a partition keep its order. The offsets live in the log, not in a consumer group.
@@ -38,6 +45,7 @@ class KafkaSource(Source):
     _stopped: tuple[Turn, Obstacle] | None = None
     _publisher: Publisher | None = None
     _unregistered: Unregistered | None = None
+    _backlog: Backlog | None = None
 
     def __init__(self, config: Any = None) -> None:  # noqa: ANN401  # a subclass may have its own type
         check_config_type(type(self), SourceSettings)
@@ -56,16 +64,32 @@ class KafkaSource(Source):
     def command(self, record: "Message") -> msgspec.Struct | None:
         """Return the command for a record of confluent-kafka; None to leave the record out.
 
-        It runs in a thread, and may get a record again. `Retry` and `OSError` mean an outage. Any other exception stops
-        the source at the record, until `sequencer reader skip` or `retry`.
+        It runs in a thread, and may get a record again. `Retry` and `OSError` mean an outage. After any other
+        exception the source tries `attempts` times, and stops at the record, until `sequencer reader skip` or `retry`.
         """
         raise NotImplementedError
+
+    def first_offsets(self, topic: str) -> Sequence[int] | None:
+        """Return the first offset to read in each partition of a topic; None to follow `begin`.
+
+        It runs in a thread, for a topic that is new to the source, and before a move. By default it returns the setting
+        of this name. Override it to ask Kafka, for example for the offsets of a consumer group.
+        """
+        return self.config.first_offsets.get(topic)
+
+    async def prove_login(self) -> None:
+        """Log in, and ask for the topics."""
+        from sequencer.connectors.kafka._consumer import Records
+
+        await Records(self).prove_login()
 
     async def run(self, turn: Turn) -> None:
         """Publish the commands, until the task is cancelled or something fails."""
         from sequencer.connectors.kafka._consumer import Records, TopicsChanged
 
         stopped, self._stopped = self._stopped, None
+        backlog = self._backlog = self._backlog or Backlog()
+        failures = Counter[str]()
         while True:
             # A recovery appends a record, so attempts during an outage share a publisher.
             if (publisher := self._publisher) is None or not publisher.can_continue(turn):
@@ -78,14 +102,20 @@ class KafkaSource(Source):
             # The records of another partition may come first this time, so do not wait to meet the obstacle again.
             if stopped is not None and stopped[0] is turn:
                 await publisher.skip_if_ordered(stopped[1])
-            stopped, records = None, Records(self.config, self.name, self.command, self.batch_size)
+            stopped, records = None, Records(self)
             try:
                 with contextlib.suppress(TopicsChanged):
-                    await _pump(turn, records, publisher)
+                    await _pump(turn, records, publisher, backlog, self.config.timeout_s)
             except Unregistered as error:
                 self._unregistered = error
                 raise
             except Obstacle as obstacle:
+                if len(failures) > _FAILING_MAX:
+                    failures.clear()
+                failures[obstacle.subject] += 1
+                if obstacle.may_pass and (count := failures[obstacle.subject]) < self.attempts:
+                    await turn.back_off(Retry(obstacle.sentence), turn.problem_at, failures=count)
+                    continue
                 publisher = self._publisher = await Publisher.recover(turn)
                 if not await publisher.skip_if_ordered(obstacle):
                     self._stopped = turn, obstacle
@@ -94,27 +124,52 @@ class KafkaSource(Source):
                 await records.close()
 
 
-async def _pump(turn: Turn, records: "Records", publisher: Publisher) -> None:
+async def _pump(
+    turn: Turn, records: "Records", publisher: Publisher, backlog: Backlog, timeout_s: float
+) -> None:
     while beginnings := await records.call(records.assign, publisher.offsets):
         await publisher.begin(beginnings)
     caught_up_ns, upcoming = 0, records.call(records.fetch)
     # A record that has failed is the first one of its partition. Each partition yields a record or its end.
     unseen = records.partitions()
+    ordered, behind_ns = turn.facts.ordered, 0
+    report: asyncio.Task[None] | None = None
     try:
         while True:
             batch = await upcoming
             if batch.failure is None:
                 upcoming = records.call(records.fetch)
             # A producer may give its records any time. None has waited since before the source last caught up.
-            turn.waiting_ns = batch.oldest_ns and min(max(batch.oldest_ns, caught_up_ns), turn.facts.now_ns)
+            oldest_ns = batch.oldest_ns and min(max(batch.oldest_ns, caught_up_ns), turn.facts.now_ns)
+            turn.waiting_ns = _earliest(oldest_ns, behind_ns)
             await publisher.publish(batch.mark, batch.commands)
             if batch.failure is not None:
                 raise batch.failure
             unseen -= {(batch.mark.topics[run.topic][0], run.partition) for run in batch.mark.runs}
-            if turn.state == "running" or not unseen:
-                turn.recover()
+            if batch.ends is not None:
+                backlog.add(batch.ends, turn.facts.now_ns)
+            behind_ns = backlog.advance(publisher.offsets)
             if batch.mark.runs and not batch.is_behind:
-                turn.waiting_ns, caught_up_ns = 0, turn.facts.now_ns
+                oldest_ns, caught_up_ns = 0, behind_ns or turn.facts.now_ns
+            turn.waiting_ns = _earliest(oldest_ns, behind_ns)
+            if (
+                stall := backlog.stall(publisher.offsets, turn.facts.now_ns - round(timeout_s * 1e9))
+            ) is None:
+                if turn.state == "running" or not unseen:
+                    turn.recover()
+            elif turn.facts.ordered != ordered:
+                # An order asks for a new attempt.
+                raise stall.error(Retry)
+            elif report is None or report.done():
+                # The other partitions go on meanwhile.
+                report = asyncio.create_task(turn.back_off(stall.error(Retry)))
     finally:
+        if report is not None:
+            report.cancel()
         if not upcoming.cancel() and not upcoming.cancelled():
             upcoming.exception()
+
+
+def _earliest(*times_ns: int) -> int:
+    """Return the earliest of some times; 0 stands for none."""
+    return min(filter(None, times_ns), default=0)

@@ -13,7 +13,7 @@ the one in Kafka, and no transaction needs to read it.
 
 import contextlib
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -21,7 +21,7 @@ from confluent_kafka import KafkaError, KafkaException, Message, Producer, Topic
 from confluent_kafka.admin import ConfigResource, NewTopic, ResourceType
 
 from sequencer._problems import Problem, Step
-from sequencer.connectors.kafka._connection import SLICE_S, Connection, Topic
+from sequencer.connectors.kafka._connection import SLICE_S, Connection, Topic, unfit_topic
 from sequencer.connectors.kafka._record import Record
 from sequencer.connectors.kafka._settings import TOPIC_NAME, TOPIC_RULE, SinkSettings
 from sequencer.reader import Checkpoint, CheckpointMoved, EffectRefused, StopReading
@@ -43,7 +43,8 @@ _REFUSALS: Final = {
     KafkaError.INVALID_TIMESTAMP,
     KafkaError.TOPIC_EXCEPTION,
 }
-_DEFAULTS: Final = {"partitioner": "murmur2_random"}
+_DEFAULTS: Final = {"partitioner": "murmur2_random", "message.max.bytes": 64 << 20}
+"""The topic decides how large a record may be. A broker drops the connection at a request above 100 MiB."""
 _FIXED: Final = {"enable.idempotence": True, "acks": "all", "delivery.report.only.error": False}
 
 
@@ -58,14 +59,14 @@ class _Stored(msgspec.Struct, frozen=True):
 class Transactions(Connection):
     """The producer of one activation of the sink `name`."""
 
-    def __init__(self, settings: SinkSettings, name: str) -> None:
+    def __init__(self, settings: SinkSettings, name: str, own: Callable[[], Mapping[str, object]]) -> None:
         self._id = settings.transactional_id or f"sequencer.{name}"
         self._topic = settings.checkpoint_topic or f"{self._id}.checkpoint"
         permissions = (
             f"Write on the transactional id {self._id} and on the topics of the records, and Create, Read, Write and "
             f"DescribeConfigs on the topic {self._topic}"
         )
-        super().__init__(settings, self._id, permissions)
+        super().__init__(settings, self._id, permissions, own)
         self._name, self._creates = name, settings.create_topics
         self._client: Producer | None = None
         self._is_open = False
@@ -97,9 +98,10 @@ class Transactions(Connection):
             try:
                 stored = msgspec.json.decode(value, type=_Stored)
             except (msgspec.MsgspecError, UnicodeError):
-                raise StopReading(
-                    f"The newest record with the key {self._id} in topic {self._topic} is no checkpoint. Choose a "
-                    "`checkpoint_topic` that only sinks write to."
+                raise unfit_topic(
+                    self._topic,
+                    f"The newest record with the key {self._id} in topic {self._topic} is no checkpoint.",
+                    "Choose a `checkpoint_topic` that only sinks write to.",
                 ) from None
             self._checkpoint, self._topic_ids = Checkpoint.from_text(bytes(stored.checkpoint)), stored.topics
         return self._checkpoint
@@ -122,7 +124,12 @@ class Transactions(Connection):
                 raise
             self._resume(self._producer.abort_transaction, "abort a transaction")
             self._is_open = False
-            text = self._settings.without_secrets(f"{failure.args[0].str()} ({failure.args[0].name()})")
+            text = self._text_of(failure.args[0])
+            if failure.args[0].code() == KafkaError.MSG_SIZE_TOO_LARGE:
+                limit = self._properties(_DEFAULTS, {})["message.max.bytes"]
+                text += (
+                    f". Raise the topic's `max.message.bytes`, or `message.max.bytes` ({limit}) in `client`"
+                )
             raise EffectRefused(f"Kafka refuses a record: {text}") from None
         self._checkpoint, self._topic_ids = new, topic_ids
 
@@ -130,6 +137,9 @@ class Transactions(Connection):
     def _producer(self) -> Producer:
         assert self._client is not None  # noqa: S101  # `fence_and_read` comes first
         return self._client
+
+    def _look_up_topics(self) -> None:
+        self._describe([self._topic])
 
     def _release(self) -> None:
         if self._is_open:
@@ -198,7 +208,11 @@ class Transactions(Connection):
 
     def _prepare_checkpoint_topic(self) -> None:
         if not TOPIC_NAME.fullmatch(self._topic):
-            raise StopReading(f"{self._topic!r} is no name of a topic. Set `checkpoint_topic`: {TOPIC_RULE}.")
+            raise unfit_topic(
+                self._topic,
+                f"{self._topic!r} is no name of a topic.",
+                f"Set `checkpoint_topic`: {TOPIC_RULE}.",
+            )
         if not self._describe([self._topic]):
             brokers = self._result(
                 self._admin.describe_cluster(request_timeout=self._request_s), "answer"
@@ -210,9 +224,10 @@ class Transactions(Connection):
         for name in ("cleanup.policy", "unclean.leader.election.enable"):
             # Some providers do not show the second setting.
             if found.get(name, "false") != _CHECKPOINT_TOPIC[name]:
-                raise StopReading(
-                    f"Topic {self._topic} has {name}={found.get(name)}, so Kafka could drop the checkpoint. Set "
-                    f"{name}={_CHECKPOINT_TOPIC[name]} for that topic."
+                raise unfit_topic(
+                    self._topic,
+                    f"Topic {self._topic} has {name}={found.get(name)}, so Kafka could drop the checkpoint.",
+                    f"Set {name}={_CHECKPOINT_TOPIC[name]} for that topic.",
                 )
 
     def _create(self, topic: NewTopic) -> Topic:
@@ -224,9 +239,10 @@ class Transactions(Connection):
             if error.code() == KafkaError._TIMED_OUT or error.retriable():
                 raise
             if error.code() != KafkaError.TOPIC_ALREADY_EXISTS:
-                raise StopReading(
-                    f"Kafka does not create topic {topic.topic}: {error.str().rstrip('. ')} ({error.name()}). Create "
-                    f"it yourself, with {topic.config or 'any settings'}."
+                raise unfit_topic(
+                    topic.topic,
+                    f"Kafka does not create topic {topic.topic}: {error.str().rstrip('. ')} ({error.name()}).",
+                    f"Create it yourself, with {topic.config or 'any settings'}.",
                 ) from None
         deadline = self._deadline
         while not (found := self._describe([topic.topic])):
@@ -245,7 +261,7 @@ class Transactions(Connection):
             for name in due:
                 if name not in found and (name in known or not self._creates):
                     advice = "" if name in known else ", or set `create_topics = true`"
-                    raise StopReading(f"Kafka has no topic {name}. Create it{advice}.")
+                    raise unfit_topic(name, f"Kafka has no topic {name}.", f"Create it{advice}.")
                 topic = found.get(name) or self._create(NewTopic(name))
                 if name not in self._checked:
                     self._learn(name)
@@ -253,7 +269,10 @@ class Transactions(Connection):
         ids = {name: self._checked[name][0].id for name in names}
         if lost := sorted(name for name in names if known.get(name, ids[name]) != ids[name]):
             assert self._checkpoint is not None  # noqa: S101  # it has the known ids
-            text = f"Topic {lost[0]} was deleted and created again, so it lacks records that this sink has written."
+            text = (
+                f"Topic {lost[0]} was deleted and created again, or `brokers` names another Kafka cluster. So it may "
+                "lack records that this sink has written."
+            )
             purpose = (
                 "Run {command} to write all records since its start again, to all its topics, or add "
                 f"`--from {self._checkpoint.position}` to go on without them."
