@@ -114,6 +114,7 @@ def test_commands_take_the_names_of_the_project():
         assert ([*catalogue.services.values()], [*catalogue.owners]) == (["wallets"], [101])
         assert json.loads(sequencer("schema", "check", "wallets", "-o", "json").stdout)["ok"]
         start("gateway front --name a", "word sesame")
+        start("reader run post", "word sesame")
 
         Path("pyproject.toml").write_text(LIST.replace("version = 1", "version = 2"))
         start("service canary start wallets --replica 2 --previous 1=.", "service=wallets version=2")

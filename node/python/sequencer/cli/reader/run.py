@@ -6,6 +6,9 @@ from typing import Annotated
 
 import typer
 
+from sequencer._project import (
+    listed_entry,
+)
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.option_groups import StdinOption
@@ -14,13 +17,21 @@ from sequencer.node.logs import LogLevel, start_logging
 
 
 def run(
-    reader: Annotated[str, typer.Argument(metavar="MODULE:CLASS", help="Class derived from Reader.")],
-    name: Annotated[
+    *,
+    reader: Annotated[
         str,
-        typer.Option(
-            "--name", metavar="NAME", help="Name of the reader, under which the log keeps its cursor."
+        typer.Argument(
+            metavar="MODULE:CLASS|NAME", help="Class derived from Reader, or a reader in ./pyproject.toml."
         ),
     ],
+    name: Annotated[
+        str | None,
+        typer.Option(
+            "--name",
+            metavar="NAME",
+            help="Name of the reader, under which the log keeps its cursor; required with a class.",
+        ),
+    ] = None,
     options: ConnectionOptions,
     instance: Annotated[
         str,
@@ -75,6 +86,11 @@ def run(
     """
     if config is not None and config_json is not None:
         raise ConfigError("Give either --config or --config-json.", path="config")
+    listed = None
+    if (entry := listed_entry(reader, "reader")) is not None:
+        reader, name, listed = entry.entrypoint, name or entry.name, entry.config_source
+    if name is None:
+        raise typer.BadParameter("--name is required with a class.")
     found = options.admin().resolved()
     # Import the SDK only here: it loads slowly, and other commands do not need it.
     from sequencer.reading import ReaderSettings
@@ -95,6 +111,6 @@ def run(
         restarts_process=True,
     )
     settings.check()
-    made = load_reader(reader, config or config_json)
+    made = load_reader(reader, config or (listed if config_json is None else config_json))
     start_logging({"reader": name, "name": instance}, level=log_level)
     run_reader_process(settings, made, metrics=metrics, stdin=sys.stdin.fileno() if stop_with_stdin else None)
