@@ -245,7 +245,8 @@ def _difference(found: JsonObject) -> str:
         return f"{answer['name'] or answer['schema_id']}({fields})"
 
     if found["what"] == "stop":
-        return f"At position {found['position']}, {show(found['input'])} fails: {found['detail']}"
+        failing = "the new version" if found["input"] is None else show(found["input"])
+        return f"At position {found['position']}, {failing} fails: {found['detail']}"
     return (
         f"At position {found['position']}, {show(found['input'])} gets {show(found['computed'])} instead of "
         f"{show(found['logged'])}."
