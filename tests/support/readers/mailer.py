@@ -24,6 +24,8 @@ class Mailer(Reader):
         if (login := self.directory / "login").exists() and login.read_text() != self.config.word:
             raise ValueError(f"{self.config.word} is refused")
 
+    prove_login = open
+
     @handles(Numbered)
     def send(self, numbered, _delivery):
         """Send it, or hang once."""

@@ -101,16 +101,15 @@ class Reader:
 
     @_async_or_plain
     async def open(self) -> None:
-        """Connect, or prepare otherwise. Called at the activation, after each failure, and by `prove_login`."""
+        """Connect, or prepare otherwise. Called at the activation, and after each failure."""
 
     @_async_or_plain
-    def prove_login(self) -> object:
-        """Raise an exception unless the target admits this instance. By default it calls `open`; `close` follows.
+    async def prove_login(self) -> None:
+        """Override it to raise an exception unless the target admits this instance. `close` follows.
 
-        A new instance calls it while another one is active, and counts as started only after a success. Override it if
-        `open` would disturb the active instance, for example by a lock.
+        A new instance calls it while another one is active, and counts as started only after a success. It may call
+        `open`, unless that would disturb the active instance, for example by a lock.
         """
-        return self.open()
 
     @_async_or_plain
     async def close(self) -> None:

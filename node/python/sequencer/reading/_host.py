@@ -92,7 +92,7 @@ class ReaderHost:
         self.state = "starting"
         self._wait = "", ""
         """Why it may not take the role yet, and a text: `conflict`, `comparing`, or `stopped` for a failed login."""
-        self._needs_proof = True
+        self._needs_proof = type(reader).prove_login is not Reader.prove_login
         self._restart = Restart() if settings.restarts_process else None
         self.turn: Turn | None = None
         self.counts: Counter[str] = Counter()
@@ -209,12 +209,10 @@ class ReaderHost:
 
     async def _prove_login(self) -> None:
         reader, backoff = self.reader, Backoff(*_LOGIN_BACKOFF_S)
-        # A reader that has only coroutines needs no thread.
-        prove = reader.open if type(reader).prove_login is Reader.prove_login else reader.prove_login
         while True:
             try:
                 async with asyncio.timeout(reader.timeout_s):
-                    await self._call(prove)
+                    await self._call(reader.prove_login)
             except Exception as error:  # noqa: BLE001  # the method is the user's
                 problem, wait_s = login_failed(error), max(backoff.take(), asked_wait_s(error))
                 if self._wait != (wait := ("stopped", problem.render())):

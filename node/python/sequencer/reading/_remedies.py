@@ -130,7 +130,6 @@ def login_failed(error: Exception) -> Problem:
     text = f"This instance has not proved its login: {_sentence(error) if own is None else own.text}"
     steps = (
         Step("Check the target, or correct the configuration and its secrets, and restart the instance."),
-        Step("If `open` cannot succeed beside the active instance, override `prove_login`."),
     )
     return Problem("login_unproved", text, {}, steps)
 
