@@ -23,6 +23,7 @@ from sequencer_operator.plan.log_facts import (
     VerdictFacts,
 )
 from sequencer_operator.plan.steps import Step
+from sequencer_operator.plan.wordings import Wording
 
 _RESTORE_STEP_BYTES = 1 << 41
 """A restored log starts at a multiple of this."""
@@ -106,14 +107,24 @@ def _logged_reader(found: JsonObject) -> LoggedReader:
     )
 
 
+def halt_of(replica: JsonObject) -> Halt:
+    """Convert a connected replica that has halted. With a released replica or leader, it has only a sentence."""
+    halt = Halt(position=int(replica["halted_at"]), error=str(replica["reason"]))
+    if told := replica.get("halt"):
+        return replace(halt, code=str(told["code"]), cause=str(told["cause"]))
+    if Wording.HALT_IS_DISPUTED.is_in(halt.error):
+        return replace(halt, code="state_disputed", cause=Wording.HALT_IS_DISPUTED.read(halt.error))
+    if Wording.HALT_NEEDS_CODE.is_in(halt.error):
+        return replace(
+            halt, code="code_missing" if Wording.CODE_MISSING.is_in(halt.error) else "handover_failed"
+        )
+    return halt
+
+
 def logged_service(found: JsonObject) -> LoggedService:
     """Convert a service in the status of a node, or the fuller answer to `GET /v1/services/ID`."""
     active = [one for one in found.get("connected") or () if one["is_active"]]
-    halts = [
-        Halt(position=int(one["halted_at"]), error=str(one["reason"]))
-        for one in active
-        if one.get("halted_at") is not None
-    ]
+    halts = [halt_of(one) for one in active if one.get("halted_at") is not None]
     reporting = {one["replica"] for one in found.get("reports") or () if one.get("data")}
     # A replica in a pod names its metrics port from release 0.3.0 on, and does so before its first report.
     released = [one for one in active if not one.get("metrics_port") and one.get("replica") not in reporting]
@@ -132,7 +143,7 @@ def logged_service(found: JsonObject) -> LoggedService:
         halt=min(halts, key=lambda one: (one.position, one.error), default=None),
         is_halted=bool(halts) and len(halts) == len(active),
         stopped_earlier={
-            int(one["replica"]): str(one["reason"])
+            int(one["replica"]): halt_of(one)
             for one in found.get("connected") or ()
             if not one["is_active"] and one.get("halted_at") is not None
         },

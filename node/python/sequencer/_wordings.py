@@ -24,7 +24,7 @@ STATE_NOT_COMPARED: Final = "it has not compared the state yet"
 class Wording(Enum):
     """A regular expression for one kind of message."""
 
-    # The client protocol reports a halt as a position and a text.
+    # With a released replica or leader, the status lacks `ConnectedReplica.halt`.
     HALT_NEEDS_CODE = f"^{NO_SKIP}"
     HALT_IS_DISPUTED = f"^{DISPUTED}"
     HALT_IN_HANDLER = f"^{STILL_RUN}"
@@ -35,12 +35,13 @@ class Wording(Enum):
     # A released leader does not send `Verdict.awaits_round`.
     AWAITS_ROUND = STATE_NOT_COMPARED
 
-    # Native code knows neither the names of services nor the circumstances of a halt.
-    SERVICE_ID = r"(?<=\b[Ss]ervice )\d+\b"
+    # A released node prints a version as the log encodes it.
     LOGGED_VERSION = r"(?<=service )(\d+)( with version )(\d{1,20})\b"
+    # A state machine that was built with a released crate adds advice to its failure.
     SKIP_ADVICE = r"; fix the code, or skip the input$"
-    # The native client reports a failure of TLS with the kind of any lost connection.
-    TLS_FAILURE = "TLS"
+
+    # Native code knows no names of services. This only changes the text that people read.
+    SERVICE_ID = r"(?<=\b[Ss]ervice )\d+\b"
 
     # A business reject of FIX has no code for a rate limit.
     RATE_EXCEEDED = r" messages per second is exceeded\."

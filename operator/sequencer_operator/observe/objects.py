@@ -1,6 +1,7 @@
 """Converts API objects into facts."""
 
 import json
+import re
 from datetime import UTC, datetime
 from typing import Final
 
@@ -31,6 +32,8 @@ _STUCK = {
 }
 _LACKS_OBJECT: Final = "CreateContainerConfigError"
 """The Secret or ConfigMap may come with the same apply."""
+_FAILURE = re.compile(r'\bends_with(?:=|": ")(\w+)(?:"})?$', re.MULTILINE)
+"""Last field of the record that a failing member or replica logs, in either format."""
 _TROUBLE_MAX: Final = 1500
 """Long enough for the error of a replica that names a difference, with both values and the next step."""
 
@@ -58,6 +61,7 @@ def pod_facts(pod: JsonObject) -> PodFacts:
     ready, own = conditions.get("Ready", {}), own_status(pod)
     containers, exit_code = _containers(status, own), _final_exit_code(pod, own)
     reasons = {_state(one, "waiting").get("reason") for one in containers}
+    said = _last_words(own)
     return PodFacts(
         name=metadata["name"],
         uid=metadata["uid"],
@@ -76,7 +80,8 @@ def pod_facts(pod: JsonObject) -> PodFacts:
         fails=bool(reasons & _STUCK - {_LACKS_OBJECT}),
         trouble=_trouble(status, containers, phase, conditions),
         killed=next((killed for one in containers if (killed := _killed(one))), ""),
-        last_error=_last_error(own),
+        last_error="".join(said.splitlines()[-1:])[:_TROUBLE_MAX],
+        last_code="".join(_FAILURE.findall(said)[-1:]),
         image_id=own.get("imageID", ""),
         rejects_standby=_rejects_standby(own),
     )
@@ -192,10 +197,9 @@ def _killed(container: JsonObject) -> str:
     return ""
 
 
-def _last_error(container: JsonObject) -> str:
+def _last_words(container: JsonObject) -> str:
     ends = ((container.get(state) or {}).get("terminated") or {} for state in ("state", "lastState"))
-    said = next((one.get("message") or "" for one in ends if one), "")
-    return "".join(said.strip().splitlines()[-1:])[:_TROUBLE_MAX]
+    return next((one.get("message") or "" for one in ends if one), "").strip()
 
 
 def _rejects_standby(container: JsonObject) -> bool:

@@ -1,4 +1,4 @@
-"""Advice for refused writes and failing pods, selected by the wording of their messages.
+"""Advice for refused writes and failing pods, selected by their code, or else by the wording of their messages.
 
 Unknown messages are shown unchanged. No message is hidden or replaced.
 """
@@ -124,12 +124,14 @@ _KNOWN: tuple[tuple[Wording, Advice], ...] = (
     ),
 )
 """Wordings with their advice, the most specific first."""
+_CODES = {"code_differs": "CodeDiffers", "code_missing": "CodeMissing", "service_diverged": "Diverged"}
+"""Reasons of the advice for problems, by their code."""
 
 
-def find_advice(said: str, namespace: str) -> Advice | None:
-    """Find the advice for a message; None if the message is unknown."""
+def find_advice(said: str, namespace: str, code: str = "") -> Advice | None:
+    """Find the advice for a message, and for the code of its problem if it has one; None if both are unknown."""
     for wording, advice in _KNOWN:
-        if wording.is_in(said):
+        if advice.reason == _CODES[code] if code in _CODES else wording.is_in(said):
             return Advice(advice.reason, advice.next_step.format(namespace=namespace))
     return None
 

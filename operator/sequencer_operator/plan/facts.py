@@ -156,6 +156,8 @@ class PodFacts:
     """Reason why Kubernetes killed the last container, such as `OOMKilled`; empty if the process ended by itself."""
     last_error: str = ""
     """Last line of the process that has ended last, also while the next one runs; otherwise empty."""
+    last_code: str = ""
+    """Code of the problem with which that member or replica has ended; empty from earlier releases."""
     image_id: str = ""
     """Image that its container runs, as the kubelet names it, with a digest; empty before the first start."""
     rejects_standby: bool = False
@@ -166,9 +168,15 @@ class PodFacts:
         return change is not None and self.created_at is not None and self.created_at <= change
 
     @property
+    def trouble_code(self) -> str:
+        """Code of the problem with which its process crashes again and again; otherwise empty."""
+        return self.last_code if self.trouble.startswith("CrashLoopBackOff") else ""
+
+    @property
     def lacks_log(self) -> bool:
         """Whether a member ends at its start, because its disk is empty."""
-        return Wording.EMPTY_DISK.is_in(self.trouble)
+        code = self.trouble_code
+        return code == "not_formatted" if code else Wording.EMPTY_DISK.is_in(self.trouble)
 
     @property
     def acts(self) -> bool:

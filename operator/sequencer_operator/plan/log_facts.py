@@ -42,10 +42,14 @@ class LoggedSwitch:
 
 @dataclass(frozen=True, kw_only=True)
 class Halt:
-    """Message that a replica of the active version cannot process."""
+    """Message that a replica cannot process."""
 
     position: int
     error: str
+    code: str = "input_failed"
+    """Code of the halt, as in the reference of errors."""
+    cause: str = ""
+    """For a divergence: where it begins, and what the replica does about it."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -67,8 +71,8 @@ class LoggedService:
     """Earliest message at which a replica of the active version has stopped."""
     is_halted: bool = False
     """All connected replicas of the active version have stopped."""
-    stopped_earlier: dict[int, str] = field(default_factory=dict)
-    """Errors of the other stopped replicas, by number; among them those that cannot reach the active epoch."""
+    stopped_earlier: dict[int, Halt] = field(default_factory=dict)
+    """Halts of the other stopped replicas, by number; among them those that cannot reach the active epoch."""
     is_down: bool = False
     """Too few working replicas of the active version are connected to the leader."""
     diverged: tuple[int, ...] = ()

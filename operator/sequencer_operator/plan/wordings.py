@@ -29,9 +29,9 @@ class Wording(Enum):
     # A released leader sends no codes with its verdict on a switch.
     NO_WAY_BACK = "there is no way back|a return to the previous version would lose"
 
-    # Reasons of halted replicas.
+    # Reasons of halted replicas, if they or the leader are released ones.
     HALT_NEEDS_CODE = f"^{_NO_SKIP}"
-    HALT_IS_DISPUTED = f"^{_NO_SKIP}, because replicas differ from the log"
+    HALT_IS_DISPUTED = f"^{_NO_SKIP}, because replicas differ from the log ?(.*)"
     CODE_MISSING = "lacks the code of version|with the code of that version"
 
     # Last words of replicas, gateways and readers.

@@ -65,6 +65,7 @@ def test_code_that_fails_at_a_past_message_stays_unchecked_after_a_restart_and_a
             assert bank.balances() == [13]
             assert bank.connected()[0].halted_at == past
             assert bank.connected()[0].reason.startswith("a skip does not help")
+            assert bank.connected()[0].halt.code == "handled_elsewhere"
     bank.skip(past)
     with (
         pytest.raises(DivergenceError, match="has changed, and differs from the log in output"),
@@ -83,9 +84,12 @@ def test_new_code_waits_at_a_message_that_nobody_has_handled_and_continues_after
     with bank.replica(FragileTill, 1, version=1, **CHECKED) as host:
         bank.run(host)
         assert bank.connected()[0].halted_at == poison
-        assert bank.connected()[0].reason.endswith("skip the input")
+        (halted,) = bank.connected()
+        assert halted.halt.code == "input_failed"
+        assert halted.reason == f"{halted.halt.cause}; fix the code, or skip the input"
         bank.skip(poison)
         bank.run(host)
+        assert bank.connected()[0].halt is None
     assert bank.balances() == [10, 11]
 
 

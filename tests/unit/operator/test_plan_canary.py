@@ -18,7 +18,7 @@ from sequencer_operator.api.service import (
     ExpectedDifference,
     StateMachineServiceSpec,
 )
-from sequencer_operator.node_answers import verdict_facts
+from sequencer_operator.node_answers import halt_of, verdict_facts
 from sequencer_operator.plan import judge_service, plan_service
 from sequencer_operator.plan.actions import ApplyObject, DeleteObject
 from sequencer_operator.plan.facts import OtherVersion
@@ -200,7 +200,7 @@ def test_a_halt_is_reported_with_position_and_error_and_prevents_a_promotion(is_
     ("error", "helps"), [("KeyError", True), (f"{NO_SKIP}: the migration failed", False)]
 )
 def test_a_skip_is_advised_unless_the_replica_says_that_it_cannot_help(error, helps):
-    facts = among(2, TWO, log=replace(SECOND, halt=Halt(position=80, error=error)))
+    facts = among(2, TWO, log=replace(SECOND, halt=halt_of({"halted_at": 80, "reason": error})))
     assert ("service skip till 80" in condition(facts, "Ready").message) == helps
 
 
@@ -314,16 +314,25 @@ def test_a_take_over_is_advised_for_a_switch_that_waits_for_a_stopped_version():
 @pytest.mark.parametrize(
     ("replica", "reason"), [(64, "CodeMissing"), (128, "ReplicasNotReady")], ids=["active", "canary"]
 )
-def test_a_replica_that_stops_before_the_active_epoch_is_named_with_its_error(replica, reason):
-    error = f"{NO_SKIP}: this replica lacks the code of version 1"
+@pytest.mark.parametrize(
+    ("error", "told"),
+    [
+        (f"{NO_SKIP}: this replica lacks the code of version 1", None),
+        ("other words", {"code": "code_missing", "cause": ""}),
+    ],
+)
+def test_a_replica_that_stops_before_the_active_epoch_is_named_with_its_error(replica, reason, error, told):
+    halt = halt_of({"halted_at": 80, "reason": error, "halt": told})
     waiting = replace(TWO, pods=tuple(replace(pod, is_ready=False) for pod in TWO.pods))
-    log = replace(LOG, run_by=2, epoch=3, newest_epoch=3, stopped_earlier={replica: error})
+    log = replace(LOG, run_by=2, epoch=3, newest_epoch=3, stopped_earlier={replica: halt})
     ready = condition(among(2, waiting, log=log), "Ready")
     assert (ready.reason, f"till-v2-64: {error}" in ready.message) == (reason, replica == 64)
 
 
 def test_another_image_is_not_advised_if_the_code_of_the_previous_version_is_missing():
-    halt = Halt(position=80, error=f"{NO_SKIP}: start it with the code of that version (`previous`)")
+    halt = halt_of(
+        {"halted_at": 80, "reason": f"{NO_SKIP}: start it with the code of that version (`previous`)"}
+    )
     message = condition(among(2, TWO, log=replace(SECOND, halt=halt)), "Ready").message
     assert ("Bring a service back" in message, "spec.image" in message) == (True, False)
 

@@ -13,6 +13,7 @@ from datetime import timedelta
 import pytest
 import yaml
 from sequencer._wordings import DISPUTED
+from sequencer_operator.node_answers import halt_of
 from sequencer_operator.plan import plan_service
 from sequencer_operator.plan.actions import PatchObject
 from sequencer_operator.plan.facts import PodFacts
@@ -140,7 +141,7 @@ def test_the_active_version_gets_its_own_inputs_if_its_stateful_set_is_deleted_b
 def test_both_advised_switches_end_a_divergence(way, version):
     till = Till().apply(2)
     till.log = replace(
-        till.log, halt=Halt(position=80, error=f"{DISPUTED} from position 8 on"), is_halted=True
+        till.log, halt=halt_of({"halted_at": 80, "reason": f"{DISPUTED} from position 8 on"}), is_halted=True
     )
     said = condition(till.facts(), "Ready").message
     assert said.startswith("Version 2 has diverged from position 8 on") and "skip" not in said

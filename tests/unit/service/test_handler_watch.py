@@ -99,6 +99,9 @@ def hang(desk, machine):
     assert (host.mode, desk.bank.balances()) == (Mode.STOPPED, [100, 109]) and WATCHED
     problem = desk.service.health().problem
     assert (problem.code, problem.facts["position"]) == ("service_halted", position)
+    status = desk.service.status()
+    code = "input_failed" if status.is_strict else "handler_hangs"
+    assert [one.halt.code for one in status.connected if one.is_active] == [code]
     return {one.command: one for one in problem.steps}
 
 

@@ -154,7 +154,7 @@ def test_a_replica_stops_at_a_return_to_code_that_it_lacks_until_it_gets_that_co
         host.save()
         (halted,) = bank.connected()
     assert bank.balances() == [11]
-    assert halted.halted_at == switch
+    assert (halted.halted_at, halted.halt.code) == (switch, "code_missing")
     assert halted.reason.startswith("a skip does not help")
     assert "lacks the code of version 1: restart it with `--previous 1=DIRECTORY`" in halted.reason
     with bank.replica(WrongTill, 3, version=3, previous={1: [Till]}) as host:
@@ -171,6 +171,7 @@ def test_a_machine_in_rust_stops_at_a_return_as_well(tmp_path):
         assert isinstance(host.kernel.stopped, HandoverError)
         assert bank.connected()[0].halted_at == switch
         assert bank.connected()[0].reason.endswith("version 1, which a state machine in Rust cannot run")
+        assert bank.connected()[0].halt.code == "handover_failed"
 
 
 @message(schema=403)

@@ -113,6 +113,7 @@ def test_state_of_the_halted_version_is_not_taken_over(bank: Bank) -> None:
     with bank.replica(WrongTill, 2, version=1) as wrong:
         bank.run(wrong)
         assert wrong.is_disputed and wrong.snapshots.directory.positions()
+        assert [one.halt.code for one in bank.connected()] == ["state_disputed"]
     bank.promote(2)
     with bank.replica(Till, 2, version=2) as host:
         bank.run(host, seconds=TAKE_OVER_S)

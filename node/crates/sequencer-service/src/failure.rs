@@ -84,9 +84,7 @@ pub struct BadInput {
 
 /// The kernel has stopped at an input: fix the code, or let the log skip the input.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "service {service} has stopped at position {position} ({what}): {step} failed: {why}; fix the code, or skip the input"
-)]
+#[error("{}; fix the code, or skip the input", self.failure())]
 pub struct Poison {
     /// Position of the input; everything before it has been applied.
     pub position: u64,
@@ -100,4 +98,12 @@ pub struct Poison {
     pub step: &'static str,
     /// Error of the method.
     pub why: String,
+}
+
+impl Poison {
+    /// Describes what has failed, without advice.
+    pub(crate) fn failure(&self) -> String {
+        let Self { service, position, what, step, why, .. } = self;
+        format!("service {service} has stopped at position {position} ({what}): {step} failed: {why}")
+    }
 }

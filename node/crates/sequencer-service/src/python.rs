@@ -30,7 +30,7 @@ pub const NATIVE_ABI: u32 = 2;
 pub type Figures = ((u64, u64), (u64, u64), (bool, u32, bool), (u32, u64), (usize, usize), u64);
 /// Epoch, output sequence of the first record, number of records, start of the next epoch or None, records.
 pub type Batch<'py> = (u32, u64, usize, Option<u64>, Bound<'py, PyBytes>);
-/// Position, schema id, schema version, failed method, description.
+/// Position, schema id, schema version, failed method, description without advice.
 pub type Stop = (u64, u16, u16, &'static str, String);
 /// Epoch, applied position, output sequence, digest.
 pub type Told = (u32, u64, u64, u64);
@@ -349,7 +349,7 @@ fn refused(py: Python<'_>, error: &TransferError) -> PyErr {
 }
 
 fn stop(poison: &Poison) -> Stop {
-    (poison.position, poison.schema.id, poison.schema.version, poison.step, poison.to_string())
+    (poison.position, poison.schema.id, poison.schema.version, poison.step, poison.failure())
 }
 
 /// Converts plain values to the settings of an engine.

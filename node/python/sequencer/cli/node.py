@@ -25,7 +25,7 @@ from sequencer.cli.option_groups import StdinOption
 from sequencer.errors import ConfigError, FailedError
 from sequencer.node.config import NodeConfig
 from sequencer.node.config_file import read_config
-from sequencer.node.logs import LogLevel, start_logging
+from sequencer.node.logs import LogLevel, logging_failure, start_logging
 from sequencer.node.native import init_node, is_initialised
 
 _LOG = logging.getLogger(__name__)
@@ -137,7 +137,8 @@ def node(
 
     try:
         stdin = sys.stdin.fileno() if stop_with_stdin else None
-        run_node(settings, stop_at_end_of=stdin, lifeline=lifeline, prepare=prepare)
+        with logging_failure():
+            run_node(settings, stop_at_end_of=stdin, lifeline=lifeline, prepare=prepare)
     except NodeEndedError as error:
         raise FailedError(f"The node stopped unexpectedly: {error}") from error
 

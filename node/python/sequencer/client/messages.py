@@ -111,7 +111,7 @@ def naming_service(error: SequencerError, service: int | str) -> SequencerError:
 
 
 def _name_version(number: str) -> str:
-    """Decode a version that a node has printed as in the log. After a rollback in the replicas, it holds two."""
+    """Decode a version that a released node prints as in the log. After a rollback in the replicas, it holds two."""
     code, runner = decode_version(int(number))
     return str(code) if code == runner else f"{runner}, which runs version {code},"
 

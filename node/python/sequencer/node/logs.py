@@ -11,11 +11,14 @@ import os
 import sys
 import time
 import traceback
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from enum import StrEnum
 from typing import TextIO
 
+from sequencer._problems import problem_of
 from sequencer._text._printable import printable, printable_lines
+from sequencer.errors import SequencerError
 
 
 class LogLevel(StrEnum):
@@ -114,6 +117,18 @@ def start_logging(
     # Uvicorn logs its own start and stop, which this process already does with more detail.
     logging.getLogger("uvicorn").setLevel(logging.WARNING)
     set_level(level)
+
+
+@contextmanager
+def logging_failure() -> Iterator[None]:
+    """In a pod, log the code of the error that ends the process. Kubernetes passes the last lines to the operator."""
+    try:
+        yield
+    except SequencerError as error:
+        if "KUBERNETES_SERVICE_HOST" in os.environ:
+            facts = {"ends_with": problem_of(error).code}
+            logging.getLogger(__name__).error("the process fails", extra={"facts": facts})
+        raise
 
 
 def set_level(level: LogLevel) -> None:

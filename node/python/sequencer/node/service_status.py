@@ -1,5 +1,6 @@
 """Services and their replicas in the status of a node."""
 
+from enum import StrEnum
 from typing import Annotated
 
 from msgspec import Meta, Struct
@@ -39,6 +40,34 @@ class ReplicaShare(Struct, frozen=True, kw_only=True):
     last_k: Annotated[int, Meta(description="Output sequence of that output; 0 for none.")] = 0
 
 
+class HaltCode(StrEnum):
+    """Why a replica has halted; docs/reference/errors.md explains each code. A skip helps only with the first."""
+
+    INPUT_FAILED = "input_failed"
+    HANDLED_ELSEWHERE = "handled_elsewhere"
+    HANDLER_HANGS = "handler_hangs"
+    HANDOVER_FAILED = "handover_failed"
+    CODE_MISSING = "code_missing"
+    STATE_DISPUTED = "state_disputed"
+
+
+_RELEASED_HALTS = {
+    Wording.HALT_IS_DISPUTED: HaltCode.STATE_DISPUTED,
+    Wording.HALT_IN_HANDLER: HaltCode.HANDLER_HANGS,
+    Wording.HALT_NEEDS_CODE: HaltCode.HANDOVER_FAILED,
+}
+
+
+class Halt(Struct, frozen=True, kw_only=True):
+    """Why a replica has halted, for programs."""
+
+    position: Annotated[int, Meta(description="Position at which it has halted.")]
+    code: Annotated[
+        str, Meta(description="Code in the reference of errors. A skip helps only with `input_failed`.")
+    ]
+    cause: Annotated[str, Meta(description="What has failed, without the advice on a skip.")]
+
+
 class ConnectedReplica(Struct, frozen=True, kw_only=True):
     """A replica that is connected to the leader."""
 
@@ -60,21 +89,32 @@ class ConnectedReplica(Struct, frozen=True, kw_only=True):
     halted_at: Annotated[int | None, Meta(description="Position of an input that it cannot process.")] = None
     reason: Annotated[str, Meta(description="Error at that input.")] = ""
     runs_ahead: Annotated[bool, Meta(description="Whether it gets frames before they are committed.")] = False
+    halt: Annotated[
+        Halt | None,
+        Meta(description="Its halt; null for none, and if the replica or the leader is older than 0.4.0."),
+    ] = None
+
+    @property
+    def _halt_code(self) -> str:
+        if self.halt is not None:
+            return self.halt.code
+        codes = (code for wording, code in _RELEASED_HALTS.items() if wording.is_in(self.reason))
+        return next(codes, HaltCode.INPUT_FAILED)
 
     @property
     def needs_other_code(self) -> bool:
         """Whether it has halted for a reason that no skip removes."""
-        return Wording.HALT_NEEDS_CODE.is_in(self.reason)
+        return self._halt_code != HaltCode.INPUT_FAILED
 
     @property
     def is_disputed(self) -> bool:
         """Whether it has halted to recompute the state after a divergence."""
-        return Wording.HALT_IS_DISPUTED.is_in(self.reason)
+        return self._halt_code == HaltCode.STATE_DISPUTED
 
     @property
     def hangs_in_handler(self) -> bool:
         """Whether it has halted at a handler that does not return, and would run it despite a skip."""
-        return Wording.HALT_IN_HANDLER.is_in(self.reason)
+        return self._halt_code == HaltCode.HANDLER_HANGS
 
 
 class PendingSwitch(Struct, frozen=True, kw_only=True):

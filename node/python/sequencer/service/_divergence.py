@@ -61,6 +61,7 @@ def changed_code_error(divergence: Divergence) -> DivergenceError:
         f"{_what(divergence)}. It has sent nothing. Run the code that has answered last. To change the results, "
         "give this code a higher version, and promote it beside that one, which hands over the state.",
         divergence,
+        code="code_differs",
     )
 
 
@@ -74,6 +75,7 @@ def taken_over_error(divergence: Divergence) -> DivergenceError:
             "Leave it stopped, or start it with {command} and an empty state directory, as a standby.",
             "service canary start",
         ),
+        code="epoch_taken_over",
     )
 
 
@@ -143,9 +145,11 @@ def read_report(item: Input) -> Divergence:
     )
 
 
-def _error(text: str, divergence: Divergence, *steps: Step) -> DivergenceError:
+def _error(
+    text: str, divergence: Divergence, *steps: Step, code: str = "service_diverged"
+) -> DivergenceError:
     facts = {"position": divergence.cause, "replica": divergence.replica}
-    return Problem("service_diverged", text, facts, steps).error(
+    return Problem(code, text, facts, steps).error(
         DivergenceError,
         position=Position(divergence.cause),
         replica=divergence.replica,

@@ -60,9 +60,9 @@ class Duties:
         self._past = past
         settings, snapshots, requests = host.settings, host.snapshots, host.requests
         self._recovery = Recovery(
-            native, settings, follower, snapshots=snapshots, reader=host.reader, requests=requests
+            settings, follower, snapshots=snapshots, reader=host.reader, requests=requests
         )
-        self._replica_reports = ReplicaReports(native, host, recomputes=recomputes)
+        self._replica_reports = ReplicaReports(native, host, follower.stops.halts, recomputes=recomputes)
         self.readiness = Readiness(now_s)
         self.reports = StatusReports(
             native, settings, requests, now_s, snapshots.previous, snapshots.unreported.append

@@ -7,6 +7,7 @@ whole frames and returns encoded outputs, so that no message becomes a Python ob
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any, Final, NamedTuple, Protocol, TypeGuard, TypeVar
 
+from sequencer._wordings import Wording
 from sequencer.errors import ConfigError, RejectedError
 from sequencer.service._saving._native_snapshot import check_reproduced
 from sequencer.state_machine import BadInputPolicy, HandoverError, PoisonError, Progress, Record, StoppedError
@@ -177,6 +178,7 @@ class NativeKernel(EngineView):
         self._look()
         if stop is not None:
             position, schema_id, schema_version, step, text = stop
+            text = Wording.SKIP_ADVICE.cut(text)
             if step == "promote":
                 self.stopped = HandoverError(text, position=Position(position))
                 raise self.stopped
@@ -187,7 +189,7 @@ class NativeKernel(EngineView):
                 schema_id=schema_id,
                 schema_version=schema_version,
                 handler=step,
-            )
+            )._advising_skip()
             raise self.stopped
         registrations: list[bytes] = self._native.take_registrations()
         return registrations

@@ -8,9 +8,9 @@ import logging
 from collections.abc import Mapping
 from functools import partial
 
-from sequencer import _native
 from sequencer._records._switch_records import SWITCH_CLUSTER_VERSION
 from sequencer._wordings import DISPUTED
+from sequencer.node.service_status import HaltCode
 from sequencer.service._dispute import Dispute
 from sequencer.service._divergence import DivergenceError, halt_error
 from sequencer.service._follower import Follower
@@ -36,7 +36,6 @@ class Recovery:
 
     def __init__(
         self,
-        native: _native.Client,
         settings: ServiceSettings,
         follower: Follower,
         *,
@@ -44,7 +43,6 @@ class Recovery:
         reader: LogReader,
         requests: LeaderRequests,
     ) -> None:
-        self._native = native
         self._settings = settings
         self._follower = follower
         self._snapshots = snapshots
@@ -137,9 +135,7 @@ class Recovery:
         self._snapshots.save()
         self._requests.forget_report()
         first = Position(min(self._reader.position, *(one.cause for one in reported.values())))
-        self._what = (
-            f"{DISPUTED} from position {first} on (reported by {', '.join(map(str, sorted(reported)))})"
-        )
+        self._what = f"from position {first} on (reported by {', '.join(map(str, sorted(reported)))})"
         follower.dispute = Dispute(self._settings.service, kernel.epoch, first, error)
         follower.try_again()
 
@@ -156,7 +152,8 @@ class Recovery:
         position = kernel.position if mode.exports else dispute.first
         if (told := (kernel, mode, position)) != self._told:
             self._told, state = told, _STATES.get(mode, _STATES[Mode.HALTED])
-            self._native.report_halt(position, f"{self._what}; {state}")
+            cause, halts = f"{self._what}; {state}", self._follower.stops.halts
+            halts.tell(position, HaltCode.STATE_DISPUTED, cause=cause, reason=f"{DISPUTED} {cause}")
             if mode.exports:
                 text = "this replica waits for a switch to other code: %s"
                 _LOG.warning(text, state, extra={"facts": {"position": position}})

@@ -9,6 +9,7 @@ from sequencer import _native
 from sequencer._records._switch_records import REPORT_BYTES_MAX, SwitchMethod
 from sequencer.canary import CanaryReport
 from sequencer.canary._report import shortened
+from sequencer.service._halt_report import HaltReport
 from sequencer.service._mode import DIFFERING, Mode
 from sequencer.service._native_kernel import can_transfer
 from sequencer.service._readiness import ReadyState
@@ -33,9 +34,10 @@ class ReplicaReports:
         recomputes: Whether the replica compares a state that it has computed from the start of the log.
     """
 
-    def __init__(self, native: _native.Client, host: "Host", *, recomputes: bool) -> None:
+    def __init__(self, native: _native.Client, host: "Host", halts: HaltReport, *, recomputes: bool) -> None:
         self._native = native
         self._host = host
+        self._halts = halts
         self._recomputes = recomputes
         self._due_s = -math.inf
         self._news: object = None
@@ -51,6 +53,7 @@ class ReplicaReports:
             host.kernel.epoch,
             offered,
             host.kernel.stopped,
+            self._halts.halt,
             host.snapshots.saved,
             host.snapshots.failed_at,
             host.contract.found,
@@ -115,6 +118,7 @@ class ReplicaReports:
             row_versions=host.exporter.row_versions(host.kernel),
             rehearsed_for=host.exporter.rehearsed_for,
             tables_at=host.tables.position,
+            halt=self._halts.halt,
         )
 
     @property

@@ -16,10 +16,12 @@ different states. So the kernel never learns of a skip before all earlier frames
 import logging
 
 from sequencer import _native
-from sequencer._problems import Step
+from sequencer._problems import Step, problem_of
 from sequencer._records._bodies import is_take_over, read_promotion
-from sequencer._wordings import NO_SKIP, STILL_RUN, Wording
+from sequencer._wordings import NO_SKIP, STILL_RUN
 from sequencer.hosting.service_frames import frames_of_service
+from sequencer.node.service_status import HaltCode
+from sequencer.service._halt_report import HaltReport
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
 from sequencer.state_machine import HandoverError, Kernel, StoppedError
@@ -34,7 +36,7 @@ class StopResolver:
     """Stops of one replica, and the early changes that have ended them."""
 
     def __init__(self, native: _native.Client, settings: ServiceSettings) -> None:
-        self._native = native
+        self.halts = HaltReport(native)
         self._settings = settings
         self._early: dict[int, tuple[Position, int]] = {}
         """Position and next version of each early change, by abandoned epoch."""
@@ -115,7 +117,7 @@ class StopResolver:
             for position, number in self._early.values():
                 kernel.continue_early(position, number)
         if is_resolved:
-            self._native.report_halt(0, "")
+            self.halts.withdraw()
 
     def planned(self, kernel: Kernel) -> list[int]:
         """Return the versions that frames have announced behind the kernel's epoch, also behind a stop."""
@@ -133,21 +135,26 @@ class StopResolver:
         self._is_reported = True
         name = self._settings.name
         why = with_service_name(str(error), self._settings.service, name)
-        cause = Wording.SKIP_ADVICE.cut(why)
+        cause = with_service_name(error._failure, self._settings.service, name)
         if isinstance(error, HandoverError):
             text = "stopped at a switch of versions"
             why = f"{NO_SKIP}: {cause}"
+            lacks_code = problem_of(error).code == HaltCode.CODE_MISSING
+            code = HaltCode.CODE_MISSING if lacks_code else HaltCode.HANDOVER_FAILED
         elif self.passed_to is not None and (kernel.is_in_charge or _is_observer(kernel)):
             text = "stopped at an input that other replicas have handled: run the same code as they did"
             why = f"{NO_SKIP}, because other replicas have handled the input: {cause}"
+            code = HaltCode.HANDLED_ELSEWHERE
         elif is_timeout(error) and not kernel.skipping.is_strict:
             text = "stopped at a handler that does not return: roll back, or promote corrected code"
             why = f"{STILL_RUN}: {cause}"
+            code = HaltCode.HANDLER_HANGS
         else:
             timer = ("--timer", str(kernel.skipping.timer)) if kernel.skipping.timer else ()
             skip = Step("skip the input with {command}", "service skip", (name, str(error.position), *timer))
             text = f"stopped at an input: fix the code, or {skip.render()}"
-        self._native.report_halt(error.position, why)
+            code = HaltCode.INPUT_FAILED
+        self.halts.tell(error.position, code, cause=cause, reason=why)
         facts = {"position": error.position, "why": why}
         _LOG.error("%s", text, extra={"facts": facts}, exc_info=error.__cause__)
 

@@ -25,6 +25,7 @@ from sequencer.state_machine._errors import (
     MisuseError,
     PoisonError,
     StoppedError,
+    missing_code_error,
 )
 from sequencer.state_machine._handover import hand_over
 from sequencer.state_machine._machine import StateMachine
@@ -223,7 +224,7 @@ class Applying(EngineView):
         versions, (number, before) = self._versions, wanted
         if versions is None or not versions.is_known(number):
             older = LogVersion.read(number).version
-            self.stopped = HandoverError(
+            self.stopped = missing_code_error(
                 f"service {self.name} returns to version {older} at position {self.position}, but this replica lacks "
                 f"the code of version {older}: restart it with `--previous {older}=DIRECTORY`",
                 position=self.position,
@@ -265,7 +266,7 @@ class Applying(EngineView):
         acting, at = LogVersion.read(self._acting), self.position
         what = f"service {self.name}: {after} cannot continue the state of {before} at position {at}"
         if before != acting:
-            raise HandoverError(f"{what}, because this replica lacks the code of {before}", position=at)
+            raise missing_code_error(f"{what}, because this replica lacks the code of {before}", position=at)
         if after.runner < acting.runner:
             raise HandoverError(
                 f"service {self.name}: {after} answers again from position {at} on, with a state that only its own "
@@ -313,7 +314,7 @@ class Applying(EngineView):
             )
             raise self.stopped
         if reason == "continues":
-            self.stopped = HandoverError(
+            self.stopped = missing_code_error(
                 f"service {self.name}: version {self.version} was promoted at position {at} with the state of the "
                 "version before, but this replica computed its own state from the start of the log: start it with the "
                 "code of that version (`previous`), or from a snapshot of another replica",
@@ -359,13 +360,13 @@ class Applying(EngineView):
             hint = "; an int in a message is limited to 64 bits, so declare a larger number as Decimal or str"
         self.stopped = PoisonError(
             f"service {self.name} has stopped at position {at} ({what}): "
-            f"{failure}{type(error).__name__}: {error}{hint}; fix the code, or skip the input",
+            f"{failure}{type(error).__name__}: {error}{hint}",
             position=position,
             service=self.service,
             schema_id=schema_id,
             schema_version=schema_version,
             handler=handler,
-        )
+        )._advising_skip()
         if is_interruption(error) and not isinstance(error, HandlerTimeout):
             # Ctrl-C, for instance: not caused by the input, but the state is equally uncertain.
             raise error

@@ -1,5 +1,7 @@
 """Errors of state machines: wrong use of the API, inputs that stop a service, and damaged snapshots."""
 
+from typing import Self
+
 from sequencer._problems import Problem
 from sequencer.errors import ConfigError, CorruptionError, SequencerError
 from sequencer.types import Position
@@ -47,6 +49,7 @@ class StoppedError(SequencerError):
     def __init__(self, message: str, *, position: Position) -> None:
         super().__init__(message)
         self.position = position
+        self._failure = message
 
 
 class PoisonError(StoppedError):
@@ -74,6 +77,11 @@ class PoisonError(StoppedError):
         self.schema_id = schema_id
         self.schema_version = schema_version
         self.handler = handler
+
+    def _advising_skip(self) -> Self:
+        """Add the usual advice to the message, and return the error. `_failure` stays without it."""
+        self.args = (f"{self._failure}; fix the code, or skip the input",)
+        return self
 
 
 class DeterminismError(StoppedError):
@@ -116,6 +124,11 @@ def is_timeout(error: StoppedError | None) -> bool:
 
 class HandoverError(StoppedError):
     """A version cannot continue the state of the previous one, or lacks its code. No input was handled since then."""
+
+
+def missing_code_error(message: str, *, position: Position) -> HandoverError:
+    """Return the error of a replica that needs the code of another version."""
+    return Problem("code_missing", message, {"position": position}).error(HandoverError, position=position)
 
 
 class DamagedSnapshotError(CorruptionError):

@@ -13,7 +13,7 @@ import msgspec
 from sequencer.errors import RejectedError
 from sequencer.state_machine._codec._pieces import Piece, joined, map_of
 from sequencer.state_machine._collector import collector_paused
-from sequencer.state_machine._errors import HandoverError
+from sequencer.state_machine._errors import missing_code_error
 from sequencer.state_machine._invariants import find_violations
 from sequencer.state_machine._loading import check_loadable, load_state
 from sequencer.state_machine._machine import StateMachine
@@ -182,7 +182,7 @@ class Kernel(Switching):
         """
         versions = self._versions
         if versions is None or not versions.is_known(to.number):
-            raise HandoverError(f"this replica lacks the code of {to}", position=self.position)
+            raise missing_code_error(f"this replica lacks the code of {to}", position=self.position)
         self._hand_over(versions.machines(to.number), self.acting, to)
         self._act_as(to.number, versions)
         # What the log says about versions from here on does not concern this kernel.

@@ -9,7 +9,7 @@ import msgspec
 from sequencer.state_machine._apply import Applying
 from sequencer.state_machine._attributes import live_attributes
 from sequencer.state_machine._collector import collector_paused
-from sequencer.state_machine._errors import HandoverError
+from sequencer.state_machine._errors import missing_code_error
 from sequencer.state_machine._links import ExportDraft, LoadedExport, Outlines, Tables, load_export
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._row_migrations import Lowered, row_migrations
@@ -281,7 +281,7 @@ class Switching(Applying):
         if self._versions is not None and self._versions.is_known(number):
             self._act_as(number, self._versions)
         elif number != self._acting:
-            raise HandoverError(
+            raise missing_code_error(
                 f"this replica lacks the code of {LogVersion.read(number)}", position=position
             )
         return self.acting.version

@@ -12,6 +12,7 @@ from sequencer._problems import Problem
 from sequencer._records._switch_records import SwitchKind, SwitchMethod
 from sequencer.canary._report import CanaryReport
 from sequencer.catalogue.contract import Conflict
+from sequencer.node.service_status import Halt
 
 _VERSION_MAX: Final = 2**31 - 1
 
@@ -106,6 +107,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
         row_versions: Lower versions that need a chain of their own, because functions convert the rows for them.
         rehearsed_for: Version of the last round in the stores, whose form of rows its links have; None if unknown.
         tables_at: Position of the tables that it holds as a standby; None for none.
+        halt: Its halt, once the log has no way out; None before release 0.4.0. The leader copies it into its status.
     """
 
     version: int
@@ -143,6 +145,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
     row_versions: tuple[int, ...] = ()
     rehearsed_for: int | None = None
     tables_at: int | None = None
+    halt: Halt | None = None
 
 
 class Terms(msgspec.Struct, frozen=True, kw_only=True):

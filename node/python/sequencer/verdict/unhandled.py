@@ -5,7 +5,6 @@ from collections.abc import Iterable
 
 from sequencer._problems import Problem, Step
 from sequencer._records._starts import STRICT_CLUSTER_VERSION
-from sequencer._wordings import Wording
 from sequencer.node.service_view import ServiceView
 from sequencer.node.status import ServiceStatus
 from sequencer.verdict._values import ReplicaReport, UnhandledInputs
@@ -44,7 +43,7 @@ def check_skip(service: ServiceStatus, position: int, timer: int) -> Problem | N
     if not failed:
         text = f"Service {service.name} has halted at the message at {position}, and not at a timer."
         return Problem("skip_not_timer", text, facts, (_skip_step("To drop the message", service, position),))
-    why = Wording.SKIP_ADVICE.cut(next(one.problem for one in halted if one.halted_timer == failed))
+    why = next(one.halt.cause if one.halt else one.problem for one in halted if one.halted_timer == failed)
     text = (
         f"Nothing was skipped: timer {failed} has failed at position {position}, and no message ({why}). A skip drops "
         "this firing for good, so a timer that sets itself again would end."

@@ -2,12 +2,11 @@
 
 from typing import Final
 
-from sequencer_operator.plan.advice import CODE_MISSING, find_advice
+from sequencer_operator.plan.advice import CODE_MISSING
 from sequencer_operator.plan.facts import PodFacts, ServiceFacts
 from sequencer_operator.plan.log_facts import Halt
 from sequencer_operator.plan.service.versions import can_transfer
 from sequencer_operator.plan.steps import Step
-from sequencer_operator.plan.wordings import Wording
 
 _ERROR_MAX: Final = 500
 _RUNBOOK: Final = "SequencerServiceStopped of docs/guides/alerts.md"
@@ -20,7 +19,7 @@ def service_step(facts: ServiceFacts, purpose: str, command: str, arguments: tup
 
 def is_disputed(halt: Halt) -> bool:
     """Return whether replicas have stopped because they differ from the log."""
-    return Wording.HALT_IS_DISPUTED.is_in(halt.error)
+    return halt.code == "state_disputed"
 
 
 def describe_divergence(facts: ServiceFacts, detail: str = "") -> str:
@@ -43,9 +42,9 @@ def describe_halt(facts: ServiceFacts, halt: Halt) -> str:
     log = facts.log
     assert log is not None  # noqa: S101  # it has the halt
     if is_disputed(halt):
-        return describe_divergence(facts, Wording.HALT_IS_DISPUTED.pattern.sub("", halt.error[:_ERROR_MAX]))
-    needs_code = Wording.HALT_NEEDS_CODE.is_in(halt.error)
-    if needs_code and find_advice(halt.error, facts.owner.namespace) == CODE_MISSING:
+        return describe_divergence(facts, f" {halt.cause[:_ERROR_MAX]}".rstrip())
+    needs_code = halt.code != "input_failed"
+    if halt.code == "code_missing":
         way = CODE_MISSING.next_step.removesuffix(".")
     elif can_transfer(facts) and (log.is_transferring or not log.is_switching):
         way = _ways_with_transfer(facts)
@@ -79,9 +78,11 @@ def _ways_with_transfer(facts: ServiceFacts, where: str = "in front of that mess
     return way
 
 
-def find_stop(facts: ServiceFacts, pod: PodFacts) -> str:
-    """Return the error at which the replica of a pod has stopped before the active epoch; empty if it has not."""
+def find_trouble(facts: ServiceFacts, pod: PodFacts) -> tuple[str, str]:
+    """Return text and code of the trouble of a pod, or of its replica's stop before the active epoch; else empty."""
+    if trouble := pod.trouble or pod.port_trouble or pod.killed:
+        return trouble, pod.trouble_code
     stopped = {} if facts.log is None else facts.log.stopped_earlier
     # The name of a pod ends with the number of its replica.
-    errors = (error for number, error in stopped.items() if pod.name.endswith(f"-{number}"))
-    return next(errors, "")[:_ERROR_MAX]
+    halts = (halt for number, halt in stopped.items() if pod.name.endswith(f"-{number}"))
+    return next(((halt.error[:_ERROR_MAX], halt.code) for halt in halts), ("", ""))

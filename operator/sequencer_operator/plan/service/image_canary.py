@@ -114,7 +114,7 @@ def _describe(facts: ServiceFacts, pod: PodFacts | None) -> tuple[str, str]:
         )
     is_gateway = facts.spec.kind is ServiceKind.GATEWAY
     variables = " Variables belong in spec.env." * is_gateway
-    advice = find_advice(pod.last_error, facts.owner.namespace)
+    advice = find_advice(pod.last_error, facts.owner.namespace, pod.last_code)
     if not is_gateway and advice is not None and advice.reason == "CodeDiffers":
         # Each restart finds the difference again, so the condition stays meanwhile.
         return advice.reason, f"{pod.name}: {pod.last_error.rstrip('.')}. {advice.next_step}"
@@ -122,7 +122,7 @@ def _describe(facts: ServiceFacts, pod: PodFacts | None) -> tuple[str, str]:
         text = f"{pod.name}: {with_next_step(trouble).rstrip('.')}."
         if is_gateway:
             return "Failed", text + variables * (trouble != pod.port_trouble)
-        advice = find_advice(trouble, facts.owner.namespace)
+        advice = find_advice(trouble, facts.owner.namespace, pod.trouble_code)
         text += "" if advice is None else f" {advice.next_step}"
         if not (pod.fails or pod.killed):
             return "Starting", text

@@ -47,7 +47,7 @@ from sequencer_operator.plan.service.gaps import service_gaps
 from sequencer_operator.plan.service.halts import (
     describe_divergence,
     describe_halt,
-    find_stop,
+    find_trouble,
     is_disputed,
     service_step,
 )
@@ -327,11 +327,8 @@ def _claims(
     facts: ServiceFacts, ready: list[PodFacts], *, is_ready: bool, is_updated: bool, is_answering: bool
 ) -> list[Claim]:
     count = f"{len(ready)} of {facts.spec.replicas} replicas are ready"
-    troubles = {
-        pod.name: pod.trouble or pod.port_trouble or pod.killed or find_stop(facts, pod)
-        for pod in facts.pods
-        if not pod.is_ready
-    }
+    found = {pod.name: find_trouble(facts, pod) for pod in facts.pods if not pod.is_ready}
+    troubles = {name: trouble for name, (trouble, _) in found.items()}
     lost = {
         pod.name: f"{claim.why}, so claim {claim.name} is lost" for pod, claim in facts.lost_claims if claim
     }
@@ -341,7 +338,8 @@ def _claims(
     troubles = {name: trouble for name, trouble in troubles.items() if trouble}
     unknown = Advice("ReplicasNotReady", "Fix the reported problem, or see `kubectl logs --previous`.")
     own = (VOLUME_LOST if name in lost else replica_advice(trouble) for name, trouble in troubles.items())
-    known = (find_advice(trouble, facts.owner.namespace) for trouble in troubles.values())
+    codes = dict(found.values())
+    known = (find_advice(one, facts.owner.namespace, codes.get(one, "")) for one in troubles.values())
     reason, next_steps = advise_all(known, next(filter(None, own), unknown))
     said = "; ".join(f"{name}: {trouble}" for name, trouble in troubles.items())
     rest = f"; {said.rstrip('.')}. {next_steps}".rstrip(".") if troubles else ""

@@ -22,7 +22,6 @@ import msgspec
 from sequencer import _native
 from sequencer._system._certificate_dates import read_validities
 from sequencer._system._wrong_protocol import speaks_no_http, speaks_no_tls
-from sequencer._wordings import Wording
 from sequencer.admin import Admin, Connection
 from sequencer.admin._nodes import OtherClusterError, UnidentifiedNodeError
 from sequencer.admin._service_views import read_view, services_with_views
@@ -282,10 +281,8 @@ def _probe_log(connection: Connection, environment: Environment, address: str, t
                     case ("connected", _, node, _):
                         return LogProbe(address=address, node=node)
                     case ("disconnected", _, _, kind, message):
-                        is_tls = Wording.TLS_FAILURE.is_in(message)
-                        otherwise = Problem.CERTIFICATE if is_tls else Problem.SILENT
                         return LogProbe(
-                            address=address, problem=_LOG_PROBLEMS.get(kind, otherwise), error=message
+                            address=address, problem=_LOG_PROBLEMS.get(kind, Problem.SILENT), error=message
                         )
                     case _:
                         pass

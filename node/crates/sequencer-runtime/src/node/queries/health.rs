@@ -14,13 +14,34 @@ pub(super) struct Report {
     arrived_ns: u64,
 }
 
-/// The only field of a report that a node reads.
+/// The declaration that a report names.
 #[derive(serde::Deserialize)]
 struct Declaring {
     declaration: Option<u64>,
 }
 
+/// The halt that a report describes.
+#[derive(serde::Deserialize)]
+struct Halting {
+    halt: Option<Halt>,
+}
+
+/// A halt as a value. The node passes it on, and knows no code.
+#[derive(serde::Deserialize, serde::Serialize)]
+struct Halt {
+    position: u64,
+    code: String,
+    cause: String,
+}
+
 impl Offer {
+    /// Returns the present halt as the replica's report describes it. That report may still be about an earlier one.
+    fn reported_halt(&self) -> Option<Halt> {
+        let (at, _) = self.halt.as_ref()?;
+        let found = serde_json::from_slice::<Halting>(&self.report.as_ref()?.data).ok()?;
+        found.halt.filter(|halt| halt.position == at.0)
+    }
+
     /// Whether the replica runs the active version, and has its state.
     fn is_active(&self, service: &ServiceState) -> bool {
         self.has_active_version(service) && self.report.as_ref().is_none_or(|report| !report.is_standby)
@@ -132,6 +153,7 @@ impl Queries {
                 "metrics_port": serve.metrics_port,
                 "halted_at": halt.as_ref().map(|(at, _)| at),
                 "reason": halt.as_ref().map_or("", |(_, reason)| reason),
+                "halt": offer.reported_halt(),
             })
         };
         status["connected"] =

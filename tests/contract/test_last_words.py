@@ -1,0 +1,76 @@
+"""The operator decides by the code with which a member or a replica ends, whatever its sentence says.
+
+Input: what real commands and errors write in a pod, as the kubelet passes it on, but with another last sentence.
+"""
+
+import os
+import socket
+import subprocess
+import sys
+from dataclasses import replace
+from uuid import uuid4
+
+import pytest
+from sequencer.local.setup import config_path
+from sequencer.node.logs import LineFormatter, logging_failure
+from sequencer.service._divergence import DivergenceError, changed_code_error, own_error, taken_over_error
+from sequencer.state_machine import Diverged, Divergence
+from sequencer_operator.observe.objects import pod_facts
+from support.operator.versions import LOG, among, condition, running
+from support.processes.cluster import Cluster
+from support.processes.dev_cluster import WAIT_S
+
+IN_POD = "KUBERNETES_SERVICE_HOST"
+
+
+def last_words(*words, **variables):
+    command, variables = (
+        [sys.executable, "-m", "sequencer.cli", *map(str, words)],
+        variables | {IN_POD: "127.0.0.1"},
+    )
+    done = subprocess.run(
+        command, env=os.environ | variables, capture_output=True, text=True, timeout=WAIT_S, check=False
+    )
+    return done.stderr.splitlines()
+
+
+def crashed(*lines):
+    ended = {"terminated": {"exitCode": 1, "message": "\n".join(lines) + "\n"}}
+    container = {"state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": ended}
+    status = {"phase": "Running", "containerStatuses": [container]}
+    return pod_facts({"metadata": {"name": "one", "uid": "1"}, "status": status})
+
+
+@pytest.mark.parametrize("form", ["text", "json"])
+def test_only_a_member_without_a_log_counts_as_lost(tmp_path, form):
+    # Without a start, the members have their configuration and no data.
+    Cluster(tmp_path)
+    *records, _ = last_words("node", "--config", config_path(tmp_path, 1), SEQUENCER_LOG_FORMAT=form)
+    assert crashed(*records, "Other words.").lacks_log
+    other = [one.replace("not_formatted", "storage") for one in records]
+    assert not crashed(*other, "The store contains no log.").lacks_log
+    assert crashed("The directory of a released member contains no log.").lacks_log
+
+
+def test_a_replica_names_its_code_and_ends_with_the_sentence_that_released_operators_read(tmp_path):
+    with socket.create_server(("127.0.0.1", 0)) as node:
+        place = "--connect", f"127.0.0.1:{node.getsockname()[1]}", "--cluster", uuid4(), "--state", tmp_path
+        pod = crashed(
+            *last_words("service", "run", "sequencer.service.echo:Echo", "--client-schema", 7, *place)
+        )
+    assert pod.trouble_code == "config"
+    assert pod.last_error.startswith("No state machine handles")
+
+
+@pytest.mark.parametrize(
+    ("error", "reason"),
+    [(own_error, "Diverged"), (changed_code_error, "CodeDiffers"), (taken_over_error, "ReplicasNotReady")],
+)
+def test_the_code_of_a_difference_selects_the_reason(monkeypatch, caplog, error, reason):
+    monkeypatch.setenv(IN_POD, "127.0.0.1")
+    with pytest.raises(DivergenceError), logging_failure():
+        raise error(Divergence(1, 1, 80, 0, Diverged.DIGEST, 1, 2))
+    ended = crashed(*map(LineFormatter({}).format, caplog.records), "Other words.")
+    facts = among(1, running(1)[1], log=LOG)
+    pods = tuple(replace(ended, name=pod.name, template=pod.template) for pod in facts.pods)
+    assert condition(replace(facts, pods=pods), "Ready").reason == reason
