@@ -1,5 +1,7 @@
 """A gateway without the version of the mapping that a session uses must leave the role to one that has it."""
 
+import re
+
 from support.fix.operation import wait_for_session
 from support.fix.quickfix import Terms
 from support.fix.venue import counterparties, run_venue
@@ -18,9 +20,10 @@ def test_it_fails_its_start_probe_and_waits_for_a_slow_predecessor(tmp_path):
 
         # A predecessor that starts again is later in line than any that has only handed over its role.
         healthy.stop()
-        hasty.wait_for_text("offers its role")
+        promoted = re.compile(r"^sequencer_gateway_promotions_total\S* [1-9]", re.MULTILINE)
+        wait_for(lambda: promoted.search(venue.probe("b", "/metrics")), "the role of the hasty gateway")
         venue.restart(healthy)
         wait_for(lambda: hasty.session_count() == 2 or None, "the return of the hasty gateway")
-        assert venue.active() is healthy
+        assert venue.active() is healthy and "offers its role" in hasty.text()
         with Peer(venue.port, "ACME") as peer:
             assert peer.log_on().type == "A"

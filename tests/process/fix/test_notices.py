@@ -5,7 +5,7 @@ import re
 
 from sequencer.cli.app import run
 from support.fix.fussy import ACME, order
-from support.fix.operation import log_on, receive, session, wait_for_session
+from support.fix.operation import log_on, receive, session, wait_for_metric, wait_for_session
 from support.fix.venue import UNTIMED, run_venue
 from support.processes.dev_cluster import wait_for
 
@@ -32,8 +32,9 @@ def test_each_order_that_does_not_run_gets_one_reject_also_from_the_next_gateway
             assert answer(peer, "runs") == ("8", None)
             assert answer(peer, "not-even-for-its-own-class", 1001) == ("j", "0")
             assert answer(peer, "unread", 101) == ("j", "0")
+            wait_for_metric(venue, "orders_are_blocked", 0)
             peer.send(order("poison", 0))
-            first.wait_for_text("A service has halted")
+            wait_for_metric(venue, "orders_are_blocked", 1)
             assert answer(peer, "during") == ("j", "4")
         first.kill()
         position = str(venue.replica.wait_until_halted())

@@ -24,9 +24,11 @@ from support.fix.operation import (
     is_refused,
     log_on,
     log_out,
+    metric,
     receive,
     session,
     trade,
+    wait_for_metric,
     wait_for_session,
 )
 from support.fix.quickfix import Terms
@@ -68,11 +70,13 @@ def venue(tmp_path_factory):
 
 def reload(venue):
     """Save the files, and wait until all gateways use them."""
-    done = "the configuration was read again"
-    counts = [(one, one.text().count(done)) for one in venue.gateways.values()]
+    counts = [(one, metric(venue, "config_reloads_total", of=one)) for one in venue.gateways.values()]
     venue.rewrite()
     for gateway, count in counts:
-        gateway.wait_for_text(done, count + 1)
+        wait_for(
+            lambda it=gateway, before=count: metric(venue, "config_reloads_total", of=it) > before,
+            "the reload",
+        )
 
 
 def warm(venue):
@@ -86,22 +90,6 @@ def hand_over(venue):
     old.hand_over()
     old.wait_until_in_line(count + 1)
     assert venue.active() is new
-
-
-def metric(venue, name, *, of=None, **labels):
-    """Return the sum of the matching series, by default of the active gateway; None if there is none."""
-    families = text_string_to_metric_families(venue.probe((of or venue.active()).name, "/metrics"))
-    values = [
-        one.value
-        for family in families
-        for one in family.samples
-        if one.name == f"sequencer_fix_{name}" and labels.items() <= one.labels.items()
-    ]
-    return sum(values) if values else None
-
-
-def wait_for_metric(venue, name, value, **labels):
-    wait_for(lambda: metric(venue, name, **labels) == value or None, f"{name} {labels} is {value}")
 
 
 def resume(venue, name, **options):

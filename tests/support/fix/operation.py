@@ -4,6 +4,7 @@ import contextlib
 import io
 from typing import NamedTuple
 
+from prometheus_client.parser import text_string_to_metric_families
 from sequencer._system._tls import own_directory
 from sequencer.admin import Connection
 from sequencer.cli.app import run
@@ -98,3 +99,20 @@ def log_out(peer: Peer) -> None:
 def _answer(peer: Peer, message: Message) -> None:
     if message.type == "1":
         peer.send(f"35=0|112={message[112]}")
+
+
+def metric(venue, name, *, of=None, **labels):
+    """Return the sum of the matching series, by default of the active gateway; None if there is none."""
+    families = text_string_to_metric_families(venue.probe((of or venue.active()).name, "/metrics"))
+    values = [
+        one.value
+        for family in families
+        for one in family.samples
+        if one.name == f"sequencer_fix_{name}" and labels.items() <= one.labels.items()
+    ]
+    return sum(values) if values else None
+
+
+def wait_for_metric(venue, name, value, **labels):
+    """Wait until `metric` returns a value."""
+    wait_for(lambda: metric(venue, name, **labels) == value or None, f"{name} {labels} is {value}")

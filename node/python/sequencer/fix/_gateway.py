@@ -67,7 +67,7 @@ class FixGateway(Gateway):
         self._stamps: Stamps = {}
         self._temporary: tempfile.TemporaryDirectory[str] | None = None
         self._unsent: dict[str, int] = {}
-        self._sampled_ns = 0
+        self._sampled_ns = self._reloads = 0
         self.config_trouble = ""
 
     @staticmethod
@@ -157,7 +157,9 @@ class FixGateway(Gateway):
         """Return the metrics of the sessions."""
         if not hasattr(self, "_acceptor"):
             return ()
-        values = read_values(self._acceptor, self._unsent, has_config_trouble=bool(self.config_trouble))
+        values = read_values(
+            self._acceptor, self._unsent, has_config_trouble=bool(self.config_trouble), reloads=self._reloads
+        )
         return metrics_of(values, self.metric_labels)
 
     def _read_setup(self, before: Setup | None = None) -> Setup:
@@ -190,3 +192,4 @@ class FixGateway(Gateway):
                 "the configuration was read again", extra={"facts": {"counterparties": len(setup.parties)}}
             )
             self._acceptor.use(setup)
+            self._reloads += 1

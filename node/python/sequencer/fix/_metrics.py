@@ -85,6 +85,12 @@ _FAMILIES: Final = {
     "config_is_ignored": _gauge(
         "Whether the gateway's files are invalid, or it is active and terms in them are not in force."
     ),
+    "config_reloads": _Family(
+        CounterMetricFamily, (), "Times that the gateway has read changed, valid files."
+    ),
+    "orders_are_blocked": _gauge(
+        "Whether orders get a reject because their service has halted. Only at the active gateway."
+    ),
     "save_is_failing": _gauge(
         "Whether the last attempt to write the files of the day's messages has failed."
     ),
@@ -119,7 +125,7 @@ def events_in(step: Step) -> Iterator[str]:
 
 
 def read_values(
-    acceptor: "Acceptor", unsent: Mapping[str, int], *, has_config_trouble: bool
+    acceptor: "Acceptor", unsent: Mapping[str, int], *, has_config_trouble: bool, reloads: int
 ) -> Iterator[Value]:
     """Yield the current values. Each dictionary is copied in one step, which no other thread can interrupt."""
     setup, sessions, wall_ns = acceptor.setup, acceptor.state.sessions.copy(), acceptor.clocks()[0]
@@ -128,6 +134,9 @@ def read_values(
         (),
         has_config_trouble or bool(acceptor.link.role_epoch and acceptor.duties.ignored),
     )
+    yield "config_reloads", (), reloads
+    if acceptor.link.role_epoch:
+        yield "orders_are_blocked", (), bool(acceptor.halts.blocked)
     yield "save_is_failing", (), bool(acceptor.store.failures.why)
     if setup.certificate_end_s:
         yield "certificate_end_seconds", (), setup.certificate_end_s
