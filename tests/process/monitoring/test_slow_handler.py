@@ -30,21 +30,14 @@ RISE, RISE_MAX = 1.13, 40
 """Factor of each step, and of all together."""
 PAUSE_S = 0.02
 NAMED = ("slowing_handler", "auctions", "Auctions.bid")
-STALL_S = 1.0
-"""A call that takes this long proves a stall of the host. Without one, these verdicts and alerts are false."""
-VERDICTS_OF_STALLS = {"stuck", "lagging"}
-ALERTS_OF_STALLS = {"SequencerServiceStuck", "SequencerServiceLagging"}
 
 
-def send(directory, done, stalls):
-    """Keep two services at work, and make bids slower in each step. Note the calls that stall."""
+def send(directory, done):
+    """Keep two services at work, and make bids slower in each step."""
     with Client.from_directory(directory) as client, client.open_session("market") as session:
 
         def call(service, request, answer=market.Done):
-            began_s = time.monotonic()
             session.call(service, request, answer, timeout_s=WAIT_S)
-            if time.monotonic() - began_s >= STALL_S:
-                stalls.append(request)
 
         call("auditor", market.Audit(), market.Audited)
         for step in range(STEPS_MAX):
@@ -113,8 +106,8 @@ def test_a_handler_that_slows_down_is_named_and_nothing_else(tmp_path):
         scrapes = [scrape(one.admin, PLACE) for one in local.nodes]
         prometheus = stack.enter_context(Prometheus(tmp_path, scrapes, [rules_without_delay(tmp_path)]))
 
-        done, stalls = threading.Event(), []
-        sending = stack.enter_context(ThreadPoolExecutor(1)).submit(send, dev.directory, done, stalls)
+        done = threading.Event()
+        sending = stack.enter_context(ThreadPoolExecutor(1)).submit(send, dev.directory, done)
         stack.callback(done.set)
         while not any(one.kind == NAMED[0] for one in admin.status().verdicts()):
             assert not sending.done(), sending.exception() or "no verdict after all steps"
@@ -126,9 +119,7 @@ def test_a_handler_that_slows_down_is_named_and_nothing_else(tmp_path):
         ever = [
             one["metric"] for one in prometheus.wait_for_values('last_over_time(ALERTS{service!=""}[10m])')
         ]
-        earlier = set()
-        while (printed := dev.event("verdict")["verdict"])["kind"] != NAMED[0]:
-            earlier.add(printed["kind"])
+        printed = dev.event("verdict")["verdict"]
         # Without inputs, no pause of the host causes a lag. The verdict on a handler outlasts them by two minutes.
         done.set()
         sending.result(WAIT_S)
@@ -138,8 +129,6 @@ def test_a_handler_that_slows_down_is_named_and_nothing_else(tmp_path):
         )
         check_commands(dev)
 
-    assert subject(printed) == NAMED
+    assert subject(printed) == NAMED, printed
     assert summary.endswith("because of the handler Auctions.bid.")
-    assert earlier <= (VERDICTS_OF_STALLS if stalls else set())
-    alerts = [one for one in ever if not (stalls and one["alertname"] in ALERTS_OF_STALLS)]
-    assert [(one["alertname"], one["service"]) for one in alerts] == [("SequencerServiceSlow", "auctions")]
+    assert [(one["alertname"], one["service"]) for one in ever] == [("SequencerServiceSlow", "auctions")]
