@@ -91,7 +91,8 @@ def test_a_replica_computes_its_state_from_stored_log_that_the_cluster_has_trimm
         shutil.rmtree(replica.state)
         trim(cluster, end)
         replica.again()
-        replica.wait_for_text("reading the log from a store")
+        replica.wait_until_ready()
+        assert "reading the log from a store" in replica.text()
         asker.ask(500)
         asker.until_answered()
         assert copy.stop() == ExitCode.OK

@@ -44,7 +44,8 @@ def test_a_lost_cluster_continues_from_the_store(
     with Cluster(tmp_path / "new", limits=limits, options=options) as new:
         again = Asker(new, "kept", asker)
         with ReplicaProcess(new, "kept", 1, *store) as replica:
-            replica.wait_for_text("fetching a snapshot")
+            replica.wait_until_ready()
+            assert "fetching a snapshot" in replica.text()
             copy = CopyProcess(new, s3)
             again.ask(1000)
             again.until_answered()

@@ -5,6 +5,7 @@ credentials, damaged objects, two writers. Every wait is for a condition, with a
 """
 
 import json
+import re
 import shutil
 import signal
 import subprocess
@@ -21,6 +22,7 @@ from sequencer.object_store import ObjectStore
 from sequencer.types import FrameKind, Position
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import sequencer, wait_for
+from support.processes.probes import free_address, read_json
 from support.processes.s3_server import S3Server
 from support.processes.services import Asker, ReplicaProcess, change_service
 
@@ -70,15 +72,17 @@ def test_a_replica_without_state_starts_from_the_newest_intact_snapshot(
         one.kill()
         shutil.rmtree(one.state)
         one.again()
-        one.wait_for_text(f'message="snapshot loaded" position={second["snapshot"]}')
+        one.wait_until_ready()
+        assert f'message="snapshot loaded" position={second["snapshot"]}' in one.text()
         two.kill()
         asker.ask(500)
         asker.until_answered()
         damage(s3.objects(f"{second['snapshot']:020d}-v1/*.data")[0])
         shutil.rmtree(two.state)
         two.again()
-        two.wait_for_text("a stored snapshot is skipped.*hash does not match")
-        two.wait_for_text(f'message="snapshot loaded" position={first["snapshot"]}')
+        two.wait_until_ready()
+        assert f'message="snapshot loaded" position={first["snapshot"]}' in two.text()
+        assert re.search("a stored snapshot is skipped.*hash does not match", two.text())
         one.kill()
         asker.ask(500)
         asker.until_answered()
@@ -87,18 +91,19 @@ def test_a_replica_without_state_starts_from_the_newest_intact_snapshot(
 
 def test_a_snapshot_is_stored_after_an_outage_and_a_crash(cluster: Cluster, s3: S3Server) -> None:
     asker = Asker(cluster, "kept")
-    with ReplicaProcess(cluster, "kept", 1, "--store", s3.url) as replica:
+    probes = free_address()
+    with ReplicaProcess(cluster, "kept", 1, "--store", s3.url, "--metrics", probes) as replica:
         asker.begin()
         s3.stop()
         late = change_service(cluster, "snapshot", "kept", "--wait", "1")
         position = json.loads(late.stdout)["snapshot"]
-        replica.wait_for_text("a snapshot could not be stored")
+        wait_for(lambda: read_json(probes, "/uploads").get("failures") or None, "a failed upload")
         asker.ask(100)
         asker.until_answered()
         replica.kill()
         s3.start()
         replica.again()
-        replica.wait_for_text(f'message="snapshot stored".* position={position}')
+        wait_for(lambda: s3.objects(f"{position:020d}-v1.json") or None, "the stored snapshot")
         wait_for(lambda: not list(replica.state.glob("upload-*")) or None, "the end of the upload")
 
 

@@ -296,21 +296,21 @@ def test_a_node_on_the_same_host_sees_that_a_gateway_has_died_so_the_other_one_n
         west = stack.enter_context(doors.start("west", *options))
         west.wait_until_in_line()
         for one in (east, west):
-            one.wait_for_text("a node watches this process")
+            one.wait_for_role(lifelines=1)
         east.kill()
         doors.wait_until_it_speaks(west)
-        cluster.wait_for_log(1, "a gateway has died")
         lined_up = east.session_count()
         east.again()
         east.wait_until_in_line(lined_up + 1)
         # A planned stop closes the session itself.
         assert west.stop() == 0
         doors.wait_until_it_speaks(east)
+        east.wait_for_role(lifelines=1)
         # If a node is killed, no gateway has died.
         cluster.kill(1)
         cluster.start(1)
-        east.wait_for_text("a node watches this process", count=3)
+        east.wait_for_role(lifelines=2)
         doors.wait_until_it_speaks(east)
         deaths = sum(cluster.log_text(node).count("a gateway has died") for node in cluster.configs)
-        assert deaths == 1
+        assert deaths == cluster.log_text(1).count("a gateway has died") == 1
     doors.check()

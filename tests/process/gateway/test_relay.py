@@ -209,7 +209,7 @@ def test_a_gateway_that_stops_serves_its_clients_until_others_can_be_routed_else
             lingering.wait_until_in_line()
             epoch = listeners["east"].wait_for_epoch(2)
             lingering.process.terminate()
-            lingering.wait_for_text("stopping soon")
+            lingering.wait_for_role(is_stopping=True)
             count = len(listeners["east"].heard)
             wait_for(lambda: len(listeners["east"].heard) > count + 5 or None, "lines after the stop request")
             assert listeners["east"].heard[-1][1] >= epoch

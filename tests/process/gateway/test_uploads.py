@@ -34,7 +34,7 @@ class Constant(Gateway):
         self.restored = state
 
 
-def test_an_upload_outlasts_an_outage_and_a_restart(tmp_path, caplog):
+def test_an_upload_outlasts_an_outage_and_a_restart(tmp_path):
     place, clock = tmp_path / "store", ManualClock()
 
     @contextlib.asynccontextmanager
@@ -71,7 +71,7 @@ def test_an_upload_outlasts_an_outage_and_a_restart(tmp_path, caplog):
         return position_of(list_snapshots(tmp_path / name)[0])
 
     async def story():
-        async with running("east"):
+        async with running("east") as east:
             with outage(place):
                 async with (
                     Client(list(cluster.addresses.values()), cluster=cluster.name) as client,
@@ -79,7 +79,12 @@ def test_an_upload_outlasts_an_outage_and_a_restart(tmp_path, caplog):
                 ):
                     for _ in range(17):
                         await session.publish(bytes(SNAPSHOT_BYTES // 2))
-                await until(lambda: caplog.messages.count("a snapshot could not be stored") >= 3)
+                uploads = east.link.uploads
+                for _ in range(3):
+                    # Each failed attempt replaces the mapping.
+                    await until(
+                        lambda seen=uploads.failures: uploads.failures and uploads.failures is not seen
+                    )
             first = newest("east")
             await until(lambda: store.has(first))
         assert newest("east") > first and store.has(newest("east")), "the last one is stored before the end"

@@ -8,6 +8,7 @@ replica without any data computes the same from the log. Every wait is for a con
 import contextlib
 import http.server
 import json
+import re
 import shutil
 import threading
 from collections.abc import Iterator
@@ -111,7 +112,8 @@ def test_a_version_is_compared_continues_the_state_and_gives_it_back_while_repli
         asker.ask(500)
         asker.until(lambda: len(asker.answers) >= asker.asked, "all answers")
         audit(asker, [(1, 1, 0), (2, 2, start), (3, 1, back["start"])])
-        new[0].wait_for_text("(?s)(following the log.*){3}run by replicas of version 2")
+        new[0].wait_until_ready()
+        assert re.search("(?s)(following the log.*){3}run by replicas of version 2", new[0].text())
         assert {replica.stop() for replica in new} == {ExitCode.OK}
     cluster.wait_until_all_agree()
     report = Replayer([Next], service=asker.service, version=2, previous={1: [Echo]}).run(
@@ -145,9 +147,9 @@ def test_a_version_that_answers_differently_is_shown_and_not_promoted(cluster: C
             canary.wait_until_ready()
             asker.ask(200)
             asker.until_answered()
-            canary.wait_for_text("answers an input differently")
-            where = ("one", "--state", str(canary.state))
             compared(canary, 1)
+            assert "answers an input differently" in canary.text()
+            where = ("one", "--state", str(canary.state))
             refused = change_service(cluster, "canary", "promote", *where)
             assert refused.returncode == ExitCode.FAILED
             assert "messages get other answers than in the log" in refused.stderr
@@ -237,9 +239,9 @@ def test_changed_code_of_the_same_version_answers_nothing_if_it_differs(cluster:
         assert second.stop() == ExitCode.OK
         asker.ask(200)
         with ReplicaProcess(cluster, "both", 2, *options, machine="Next") as changed:
-            changed.wait_for_text("a part of the log is computed again")
-            changed.wait_for_text("has changed, and differs from the log in output")
             assert changed.process.wait(WAIT_S) == ExitCode.FAILED
+            assert "a part of the log is computed again" in changed.text()
+            assert "has changed, and differs from the log in output" in changed.text()
         asker.ask(200)
         asker.until_answered()
         # The other replica has not halted, and the previous code continues.

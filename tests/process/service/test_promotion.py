@@ -188,7 +188,8 @@ def test_a_version_that_died_after_the_switch_finishes_from_its_snapshot_before_
         )
         for replica in first:
             replica.again()
-            replica.wait_for_text("snapshot loaded")
+            replica.wait_until_ready()
+            assert "snapshot loaded" in replica.text()
         second[0].again()
         asker.until(lambda: len(asker.answers) >= asker.asked, "all answers")
         audit(asker, [(1, 1, 0), (2, 2, promoted["start"])])

@@ -91,7 +91,8 @@ def test_a_replica_survives_a_hand_over_and_restarts_silently_after_its_frames_a
         cluster.kill(leader, *followers)
         cluster.start(*followers)
 
-        replicas[runner].wait_for_text(RESTART)
+        replicas[runner].wait_until_ready()
+        assert RESTART in replicas[runner].text()
         # From now on, all answers come from the state and the snapshots of the replica that ran ahead.
         replicas[3 - runner].kill()
         for _ in range(2):

@@ -7,6 +7,7 @@ outputs; some messages cannot be handled or decoded. Every wait is for a conditi
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -105,7 +106,9 @@ def test_killing_stopping_slowing_and_starting_replicas_changes_nothing_that_a_c
             one, two = two, one
         asker.until_answered()
         wait_for(lambda: len(list(one.state.glob("snapshot-*"))) == 2 or None, "the two newest snapshots")
-        wait_for(lambda: "snapshot loaded" in one.text() + two.text() or None, "a start from a snapshot")
+        for replica in (one, two):
+            replica.wait_until_ready()
+        assert "snapshot loaded" in one.text() + two.text()
     assert asker.of(FrameKind.DIVERGENCE_REPORT) == []
 
 
@@ -166,7 +169,8 @@ def test_what_stops_a_service_is_skipped_under_load(cluster: Cluster) -> None:
 
         def skip(position: int) -> None:
             for replica in (one, two):
-                replica.wait_for_text(rf"stopped at an input.* position={position} ")
+                replica.wait_for_report(lambda it: it.halt and it.halt.position == position, "the halt")
+                assert re.search(rf"stopped at an input.* position={position} ", replica.text())
             command = service_command(cluster, "skip", str(position), "--name", "poison")
             with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as running:
                 while running.poll() is None:

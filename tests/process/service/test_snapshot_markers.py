@@ -94,7 +94,8 @@ def test_all_replicas_keep_equal_snapshots_of_the_position_of_a_marker(cluster: 
         shutil.copy(kept[1].path, state)
         assert two.stop() == ExitCode.OK
         with ReplicaProcess(cluster, "marked", 5) as heir:
-            heir.wait_for_text(f'message="snapshot loaded" position={position}')
+            heir.wait_until_ready()
+            assert f'message="snapshot loaded" position={position}' in heir.text()
             asker.ask(500)
             asker.until_answered()
             assert heir.stop() == ExitCode.OK
@@ -117,7 +118,7 @@ def test_a_replica_answers_while_its_state_is_saved(
             service_command(cluster, "snapshot", "slow"), stdout=subprocess.PIPE, text=True
         )
         with marking:
-            replica.wait_for_text("the log requests a snapshot")
+            asker.until(lambda: bool(asker.of(FrameKind.SNAPSHOT_MARKER)), "the marker")
             asker.ask(2000)
             asker.until_answered()
             assert list(replica.state.glob("snapshot-*")) == []
@@ -127,7 +128,8 @@ def test_a_replica_answers_while_its_state_is_saved(
         assert f"{found.head.digest:#018x}" == told["digest"]
         replica.kill()
         replica.again()
-        replica.wait_for_text(f'message="snapshot loaded" position={told["snapshot"]}')
+        replica.wait_until_ready()
+        assert f'message="snapshot loaded" position={told["snapshot"]}' in replica.text()
         asker.ask(100)
         asker.until_answered()
 

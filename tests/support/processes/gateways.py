@@ -81,11 +81,15 @@ class GatewayProcess(Program):
 
     def wait_for_state(self, state: str) -> None:
         """Wait until the gateway has a state, such as `active`."""
-        self._wait(lambda: self.role().get("state") == state, f"the state {state}")
+        self.wait_for_role(state=state)
 
-    def wait_for_text(self, text: str, count: int = 1) -> None:
-        """Wait until the log output contains a text `count` times."""
-        self._wait(lambda: self.text().count(text) >= count, repr(text))
+    def wait_for_role(self, **fields: object) -> None:
+        """Wait until the page `/role` has these fields."""
+        self._wait(lambda: fields.items() <= self.role().items(), str(fields))
+
+    def wait_for_text(self, text: str) -> None:
+        """Wait until the log output contains a text; only for a test of that line."""
+        self._wait(lambda: text in self.text(), repr(text))
 
     def _wait(self, is_met: Callable[[], bool], what: str) -> None:
         def look() -> bool:

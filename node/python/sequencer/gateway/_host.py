@@ -137,7 +137,7 @@ class GatewayHost:
             step_back=lambda: self._leaving.step_back(self._admission.prove),
         )
         self._requests = Requests(settings.group, settings.name, gateway, self.member, self.spawn)
-        self._lifeline = Lifeline(settings)
+        self._lifeline, self._is_stopping = Lifeline(settings), False
         self.relay = Relay(settings, self._role, self.member, spawn=self.spawn, clock=now_s)
         self._start: Anchor | None = None
         self._began_with_group = False
@@ -319,7 +319,7 @@ class GatewayHost:
         return self.member.problem, f"{self.save_failure} {self.gateway._save_failure()}".strip()
 
     async def _await_stop(self, stopping: asyncio.Event) -> None:
-        await stopping.wait()
+        self._is_stopping = await stopping.wait()
         if self.settings.linger_s and self.relay.is_open:
             _LOG.info("stopping soon", extra={"facts": {"seconds": self.settings.linger_s}})
             await asyncio.sleep(self.settings.linger_s)

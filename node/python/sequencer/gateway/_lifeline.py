@@ -29,6 +29,7 @@ class Lifeline:
         self._session = (0, 0)
         self._told_s = time.monotonic()
         self._writer: asyncio.StreamWriter | None = None
+        self.connections = 0
 
     def tell(self, session: int, epoch: int) -> None:
         """Tell the node the current session, if it has changed. Id 0 means that there is none."""
@@ -52,6 +53,7 @@ class Lifeline:
             reader, self._writer = await asyncio.open_unix_connection(name)
         _LOG.info("a node watches this process", extra={"facts": {"path": str(path)}})
         self._send()
+        self.connections += 1
         with contextlib.suppress(ConnectionError):
             # The node sends nothing. It closes the connection when it stops. If the gateway stops first, the connection
             # ends with the process, or with the event loop.

@@ -149,6 +149,7 @@ def serve_metrics(host: GatewayHost, address: str, *, check_port: int = 0) -> WS
     def role(_: str) -> bytes:
         facts = {"is_active": host.state in _IN_ROLE, "state": host.state, "code": host.member.code}
         facts["sessions"] = host.member.counts["sessions"]
+        facts |= {"lifelines": host._lifeline.connections, "is_stopping": host._is_stopping}
         reason, text = host._wait
         trouble = unreachable() or start_trouble()
         return msgspec.json.encode(
