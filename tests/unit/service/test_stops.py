@@ -198,3 +198,16 @@ def test_a_version_answers_queries_only_in_its_own_epoch(tmp_path, version, expe
             bank.run(host)
             answers.append(bank.query(host, msgspec.msgpack.encode(GetBalance()), 403, at))
     assert [position > 0 for position, _ in answers] == expected
+
+
+def test_a_replica_reports_an_error_that_is_not_unicode(tmp_path):
+    class Garbling(Till, name="Till"):
+        @handles(Deposit)
+        def deposit(self, deposit, ctx):
+            raise ValueError(b"caf\xe9".decode(errors="surrogateescape"))
+
+    bank = Bank(tmp_path)
+    with bank.replica(Garbling, 1) as host:
+        bank.deposit(1)
+        bank.run(host)
+        assert bank.connected()[0].halt.cause.endswith("ValueError: caf?")

@@ -101,7 +101,9 @@ class ReplicaReports:
             halted_timer=host.kernel.skipping.timer,
             unhandled=host.bad_inputs.unhandled,
             dropped=host.bad_inputs.dropped,
-            problem=(host.problem if halt is None else str(halt))[:_TEXT_MAX],
+            problem=(host.problem if halt is None else str(halt))[:_TEXT_MAX]
+            .encode(errors="replace")
+            .decode(),
             p99_us=self._p99_us(now_s),
             canary=canary,
             saved_at=host.snapshots.saved,
