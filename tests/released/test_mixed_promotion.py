@@ -36,6 +36,8 @@ def test_a_halted_version_is_followed_by_replicas_of_both_builds(tmp_path: Path,
         ]
         service_command(cluster, CURRENT, "promote", SERVICE, "--version", "2")
         payer.wait_for_more()
+        # The replay needs a digest of the new epoch. So few payments cause none.
+        service_command(cluster, CURRENT, "snapshot", SERVICE)
         payer.stop_paying()
         end = cluster.wait_until_all_agree()
         payer.wait_until_read(end)
