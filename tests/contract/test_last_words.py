@@ -16,6 +16,7 @@ from sequencer.node.logs import LineFormatter, logging_failure
 from sequencer.service._divergence import DivergenceError, changed_code_error, own_error, taken_over_error
 from sequencer.state_machine import Diverged, Divergence
 from sequencer_operator.observe.objects import pod_facts
+from sequencer_operator.plan.cluster.loss import lacks_log
 from support.operator.versions import LOG, among, condition, running
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import WAIT_S
@@ -46,10 +47,10 @@ def test_only_a_member_without_a_log_counts_as_lost(tmp_path, form):
     # Without a start, the members have their configuration and no data.
     Cluster(tmp_path)
     *records, _ = last_words("node", "--config", config_path(tmp_path, 1), SEQUENCER_LOG_FORMAT=form)
-    assert crashed(*records, "Other words.").lacks_log
+    assert lacks_log(crashed(*records, "Other words."))
     other = [one.replace("not_formatted", "storage") for one in records]
-    assert not crashed(*other, "The store contains no log.").lacks_log
-    assert crashed("The directory of a released member contains no log.").lacks_log
+    assert not lacks_log(crashed(*other, "The store contains no log."))
+    assert lacks_log(crashed("The directory of a released member contains no log."))
 
 
 def test_a_replica_names_its_code_and_ends_with_the_sentence_that_released_operators_read(tmp_path):

@@ -24,7 +24,6 @@ from sequencer_operator.plan.references import Content, Reference
 from sequencer_operator.plan.refusal import Writes
 from sequencer_operator.plan.search_facts import SearchFacts
 from sequencer_operator.plan.steps import Place
-from sequencer_operator.plan.wordings import Wording
 
 PodTls = Literal["", "optional", "required"]
 """Whether a pod has no certificate, also serves its metrics without TLS, or only with it."""
@@ -171,12 +170,6 @@ class PodFacts:
     def trouble_code(self) -> str:
         """Code of the problem with which its process crashes again and again; otherwise empty."""
         return self.last_code if self.trouble.startswith("CrashLoopBackOff") else ""
-
-    @property
-    def lacks_log(self) -> bool:
-        """Whether a member ends at its start, because its disk is empty."""
-        code = self.trouble_code
-        return code == "not_formatted" if code else Wording.EMPTY_DISK.is_in(self.trouble)
 
     @property
     def acts(self) -> bool:

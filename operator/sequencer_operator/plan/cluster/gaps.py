@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from sequencer_operator.plan.cluster.health import Health, is_failing
-from sequencer_operator.plan.cluster.loss import replaces_lost
+from sequencer_operator.plan.cluster.loss import lacks_log, replaces_lost
 from sequencer_operator.plan.cluster.rollout import is_outdated
 from sequencer_operator.plan.conditions import PLACED, Claim
 from sequencer_operator.plan.facts import ClusterFacts, Identity, Member
@@ -48,5 +48,5 @@ def _cannot_start(facts: ClusterFacts, identity: Identity, member: Member) -> bo
         return False
     if pod is None:
         return held is not None and bool(held.refused)
-    is_replaced = pod.lacks_log and replaces_lost(facts.spec, identity)
+    is_replaced = lacks_log(pod) and replaces_lost(facts.spec, identity)
     return pod.fails and not pod.is_deleting and not is_replaced

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 
 from sequencer_operator.plan.cluster.causes import Ailment, Cause
 from sequencer_operator.plan.cluster.comparison import why_unproved
+from sequencer_operator.plan.cluster.loss import lacks_log
 from sequencer_operator.plan.cluster.objects import quorum
 from sequencer_operator.plan.facts import ClusterFacts, Identity, Member, NodeFacts
 from sequencer_operator.plan.wordings import Wording
@@ -123,7 +124,7 @@ def _why_unhealthy(facts: ClusterFacts, identity: Identity, member: Member) -> A
         return Ailment(Cause.NO_POD, f"it has no pod{refused}")
     if pod.is_deleting:
         return Ailment(Cause.POD_DELETING, "its pod is being deleted")
-    if pod.lacks_log:
+    if lacks_log(pod):
         return Ailment(Cause.DATA_LOST, pod.trouble)
     if pod.trouble:
         lacks_object = Wording.OBJECT_MISSING.is_in(pod.trouble)

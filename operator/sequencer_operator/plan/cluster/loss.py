@@ -7,7 +7,8 @@ Invariants:
 """
 
 from sequencer_operator.api.cluster import NetworkMode, SequencerClusterSpec
-from sequencer_operator.plan.facts import ClusterFacts, Identity, KubeNode, Member
+from sequencer_operator.plan.facts import ClusterFacts, Identity, KubeNode, Member, PodFacts
+from sequencer_operator.plan.wordings import Wording
 
 
 def replaces_lost(spec: SequencerClusterSpec, identity: Identity) -> bool:
@@ -26,7 +27,7 @@ def why_lost(facts: ClusterFacts, member: Member) -> str:
     if member.id in facts.lost_volumes:
         return facts.lost_volumes[member.id]
     pod = facts.pods.get(member.id)
-    if member.is_initialised and pod is not None and pod.lacks_log:
+    if member.is_initialised and pod is not None and lacks_log(pod):
         return "its disk is empty"
     if (address := node_address(facts, member)) != member.host:
         return f"its Kubernetes node {member.kube_node} has the new address {address}"
@@ -58,3 +59,9 @@ def keeps_addresses(facts: ClusterFacts, identity: Identity) -> bool:
     majority, no member can be replaced, and a move is the only repair.
     """
     return replaces_lost(facts.spec, identity) and 2 * len(facts.nodes) > len(identity.members)
+
+
+def lacks_log(pod: PodFacts) -> bool:
+    """Return whether a member ends at its start, because its disk is empty. A released one logs no code."""
+    code = pod.trouble_code
+    return code == "not_formatted" if code else Wording.EMPTY_DISK.is_in(pod.trouble)
