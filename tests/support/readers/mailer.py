@@ -24,7 +24,9 @@ class Mailer(Reader):
         if (login := self.directory / "login").exists() and login.read_text() != self.config.word:
             raise ValueError(f"{self.config.word} is refused")
 
-    prove_login = open
+    def prove_login(self):
+        """A login disturbs no other instance."""
+        self.open()
 
     @handles(Numbered)
     def send(self, numbered, _delivery):
