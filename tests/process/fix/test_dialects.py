@@ -52,8 +52,9 @@ def test_sub_ids_tell_sessions_apart_and_stand_once_in_each_message(venue):
     with log_on(venue, "bank", "50=LDN|57=FX") as london, log_on(venue, "bank", "50=PAR|57=ANY") as paris:
         london.send("35=1|112=a", "35=D|50=ann|11=invalid")
         messages = [receive(london, "0"), receive(london, "3"), trade(london, "a"), trade(paris, "b")]
-        london.send(order("astray").replace("|", "|50=PAR|", 1))
-        assert receive(london, "j")[379] == "astray"
+        for peer, other in ((london, "PAR"), (paris, "LDN")):
+            peer.send(order("astray").replace("|", f"|50={other}|", 1))
+            assert receive(peer, "j")[379] == "astray"
     assert [sorted(it for it in one.fields if it[0] in (50, 57)) for one in messages] == [
         [(50, "FX"), (57, "LDN")],
         [(50, "FX"), (57, "ann")],

@@ -82,13 +82,11 @@ def test_days_expire_by_time_except_the_last_two(gateway, keep_days, left):
     assert found(gateway, 0)[0] == (11 if 10 in left else 0)
 
 
-@pytest.mark.parametrize(
-    "days", [DAYS, {day: [] for day in DAYS} | {50: [51]}], ids=["differs", "computes-none"]
-)
-def test_other_code_that_reads_the_log_again_changes_no_finished_day(gateway, tmp_path, days):
-    wanted = MessageFilter(until_ns=50)
+@pytest.mark.parametrize("days", [DAYS, {day: [] for day in DAYS}], ids=["differs", "computes-none"])
+def test_other_code_that_reads_the_log_again_changes_no_message(gateway, tmp_path, days):
+    wanted = MessageFilter(since_ns=0)
     before = list(read_day(tmp_path, "acme", wanted))
-    follow(gateway.store.directory, days, b"58=never sent")
+    follow(gateway.store.directory, days, b"58=never sent", was_in_doubt=True)
     assert list(read_day(tmp_path, "acme", wanted)) == before
 
 

@@ -101,12 +101,12 @@ def test_each_number_is_found_in_any_order(day):
         assert day.first.files.read(number, 1) == [day.first.sent[number - 1]]
 
 
-def test_whole_files_need_no_log_and_one_listing(day, monkeypatch):
+def test_whole_files_need_no_log_and_one_listing_in_each_direction(day, monkeypatch):
     gateway, listings, listdir = day.restart(), itertools.count(), os.listdir
     assert gateway.read() == []
     monkeypatch.setattr(os, "listdir", lambda path: (next(listings), listdir(path))[1])
     gateway.repair()
-    assert (gateway.read(), gateway.passes, next(listings)) == (day.first.sent, [], 1)
+    assert (gateway.read(), gateway.passes, next(listings)) == (day.first.sent, [], 2)
 
 
 @pytest.mark.parametrize("index", [0, 2, -1])

@@ -113,7 +113,9 @@ async def _read(acceptor: Acceptor, request: ReadMessages) -> Found:
         with storage_errors(folder):
             files.flush()
             acceptor.store.flush(folder)
-            trusted = files.trusted if day == session.day else None
+            trusted = (
+                files.trusted if day == session.day and request.name not in acceptor.state.doubts else None
+            )
             pieces = await asyncio.to_thread(
                 pieces_for, folder, day, wanted, trusted, previous=request.previous
             )

@@ -7,7 +7,9 @@ end is never resent.
 
 import bisect
 import contextlib
+import itertools
 import os
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
@@ -23,13 +25,11 @@ class DayFiles:
     """See the module's description. All methods may raise `OSError`.
 
     Args:
-        head: The point behind the session's last entry. Parts behind it are deleted, and parts in front of it are not
-            trusted yet.
+        head: The point behind the session's last entry. Parts in front of it are not trusted yet.
 
     Attributes:
         trusted: The point from which all entries can be read.
         head: The point behind the last entry.
-        is_finished: Whether the files have the day up to its end, so that no entry is written again.
         unwritten: Entries that wait for `flush`.
         trouble: Why the entries in front of `trusted` cannot be rebuilt; empty while that is still tried.
     """
@@ -38,8 +38,11 @@ class DayFiles:
         self.directory = directory
         self.trusted = self._written = head
         self.unwritten = bytearray()
-        self.trouble, self.is_finished = "", False
+        self.trouble = ""
         self.head: tuple[int, int, int] = head
+        self._later: Iterator[int] | None = None
+        self._passed, self._stored = 0, -1
+        """Position behind the stored entries that the log has passed, and that of the next one."""
         self._parts: list[Point] = []
         self._older: list[Point] = []
         """Parts in front of `trusted` that `extend_trust` has listed, and not checked yet."""
@@ -47,19 +50,50 @@ class DayFiles:
         self._bookmark = (head, 0, head.number)
         """Part, offset and number at which the last read has ended."""
 
-    def drop_from(self, position: int) -> None:
-        """Delete the parts that begin at this position or later."""
-        for part in self._list():
-            if part.position >= position:
-                self._path(part).unlink()
+    def keep_later(self) -> None:
+        """Write no entry at a position that the files have already, in an unbroken chain from `head`.
+
+        Invariant: reading the log again changes no stored message. Other code may compute other messages, or none.
+        """
+        self._later = self._positions_behind(Point(*self.head))
+
+    def drop_later(self) -> None:
+        """End `keep_later`, and delete the parts that the log has not reached."""
+        if self._later is not None:
+            self._later = None
+            self.head = self.trusted = self._written = self._written._replace(
+                position=max(self.head[0], self._passed)
+            )
+            for part in self._list():
+                if part.position >= self.head[0]:
+                    self._path(part).unlink()
 
     def append(self, data: bytes, position: int, next_out: int, digest: int) -> None:
         """Add an encoded entry, with the session's state behind it."""
+        while self._later is not None and self._stored < position:
+            self._passed, self._stored = self._stored + 1, next(self._later, -1)
+            if self._stored < 0:
+                # A part that stays is never trusted, because it leads nowhere.
+                with contextlib.suppress(OSError):
+                    self.drop_later()
         self.head = position + 1, next_out, digest
-        if self.is_finished:
-            self.trusted = self._written = Point(*self.head)
-        else:
+        if self._later is None:
             self.unwritten += data
+        else:
+            self.trusted = self._written = Point(*self.head)
+
+    def _positions_behind(self, start: Point) -> Iterator[int]:
+        with contextlib.suppress(OSError):
+            parts, reached = sorted(self._list()), start.digest
+            ends = [one.position for one in parts[1:]]
+            for part, end in itertools.zip_longest(parts, ends):
+                data = self._path(part).read_bytes() if end is None or end > start.position else b""
+                for _, position, before, digest, _ in decode_entries(data):
+                    if position >= start.position and (end is None or position < end):
+                        if before != reached:
+                            return
+                        reached = digest
+                        yield position
 
     def flush(self) -> None:
         """Write the entries. Call it only between two frames of the log.

@@ -51,23 +51,11 @@ def list_days(folder: Path) -> list[int]:
     return sorted(int(one.name) for one in folder.glob("[0-9]*") if one.name.isdecimal())
 
 
-def is_finished(folder: Path, day: int) -> bool:
-    """Return whether the files of a day reach the end that the next day states."""
-    later = [one for one in list_days(folder) if one > day] if (folder / str(day)).exists() else []
-    link = _read_link(folder / str(later[0])) if later else None
-    return (
-        link is not None and link.day == day and link.number > 0 and link.digest == last_entry(folder, day)[1]
-    )
-
-
-def last_entry(folder: Path, day: int) -> tuple[int, int]:
-    """Return time and digest of the last entry in the files of a day; 0 without one."""
-    parts, last = list_parts(folder / str(day)), (0, 0)
-    for entry, _, _, digest, _ in decode_entries(
-        part_path(folder / str(day), max(parts)).read_bytes() if parts else b""
-    ):
-        last = entry[2], digest
-    return last
+def last_time_ns(folder: Path, day: int) -> int:
+    """Return the time of the last entry in the files of a day; 0 without one."""
+    parts = list_parts(folder / str(day))
+    data = part_path(folder / str(day), max(parts)).read_bytes() if parts else b""
+    return max((found[0][2] for found in decode_entries(data)), default=0)
 
 
 def pieces_of_day(folder: Path, day: int, trusted: Point | None, end: Point | None = None) -> Iterator[Piece]:

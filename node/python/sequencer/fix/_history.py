@@ -9,7 +9,7 @@ import msgspec
 
 from sequencer.errors import ConfigError, FailedError
 from sequencer.fix._day_files import BEGINNING, list_parts, part_path
-from sequencer.fix._days import Piece, last_entry, list_days, pieces_of_day, pieces_since
+from sequencer.fix._days import Piece, last_time_ns, list_days, pieces_of_day, pieces_since
 from sequencer.fix._entries import Entry, Point, decode_entries
 
 _ENTRIES_PER_STEP: Final = 128
@@ -165,5 +165,5 @@ def read_day(
         raise FailedError(f"{state} has only one day of the FIX session {name}. Omit --previous-day.")
     for piece in reversed(pieces_for(folder, days[-1 - previous], wanted, None, previous=previous)):
         yield from (found[1] for found in scan(folder, piece, wanted) if found is not None)
-    if not previous and last_entry(folder, days[-1])[0] < (wanted.until_ns or wanted.since_ns or 0):
+    if not previous and last_time_ns(folder, days[-1]) < (wanted.until_ns or wanted.since_ns or 0):
         yield remark(0, "These files end before that time. If this gateway has stopped, try another one.")

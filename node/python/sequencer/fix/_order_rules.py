@@ -21,9 +21,9 @@ def check_order(
         raise Refuse("This session is a drop copy. The message has no effect.", reason=UNSUPPORTED_TYPE)
     if config.sub_id or config.our_sub_id:
         # Any other SubID may name a trader.
-        sub_ids = message.get("SenderSubID", config.sub_id), message.get("TargetSubID", config.our_sub_id)
-        other = setup.find(Identity(terms.identity.ids, sub_ids))
-        if other is not None and other.counterparty.name != terms.counterparty.name:
+        own = terms.identity
+        named = Identity(own.ids, (message.get("SenderSubID", ""), message.get("TargetSubID", "")))
+        if not own.overlaps(named) and setup.overlapping(named):
             raise Refuse("The SubIDs are those of another session. The message has no effect.")
     if (most_s := config.order_age_s_max) is not None and message.get("MsgType") not in _CANCELS:
         times = [

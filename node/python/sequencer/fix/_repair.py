@@ -52,7 +52,7 @@ async def repair(state: FixState, store: Store, translators: Mapping[int, Transl
         else:
             store.failures.clear(_REBUILT)
             return
-        broken = _broken(store)
+        broken = _broken(state, store)
         for name, files in broken:
             _give_up(name, files, "the disk fails")
         while not store.failures.is_due(_REBUILT):  # noqa: ASYNC110  # the pause lasts for seconds
@@ -61,14 +61,21 @@ async def repair(state: FixState, store: Store, translators: Mapping[int, Transl
             files.trouble = ""
 
 
-def _broken(store: Store) -> list[tuple[str, DayFiles]]:
-    return [(name, it) for name, it in store.days.items() if not (it.trusted.is_beginning or it.trouble)]
+def _broken(state: FixState, store: Store) -> list[tuple[str, DayFiles]]:
+    return [
+        (name, it)
+        for name, it in store.days.items()
+        if not (it.trusted.is_beginning or it.trouble or name in state.doubts)
+    ]
 
 
 async def _repair(state: FixState, store: Store, translators: Mapping[int, Translator], link: Link) -> None:
-    store.reopen()
+    for name in store.days.keys() - state.doubts.keys():
+        # The log is read to its end, so later parts are of a lost history.
+        with storage_errors(store.directory):
+            store.days[name].drop_later()
     tried: dict[DayFiles, tuple[Point, Point]] = {}
-    while broken := _broken(store):
+    while broken := _broken(state, store):
         gaps = []
         for name, files in broken:
             with storage_errors(files.directory):

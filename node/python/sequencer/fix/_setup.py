@@ -104,7 +104,11 @@ class Setup:
                 if before is not None:
                     party = _dated(party, before.parties.get(name), now_ns)
                 self.parties[name] = party
-                self._index(party)
+                if other := self.overlapping(party.terms.identity):
+                    raise ValueError(
+                        f"it has the same version and ids as {other}; give each a sub_id of its own"
+                    )
+                self._by_ids.setdefault(party.terms.identity.ids, []).append(party)
         except (OSError, ValueError) as error:
             is_file = isinstance(error, OSError) and error.filename
             why = (
@@ -120,13 +124,10 @@ class Setup:
         """Return the counterparty to which a Logon belongs."""
         return next((one for one in self._by_ids.get(logon.ids, ()) if one.terms.identity.takes(logon)), None)
 
-    def _index(self, party: Party) -> None:
-        identity = party.terms.identity
-        for other in self._by_ids.setdefault(identity.ids, []):
-            if identity.overlaps(other.terms.identity):
-                name = other.counterparty.name
-                raise ValueError(f"it has the same version and ids as {name}; give each a sub_id of its own")
-        self._by_ids[identity.ids].append(party)
+    def overlapping(self, identity: Identity) -> str:
+        """Return the name of a counterparty that these ids could mean; empty for none."""
+        parties = self._by_ids.get(identity.ids, ())
+        return next((one.counterparty.name for one in parties if identity.overlaps(one.terms.identity)), "")
 
     def _file(self, name: str) -> Path:
         # The path is not resolved, because Kubernetes replaces a link to change a file.

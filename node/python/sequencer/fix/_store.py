@@ -16,7 +16,7 @@ from sequencer._system import _paths
 from sequencer.environment import SYSTEM
 from sequencer.errors import StorageError
 from sequencer.fix._day_files import BEGINNING, DayFiles
-from sequencer.fix._days import Link, is_finished, list_days, write_link
+from sequencer.fix._days import Link, list_days, write_link
 from sequencer.fix._entries import Point
 from sequencer.fix._facts import SessionState
 from sequencer.hosting.failed_saves import FailedSaves
@@ -54,10 +54,7 @@ class Store:
         self._sweep_s = 0.0
 
     def open(self, session: SessionState, *, was_in_doubt: bool = False) -> None:
-        """Continue or begin the day of a session. The log is applied behind its state, so later entries are deleted.
-
-        Invariant: reading the log again changes no finished day. Other code may compute other messages, or none.
-        """
+        """Continue or begin the day of a session. `was_in_doubt` concerns the day that ends."""
         head = (
             Point(session.last_position + 1, session.next_out, session.digest)
             if session.last_position
@@ -65,21 +62,10 @@ class Store:
         )
         folder, before = self.directory / session.name, self.days.get(session.name)
         files = self.days[session.name] = DayFiles(folder / str(session.day), head)
-        with storage_errors(folder):
-            files.is_finished = is_finished(folder, session.day)
-            if not files.is_finished:
-                files.drop_from(head.position)
+        files.keep_later()
         self._kept_from[session.name] = session.previous_day or session.day
-        end = (0, 0) if before is None or before.is_finished or was_in_doubt else before.head[1:]
+        end = (0, 0) if before is None or was_in_doubt else before.head[1:]
         write_link(files.directory, Link(session.previous_day, *end))
-
-    def reopen(self) -> None:
-        """The log is read to its end. A day that still seems finished has ended only in a lost history."""
-        for files in self.days.values():
-            if files.is_finished:
-                with storage_errors(files.directory):
-                    files.drop_from(files.head[0])
-                files.is_finished = False
 
     def remove(self, name: str, *, keeps_files: bool) -> None:
         """End a session. Its days are deleted now, or when they expire."""
