@@ -35,8 +35,14 @@ FOREIGN = {
     "Kubernetes": {"kubernetes/_calls.py", "observe/events.py"},
 }
 """Modules that read the messages of other software, which has no codes for them."""
-NO_SENTENCES = {"catalogue/values.py", "local/payments/test_payments.py", "local/template/test_ledger.py"}
-"""Modules that compare a name of several words: a field in a refusal, or a value in the test of an example."""
+NO_SENTENCES = {
+    "catalogue/values.py",
+    "connectors/sql/_translation/_queries.py",
+    "connectors/sql/_translation/_typing.py",
+    "local/payments/test_payments.py",
+    "local/template/test_ledger.py",
+}
+"""Modules that compare a name of several words: a field in a refusal, a keyword of SQL, or a value in an example."""
 NAMES = {
     *("_SKIPS", "_SOURCE", "DISPUTED_ANSWERS", "REWRITTEN", "IF_ASSIGNED"),
     *("EXECUTOR_THREAD", "_MARK", "_EXEMPTION", "_UNKNOWN", "_PREFIX"),

@@ -25,3 +25,10 @@ def test_each_message_has_its_effect_once(tmp_path, faults):
             (tmp_path / name).mkdir()
             targets += stack.enter_context(TARGETS[name](tmp_path / name))
         play(tmp_path, targets, seed=int(os.environ.get("CONNECTOR_SEED", "1")), faults=faults)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("pooler", ["plain", "tracking"])
+def test_each_message_has_its_effect_once_through_a_distant_pooler(tmp_path, pooler):
+    with postgres_targets(tmp_path, pooler, delay_s=0.025) as targets:
+        play(tmp_path, targets, seed=int(os.environ.get("CONNECTOR_SEED", "1")), faults=14)

@@ -1,5 +1,7 @@
 """The transactions of a projection, on a file of SQLite and on a real PostgreSQL.
 
+Each test reaches PostgreSQL directly, through a real PgBouncer, and over a link with delay.
+
 Input: statements and checkpoints, which the tests commit in place of the host. Checked: the rows, the class of each
 error, and that the advice of an error works. test_faults.py runs the host with a real cluster.
 """
@@ -18,87 +20,47 @@ from enum import Enum
 from uuid import UUID
 
 import pytest
-from sequencer.connectors.sql import Projection, ProjectionConfig, Table
-from sequencer.reader import Checkpoint, CheckpointMoved, EffectRefused, Retry, StopReading
-from support.processes.dev_cluster import WAIT_S
-from support.readers.postgres import PASSWORD, fetch, postgres, query
+from sequencer.connectors.sql import ProjectionConfig, Table
+from sequencer.reader import CheckpointMoved, EffectRefused, Retry, StopReading
+from support.processes.dev_cluster import wait_for
+from support.readers.instances import ADD, BALANCES, INSERT, ONE, Instance, balances, sql, start
+from support.readers.postgres import PASSWORD, PostgresServer, fetch
 from support.readers.proxy import Fate, Proxy
 
-__all__ = ["postgres"]
-
-BALANCES = Table("balances", {"account": str, "amount": Decimal, "moves": int}, key="account")
-INSERT = "INSERT INTO balances VALUES ($1, $2, $3)"
-ADD = (
-    "INSERT INTO balances VALUES ($1, $2, 1) ON CONFLICT (account) "
-    "DO UPDATE SET amount = numeric_add(balances.amount, $2), moves = balances.moves + 1"
-)
-ONE = (ADD, "ida", Decimal(1))
+__all__ = ["start"]
 
 
 class Side(Enum):
     BUY = "buy"
 
 
-class Instance:
-    """One instance of a projection, with the checkpoint that it expects."""
-
-    def __init__(self, runner, url, tables, name, token):
-        self.runner, self.token, self.expected = runner, token, None
-        self.projection = type("Report", (Projection,), {"tables": tables})(ProjectionConfig(database=url))
-        self.projection.name, self.projection.timeout_s = name, 20 * WAIT_S
-
-    def run(self, coroutine):
-        return self.runner.run(asyncio.wait_for(coroutine, WAIT_S))
-
-    def read(self):
-        self.expected = self.run(self.projection.read_checkpoint())
-        return self.expected
-
-    def commit(self, *statements, clear=False):
-        self.run(self.committing(*statements, clear=clear))
-
-    async def committing(self, *statements, clear=False):
-        self.projection.effects = []
-        for statement in statements:
-            self.projection.execute(*statement)
-        new = Checkpoint(
-            cluster="c", position=self.expected.position + 1 if self.expected else 0, token=self.token
-        )
-        await self.projection.commit(self.projection.effects, self.expected, new, clear=clear)
-        self.expected = new
+ROUTES = [
+    pytest.param(("", 0), id="direct"),
+    pytest.param(("plain", 0), id="pooler"),
+    pytest.param(("", 0.002), id="delay"),
+    pytest.param(("tracking", 0.025), id="distant-tracking-pooler", marks=pytest.mark.soak),
+]
 
 
-@pytest.fixture
-def start():
-    """Return a function that starts an instance, and reads its checkpoint."""
-    with asyncio.Runner() as runner, contextlib.ExitStack() as stack:
-
-        def start(url, *tables, name="report", token=1):
-            instance = Instance(runner, url, tables or (BALANCES,), name, token)
-            stack.callback(lambda: instance.run(instance.projection.close()))
-            instance.read()
-            return instance
-
-        yield start
+@pytest.fixture(scope="module")
+def server():
+    with PostgresServer() as server:
+        yield server
 
 
-@pytest.fixture(params=["sqlite", "postgres"])
+@pytest.fixture(params=ROUTES)
+def postgres(request, server):
+    with server.route(request.param[0], delay_s=request.param[1]):
+        yield server
+
+
+@pytest.fixture(params=["sqlite", *ROUTES])
 def url(request, tmp_path):
     if request.param == "sqlite":
-        return f"sqlite:///{tmp_path}/new/report.db"
-    return request.getfixturevalue("postgres").new_schema()
-
-
-def sql(url, text):
-    """Run a statement as another program does."""
-    if url.startswith("postgresql:"):
-        return query(url, text)
-    with contextlib.closing(sqlite3.connect(url.removeprefix("sqlite:///"), isolation_level=None)) as other:
-        return other.execute(text).fetchall()
-
-
-def balances(url):
-    return {name: (str(amount), moves) for name, amount, moves in sql(url, "SELECT * FROM balances")}
+        yield f"sqlite:///{tmp_path}/new/report.db"
+    else:
+        with request.getfixturevalue("server").route(request.param[0], delay_s=request.param[1]) as server:
+            yield server.new_schema()
 
 
 def test_each_type_comes_back_unchanged(start, url):
@@ -126,6 +88,22 @@ def test_each_type_comes_back_unchanged(start, url):
         assert sql(url, 'SELECT * FROM "order"') == [(*list(row.values())[:-1], "buy"), (None,) * 10]
 
 
+def test_arguments_are_converted_by_one_rule(start, url):
+    start(url).commit((ADD, "i\0da", 0.1), (ADD, "i\0da", "0.20"), (INSERT, 7, 1, Decimal("2.0")))
+    assert balances(url) == {"i\ufffdda": ("0.30", 2), "7": ("1", 2)}
+
+
+def test_a_parameter_without_a_typed_neighbour_takes_the_type_of_its_value(start, url):
+    update = "UPDATE balances SET moves = abs($1) WHERE $2 < $3 AND $4 IS DISTINCT FROM NULL"
+    start(url, portable=True).commit(ONE, (update, 2**53 + 1, Decimal(9), 10, "a"))
+    assert balances(url) == {"ida": ("1", 2**53 + 1)}
+
+
+def test_a_quoted_literal_takes_the_type_of_its_column(start, url):
+    start(url, Table("files", {"data": bytes})).commit((r"INSERT INTO files VALUES ('a'), ('\x00ff')",))
+    assert sql(url, "SELECT * FROM files") == [(b"a",), (b"\0\xff",)]
+
+
 def test_decimals_are_added_and_compared_exactly(start, url):
     big = Decimal("1E+30")
     start(url).commit(
@@ -144,54 +122,6 @@ def test_decimals_are_added_and_compared_exactly(start, url):
     }
 
 
-def test_each_use_of_a_decimal_gives_the_rows_of_postgres_or_is_refused(start, postgres, tmp_path):
-    """Each kind of operand meets each other in each place. As texts or floats, their values have another order."""
-    operands = [
-        *(
-            "t.amount",
-            "excluded.amount",
-            "t.count",
-            "10",
-            "9.5",
-            "numeric_add($1, 0)",
-            "coalesce(t.amount, 0)",
-        ),
-        *("(SELECT max(amount) FROM t)", "(SELECT amount AS other FROM t)", "numeric_sub(t.amount, 20)"),
-    ]
-    places = [
-        *(f"CASE WHEN {{0}} {test} THEN 1 ELSE 0 END" for test in ("< {1}", "= {1}", "IN ({1}, 3)")),
-        "CASE WHEN {0} BETWEEN 2 AND {1} THEN 1 ELSE 0 END",
-        "CASE {0} WHEN {1} THEN 1 ELSE 0 END",
-        "(SELECT count(*) FROM (SELECT {0} AS v) AS s WHERE v > {1})",
-        *("coalesce(nullif({0}, {1}), 0)", "numeric_cmp({0}, {1})", "numeric_larger({0}, {1})"),
-    ]
-    values = [place.format(left, right) for place in places for left in operands for right in operands]
-    upsert = "INSERT INTO t VALUES (1, $1, 0, 0) ON CONFLICT (k) DO UPDATE SET result = {}"
-    keep = "INSERT INTO results SELECT $1, result FROM t"
-    tables = [
-        Table("t", {"k": int, "amount": Decimal, "count": int, "result": Decimal}, key="k"),
-        Table("results", {"form": str, "result": Decimal}),
-    ]
-    urls = f"sqlite:///{tmp_path}/twin.db", postgres.new_schema()
-    sqlite, reference = (start(url, *tables) for url in urls)
-    # A refusal depends only on the statement and the types of its arguments.
-    trial = start("", *tables)
-    accepted = []
-    for value in values:
-        with contextlib.suppress(StopReading):
-            trial.commit((upsert.format(value), Decimal(1)))
-            accepted.append(value)
-    assert all(value in accepted for value in values if value.startswith(("numeric_cmp", "numeric_larger")))
-    for amount, argument in (("10.00", "9"), ("9.50", "10.0"), ("10.00000000000000000001", "100")):
-        batch = [("DELETE FROM t",), ("INSERT INTO t VALUES (1, $1, 10, 0)", Decimal(amount))]
-        for value in accepted:
-            batch += [(upsert.format(value), Decimal(argument)), (keep, f"{value} of {amount}")]
-        for report in (sqlite, reference):
-            report.commit(*batch)
-    found, right = ({form: Decimal(one) for form, one in sql(url, "SELECT * FROM results")} for url in urls)
-    assert found == right
-
-
 @pytest.mark.parametrize(
     "bad",
     [
@@ -203,6 +133,7 @@ def test_each_use_of_a_decimal_gives_the_rows_of_postgres_or_is_refused(start, p
         (INSERT, "bob", "much", 1),
         (INSERT, "\ud800", Decimal(1), 1),
         ("UPDATE balances SET moves = moves + $1", 2**63 - 1),
+        ("UPDATE balances SET moves = moves + $1", Decimal("1.5")),
     ],
     ids=ascii,
 )
@@ -336,24 +267,6 @@ def test_tables_with_triggers_keep_the_written_order(start, postgres):
     assert sql(url, "SELECT n FROM b ORDER BY n") == [(1,), (2,), (3,)]
 
 
-def test_projections_behind_a_pooler_leave_no_statement_for_each_other(start, postgres):
-    with postgres.pooler() as url:
-        reports = {name: start(url, Table(name, {"cents": int}), name=name) for name in ("sales", "fees")}
-        for _ in range(3):
-            for cents, (name, report) in enumerate(reports.items(), 1):
-                report.commit((f"INSERT INTO {name} VALUES ($1)", cents))
-                assert sql(url, "SELECT name FROM pg_prepared_statements") == []
-        assert [sql(url, f"SELECT cents FROM {name}") for name in reports] == [[(1,)] * 3, [(2,)] * 3]
-
-
-def test_a_commit_is_synced_although_another_user_of_the_pool_has_turned_that_off(start, postgres):
-    with postgres.pooler() as url:
-        report = start(url, Table("modes", {"mode": str}))
-        sql(url, "SET synchronous_commit = off")
-        report.commit(("INSERT INTO modes VALUES (current_setting('synchronous_commit'))",))
-        assert sql(url, "SELECT * FROM modes") == [("on",)]
-
-
 @pytest.fixture
 def proxied(postgres):
     """Provide a proxy, the URL of a database through it, and the direct URL."""
@@ -419,7 +332,13 @@ def test_commits_survive_a_crash_of_a_server_that_would_not_sync(start, postgres
                 report.commit()
     finally:
         postgres.start()
-    assert (report.read().position, sql(url, "SELECT * FROM modes")) == (0, [("on",)])
+
+    def read():
+        # A pooler refuses clients until its own next login.
+        with contextlib.suppress(Retry):
+            return report.read()
+
+    assert (wait_for(read, "the checkpoint").position, sql(url, "SELECT * FROM modes")) == (0, [("on",)])
 
 
 def test_a_view_stops_a_rebuild_until_it_is_dropped(start, postgres):

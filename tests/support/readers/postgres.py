@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import os
 import pwd
+import re
 import shutil
 import subprocess
 import tempfile
@@ -17,8 +18,12 @@ import pytest
 from sequencer.local import free_ports
 from support.processes.dev_cluster import WAIT_S, wait_for
 from support.processes.needs import cannot_run, need
+from support.readers.pgbouncer import pgbouncer
+from support.readers.slow_link import slow_link
 
 PASSWORD = "never-in-a-log"  # noqa: S105  # of a server that the tests own
+_DIRECT: dict[str, int] = {}
+"""Port of the server for the name of each schema."""
 
 
 def programs() -> Path:
@@ -44,12 +49,13 @@ class PostgresServer:
 
     Attributes:
         url: URL of the database `postgres`, for a superuser.
+        port: Port for applications, which `route` changes.
     """
 
     def __init__(self, *, syncs: bool = False) -> None:
         self._syncs = syncs
         self.programs = programs()
-        (self.port,) = free_ports(1)
+        (self.port,) = (self._own_port,) = free_ports(1)
         self.url = f"postgresql://admin:{PASSWORD}@127.0.0.1:{self.port}/postgres"
         self._process: subprocess.Popen[bytes] | None = None
 
@@ -79,7 +85,7 @@ class PostgresServer:
 
     def start(self) -> None:
         """Start the server, and wait until it has recovered."""
-        settings = ["listen_addresses=127.0.0.1", f"port={self.port}", "unix_socket_directories="]
+        settings = ["listen_addresses=127.0.0.1", f"port={self._own_port}", "unix_socket_directories="]
         settings.append(f"fsync={self._syncs}")
         self._process = self._run(
             self.programs / "postgres", "-D", "data", *(f"--{one}" for one in settings), stop="QUIT"
@@ -117,30 +123,54 @@ class PostgresServer:
             self._process = None
 
     @contextlib.contextmanager
-    def pooler(self) -> Iterator[str]:
-        """Run PgBouncer in front of a new database, and provide its URL. All clients share one session in turn."""
-        program, (port,) = need("pgbouncer", package="pgbouncer"), free_ports(1)
-        name = self.new_database().rpartition("/")[2]
-        version = subprocess.check_output([program, "--version"], text=True).split()[1]
-        # Newer releases can track prepared statements, which would hide a client that keeps any.
-        tracks = tuple(map(int, version.split(".")[:2])) >= (1, 21)
-        settings = self._home / f"{name}.ini"
-        settings.write_text(
-            f"[databases]\n{name} = host=127.0.0.1 port={self.port} user=app password={PASSWORD}\n"
-            f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\n"
-            f"pool_mode = transaction\ndefault_pool_size = 1\n{'max_prepared_statements = 0' * tracks}\n",
-            encoding="utf-8",
-        )
-        settings.chmod(0o644)
-        url = f"postgresql://app@127.0.0.1:{port}/{name}"
-        with self._run(program, settings, stop="KILL"):
-            self._wait_for(url, "the start of PgBouncer")
-            yield url
+    def _pooler(self, *settings: str, tracks: bool = False) -> Iterator[int]:
+        """Run PgBouncer in transaction mode, and provide its port. Transactions take its sessions in turn."""
+        (command, tracking), (port,) = pgbouncer(self._home, tracks=tracks), free_ports(1)
+        lines = [
+            *("[databases]", f"* = host=127.0.0.1 port={self._own_port}", "[pgbouncer]", tracking),
+            *(
+                "listen_addr = 127.0.0.1",
+                f"listen_port = {port}",
+                "unix_socket_dir =",
+                "pool_mode = transaction",
+            ),
+            *("auth_type = md5", "auth_file = users", "server_round_robin = 1", "min_pool_size = 3"),
+            *("server_login_retry = 0", "query_wait_timeout = 5", *settings),
+        ]
+        for name, text in {f"{port}.ini": "\n".join(lines), "users": f'"app" "{PASSWORD}"'}.items():
+            (self._home / name).write_text(f"{text}\n", encoding="utf-8")
+            (self._home / name).chmod(0o644)
+        with self._run(*command, f"{port}.ini", stop="KILL"):
+            self._wait_for(f"postgresql://app:{PASSWORD}@127.0.0.1:{port}/postgres", "the start of PgBouncer")
+            yield port
+
+    @contextlib.contextmanager
+    def route(self, pooler: str = "", *settings: str, delay_s: float = 0) -> Iterator[Self]:
+        """Let new URLs lead over a link with delay, and then through a pooler: `plain`, or `tracking` statements."""
+        with contextlib.ExitStack() as stack:
+            stack.callback(setattr, self, "port", self.port)
+            if pooler:
+                self.port = stack.enter_context(self._pooler(*settings, tracks=pooler == "tracking"))
+            if delay_s:
+                self.port = stack.enter_context(slow_link(self.port, delay_s))
+            yield self
+
+    def serve_tls(self) -> Path:
+        """Restart with TLS, and return the file of the certificate, which is its own CA and names 127.0.0.1."""
+        request = "req -x509 -newkey ed25519 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1"
+        files = ["-keyout", "data/server.key", "-out", "data/server.crt"]
+        command = [need("openssl", package="openssl"), *request.split(), *files]
+        subprocess.run(command, check=True, capture_output=True, **self._as_user)
+        query(self.url, "ALTER SYSTEM SET ssl = on")
+        self.crash()
+        self.start()
+        return self._home / "data/server.crt"
 
     def new_schema(self) -> str:
         """As `new_database`, with an empty schema in a shared database, which is much faster."""
         name = f"test_{uuid4().hex[:8]}"
         query(self.url, f"CREATE SCHEMA {name} AUTHORIZATION app")
+        _DIRECT[name] = self._own_port
         return f"postgresql://app:{PASSWORD}@127.0.0.1:{self.port}/postgres?search_path={name}"
 
     def new_database(self) -> str:
@@ -151,12 +181,14 @@ class PostgresServer:
 
 
 def query(url: str, sql: str, *arguments: object) -> list[tuple[Any, ...]]:
-    """Run one statement on a connection of its own, and return its rows."""
+    """Run one statement on a connection of its own, and return its rows. It reaches a schema directly."""
     return asyncio.run(fetch(url, sql, *arguments))
 
 
 async def fetch(url: str, sql: str, *arguments: object) -> list[tuple[Any, ...]]:
     """As `query`, within an event loop."""
+    if schema := re.search(r"search_path=(\w+)", url):
+        url = re.sub(r":\d+/", f":{_DIRECT[schema[1]]}/", url)
     connection = await asyncpg.connect(url, timeout=WAIT_S, command_timeout=WAIT_S, statement_cache_size=0)
     try:
         return [tuple(row) for row in await connection.fetch(sql, *arguments)]

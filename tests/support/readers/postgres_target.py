@@ -72,7 +72,7 @@ class PostgresTarget(Target):
 
 
 @contextlib.contextmanager
-def postgres_targets(directory: Path) -> Iterator[list[Target]]:
-    """Run a server and its proxy."""
-    with PostgresServer() as server, Proxy(server.port) as proxy:
+def postgres_targets(directory: Path, pooler: str = "", delay_s: float = 0) -> Iterator[list[Target]]:
+    """Run a server and its proxy, with a `route` between them."""
+    with PostgresServer() as server, server.route(pooler, delay_s=delay_s), Proxy(server.port) as proxy:
         yield [PostgresTarget(server, proxy)]

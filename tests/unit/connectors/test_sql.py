@@ -2,6 +2,9 @@
 
 # ruff: noqa: S608  # the SQL is the tests' own
 
+import asyncio
+import contextlib
+import sqlite3
 import sys
 from datetime import datetime
 from decimal import Decimal
@@ -9,7 +12,9 @@ from enum import Enum
 
 import pytest
 from msgspec import Struct
-from sequencer.connectors.sql import Projection, Table
+from sequencer._problems import problem_of
+from sequencer.connectors.sql import Projection, Table, connect
+from sequencer.connectors.sql._database import BOOKKEEPING
 from sequencer.connectors.sql._statements import parse, regroup
 from sequencer.errors import ConfigError
 from sequencer.reader import EffectRefused, StopReading, handles
@@ -32,18 +37,23 @@ class Sales(Projection):
         self.execute("INSERT INTO sales (price, item, count) VALUES ($2, $1, 1)", sold.item, sold.price)
 
 
-def running(sql, *arguments):
+def running(sql, *arguments, database="", is_portable=False):
     """Run a statement on a row with the price 0.10, and return the rows."""
 
     class Other(Sales):
+        portable = is_portable
+
         @handles(Sold)
         def sold(self, sold, delivery):
             super().sold(sold, delivery)
             self.execute(sql, *arguments)
 
-    log, sales = MemoryLog(), make_reader(Other)
+    log, sales = MemoryLog(), make_reader(Other, {"database": database})
     log.read(sales)
-    log.publish(Sold("tea", Decimal("0.10")))
+    try:
+        log.publish(Sold("tea", Decimal("0.10")))
+    finally:
+        asyncio.run(sales.close())
     return sales.rows("sales")
 
 
@@ -63,43 +73,162 @@ def test_rows_follow_the_log_through_a_refusal_and_a_rebuild():
         sales.rows("sale")
 
 
+@pytest.fixture
+def released(tmp_path):
+    """Return the URL of a file that release 0.3.0 has begun."""
+    with contextlib.closing(sqlite3.connect(tmp_path / "old.db")) as old:
+        old.executescript(BOOKKEEPING)
+    return f"sqlite:///{tmp_path}/old.db"
+
+
+@pytest.mark.parametrize(
+    ("change", "right"),
+    [
+        ("price = price + 1", "1.1"),
+        ("price = 1 - sales.price", "0.9"),
+        ('price = "PRICE" * 2', "0.2"),
+        ("price = -price", "-0.1"),
+        ("price = $1 / 3", "0.33333333333333333333"),
+        ("price = coalesce(price, 0) + 1", "1.1"),
+        ("price = 1 + coalesce(price, 0)", "1.1"),
+        ("price = CASE WHEN count > 0 THEN price ELSE 0 END + 1", "1.1"),
+        ("price = round(price, 2)", "0.1"),
+        ("count = 2 WHERE numeric_add(price, 1) >= 2", "1"),
+        ("count = 2 WHERE 2 <= numeric_add(price, 1)", "1"),
+        ("count = CASE WHEN $1 >= 1000 THEN 1 ELSE 0 END", "0"),
+        ("count = 2 WHERE $1 > $2", "1"),
+        ("count = 2 WHERE $1 IN (price, 1)", "2"),
+        ("count = 2 WHERE numeric_sub(price, $1) = 0", "1"),
+        ("count = 2 WHERE numeric_add(count, 1) > 5", "1"),
+        ("count = 2 WHERE price > count", "1"),
+        ("count = 2 WHERE price = 0.10000000000000000001", "1"),
+        ("price = max(0, numeric_sub(price, $1))", "0"),
+        ("price = min(price, 100)", "0.1"),
+        ("price = CAST($1 AS numeric)", "1"),
+        ("price = numeric_mul(price, count * 0.1)", "0.01"),
+        ("price = count * 0.1", "0.1"),
+        ("price = (SELECT p + 1 FROM (SELECT price p FROM sales))", "1.1"),
+        ("price = (WITH s(p) AS (SELECT price FROM sales) SELECT p * 2 FROM s)", "0.2"),
+        ("price = (SELECT max(column1) FROM (VALUES ($1), ($2)))", "1"),
+        ("price = (SELECT max(p) FROM (SELECT 0 AS p UNION ALL SELECT price FROM sales))", "0.1"),
+        ("item = (SELECT item FROM sales GROUP BY item ORDER BY sum(price) DESC)", "tea"),
+        ("price = (SELECT sum(price) FROM sales GROUP BY item ORDER BY 1)", "0.1"),
+    ],
+)
+def test_sqlite_computes_with_decimals_exactly(change, right, released):
+    for database in ("", released):
+        (row,) = running(f"UPDATE sales SET {change}", *[Decimal(1)] * change.count("$"), database=database)
+        found = row[change.split()[0]]
+        assert found == type(found)(right)
+
+
 @pytest.mark.parametrize(
     "change",
     [
-        "price = price + 1",
-        "price = 1 - sales.price",
-        'price = "PRICE" * 2',
-        "price = -price",
-        "price = $1 / 3",
-        "price = coalesce(price, 0) + 1",
-        "price = 1 + coalesce(price, 0)",
-        "price = CASE WHEN count > 0 THEN price ELSE 0 END + 1",
-        "price = round(price, 2)",
-        "count = 2 WHERE numeric_add(price, 1) >= 2",
-        "count = 2 WHERE 2 <= numeric_add(price, 1)",
-        "count = CASE WHEN $1 >= 1000 THEN 1 ELSE 0 END",
-        "count = 2 WHERE $1 > $2",
-        "count = 2 WHERE $1 IN (price, 1)",
-        "count = 2 WHERE numeric_sub(price, $1) = 0",
-        "count = 2 WHERE numeric_add(count, 1) > 5",
-        "count = 2 WHERE price > count",
-        "count = 2 WHERE price = 0.10000000000000000001",
-        "price = max(0, numeric_sub(price, $1))",
-        "price = min(price, 100)",
-        "price = CAST($1 AS numeric)",
-        "price = numeric_mul(price, count * 0.1)",
-        "price = count * 0.1",
-        "price = (SELECT p + 1 FROM (SELECT price p FROM sales))",
-        "price = (WITH s(p) AS (SELECT price FROM sales) SELECT p * 2 FROM s)",
-        "price = (SELECT max(column1) FROM (VALUES ($1), ($2)))",
-        "price = (SELECT max(p) FROM (SELECT 0 AS p UNION ALL SELECT price FROM sales))",
-        "item = (SELECT item FROM sales GROUP BY item ORDER BY sum(price) DESC)",
-        "price = (SELECT sum(price) FROM sales GROUP BY item ORDER BY 1)",
+        "price = sqrt(price)",
+        "price = (SELECT total(p) FROM (SELECT price AS p FROM sales))",
+        "price = CAST(price AS numeric(4, 1))",
+        "count = price & 1",
+        "price = (WITH r(p) AS (SELECT price UNION SELECT p + 1 FROM r WHERE p < 2) SELECT max(p) FROM r)",
+        "count = 2 WHERE (count, price) > (1, 0)",
+        "price = (SELECT price + 1 FROM main.sales)",
+        "item = CAST('2026-03-01' AS date) + 1",
     ],
 )
-def test_sqlite_refuses_to_round_a_decimal(change):
-    with pytest.raises(StopReading, match=r"cannot apply `.+` to a Decimal exactly\. Use numeric_add"):
-        running(f"UPDATE sales SET {change}", *[Decimal(1)] * change.count("$"))
+def test_sqlite_refuses_what_it_cannot_keep_exact(change):
+    with pytest.raises(StopReading) as caught:
+        running(f"UPDATE sales SET {change}")
+    assert problem_of(caught.value).code == "statement_not_portable"
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "INSERT OR REPLACE INTO sales VALUES ('tea', $1, 2)",
+        "INSERT INTO sales VALUES ('tea', $1, 1) ON CONFLICT (item) DO UPDATE SET count = count + 1",
+        "INSERT INTO sales VALUES ('tea', $1, 2) ON CONFLICT DO UPDATE SET count = excluded.count RETURNING *",
+        "UPDATE sales SET (price, count) = (SELECT $1, 2)",
+        *(
+            f"UPDATE sales SET price = $1, count = {value}"
+            for value in (
+                "max(count, 2) WHERE count",
+                "coalesce(-NULL, 2)",
+                "(SELECT user FROM (SELECT 2 AS user) AS s)",
+                "iif(price == 0.1, ifnull(NULL, 2), 3) WHERE item GLOB 't*' AND item = 'TEA' COLLATE nocase",
+                "CAST(strftime('%m', '2026-02-01') AS INTEGER) WHERE (item, count) IN (VALUES ('tea', 1))",
+                "(count > 0) + rowid WHERE json_object('p', price) = '{\"p\":\"0.10\"}'",
+                "[count] << 0x1 WHERE printf('%.1f', count * 0.5) = '0.5'",
+                "(SELECT 1 + rank() OVER (PARTITION BY item ORDER BY price) FROM sales)",
+                "(SELECT max(value) FROM json_each('[1, 2]'))",
+                "(WITH RECURSIVE r(n) AS (SELECT 1 UNION SELECT n + 1 FROM r WHERE n < 2) SELECT max(n) FROM r)",
+                "(SELECT count + count(*) FROM sales)",
+                "(SELECT count(*) * 2 AS n FROM sales a JOIN sales b USING (item) GROUP BY item HAVING n > 1)",
+                "round(CAST(count AS real) * 2.04, 1)",
+            )
+        ),
+        "UPDATE sales SET count = (SELECT 2 FROM main.sales)",
+    ],
+)
+def test_the_dialect_of_sqlite_works_unless_the_projection_is_portable(statement, released):
+    arguments = [Decimal("0.1")] * statement.count("$")
+    for database in ("", released):
+        (row,) = running(statement, *arguments, database=database)
+        assert row == {"item": "tea", "price": Decimal("0.1"), "count": 2}
+    with pytest.raises(StopReading, match="may differ at"):
+        running(statement, *arguments, is_portable=True)
+
+
+@pytest.mark.parametrize(
+    ("value", "old", "new"),
+    [
+        ("$1", "a\0b", "a\ufffdb"),
+        ("item LIKE 'T%'", "1", "false"),
+        ("CAST(count * 1.5 AS integer)", "1", "2"),
+        ("count + 1 || 'st'", "2", "2st"),
+        ("coalesce((SELECT NULL UNION SELECT 'a' ORDER BY 1 LIMIT 1), 'null')", "null", "a"),
+    ],
+)
+def test_a_released_file_keeps_the_rules_of_its_rows(value, old, new, released, tmp_path):
+    statement = (
+        f"UPDATE sales SET price = numeric_add(price, 1), item = {value}",
+        *["a\0b"] * value.count("$"),
+    )
+    reopened = Sales(Sales.config_type(database=f"sqlite:///{tmp_path}/new.db"))
+    asyncio.run(reopened.read_checkpoint())
+    asyncio.run(reopened.close())
+    assert running(*statement, database=released)[0]["item"] == old
+    assert running(*statement, database=reopened.config.database)[0]["item"] == new
+
+
+def test_long_chains_of_operators_fit_into_sqlite():
+    total, test = " + ".join(["count"] * 200), " OR ".join(f"count = {n}" for n in range(200))
+    assert running(f"UPDATE sales SET count = {total} WHERE {test}")[0]["count"] == 200
+
+
+def test_other_programs_sort_and_add_decimals(tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    running("INSERT INTO sales VALUES ('a', 10, 1), ('b', 9.20, 1)", database="sqlite:///~/a#1.db")
+    rising = [("0.10",), ("9.20",), ("10",)]
+    with contextlib.closing(connect(tmp_path / "a#1.db")) as other:
+        assert other.execute("SELECT price FROM sales ORDER BY price").fetchall() == rising
+        assert other.execute("SELECT sum(price), max(price) FROM sales WHERE price > 9").fetchone() == (
+            "19.20",
+            "10",
+        )
+        with pytest.raises(sqlite3.OperationalError, match="readonly"):
+            other.execute("DELETE FROM sales")
+    with contextlib.closing(sqlite3.connect(tmp_path / "a#1.db")) as plain:
+        assert plain.execute("SELECT price FROM sales ORDER BY price + 0").fetchall() == rising
+
+
+def test_a_file_that_a_misread_url_has_created_stays_in_use(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    path = tmp_path / "~/a.db?timeout=30"
+    path.parent.mkdir()
+    path.touch()
+    running("DELETE FROM sales", database="sqlite:///~/a.db?timeout=30")
+    assert path.stat().st_size
 
 
 def test_sqlite_sees_a_decimal_argument_behind_others_in_a_batch():
@@ -108,13 +237,13 @@ def test_sqlite_sees_a_decimal_argument_behind_others_in_a_batch():
 
         @handles(Sold)
         def sold(self, sold, delivery):
-            for value in (1, sold.price):
+            for value in (1, sold.price, 7, None):
                 self.execute("INSERT INTO counts VALUES (CASE WHEN $1 > 5 THEN 1 ELSE 0 END)", value)
 
-    log = MemoryLog()
-    log.read(Counts())
-    with pytest.raises(StopReading, match="cannot apply `>`"):
-        log.publish(Sold("tea", Decimal(2)))
+    log, counts = MemoryLog(), Counts()
+    log.read(counts)
+    log.publish(Sold("tea", Decimal("2.5")))
+    assert [row["count"] for row in counts.rows("counts")] == [0, 0, 1, 0]
 
 
 @pytest.mark.parametrize(
@@ -212,6 +341,7 @@ def test_a_wrong_class_is_refused(attributes):
         "postgresql://ida:hidden/a",
         "sqlite://hidden.db",
         "sqlite:///:memory:",
+        "sqlite:///hidden.db?timeout=30",
     ],
 )
 def test_a_wrong_url_is_refused_without_its_password(url):

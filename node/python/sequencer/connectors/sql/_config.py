@@ -1,11 +1,15 @@
 """Settings of a projection. The URL of a database may contain a password, so no text here repeats it."""
 
+import os
 import re
 from importlib.util import find_spec
+from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
 import msgspec
+
+from sequencer._system import _paths
 
 SQLITE: Final = "sqlite:///"
 POSTGRES: Final = ("postgresql://", "postgres://")
@@ -31,9 +35,20 @@ class ProjectionConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
             raise ValueError(
                 "database must be postgresql://USER:PASSWORD@HOST/NAME, sqlite:///PATH, or empty"
             )
+        elif "?" in self.database and not _paths.exists(sqlite_path(self.database)):
+            raise ValueError(
+                "database must be sqlite:///PATH without parameters. Remove the `?` and the rest; the reader's "
+                "timeout_s limits the wait for a lock"
+            )
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}(database={without_secrets(self.database)!r}, ...)"
+
+
+def sqlite_path(url: str) -> Path:
+    """Return the file of a URL. `~` is the home directory, unless a file has that very path."""
+    path = Path(url.removeprefix(SQLITE))
+    return path if _paths.exists(path) else Path(os.path.expanduser(path))  # noqa: PTH111  # there may be no home
 
 
 def without_secrets(url: str) -> str:

@@ -13,6 +13,12 @@ CREATE TABLE IF NOT EXISTS sequencer_checkpoints (reader TEXT PRIMARY KEY, check
 CREATE TABLE IF NOT EXISTS sequencer_tables (name TEXT PRIMARY KEY, reader TEXT NOT NULL, declaration TEXT NOT NULL);
 """
 """The tables that all projections in a database share."""
+_CREATE_CHECKPOINT: Final = (
+    "INSERT INTO sequencer_checkpoints VALUES ($1, $2) ON CONFLICT DO NOTHING RETURNING 1"
+)
+REPLACE_CHECKPOINT: Final = (
+    "UPDATE sequencer_checkpoints SET checkpoint = {} WHERE reader = {} AND checkpoint = {}"
+)
 
 
 class Database(Protocol):
@@ -32,8 +38,14 @@ class Database(Protocol):
     async def connect(self) -> None:
         """Connect, and create the tables of `BOOKKEEPING` if they are missing."""
 
-    def transaction(self, token: int) -> AbstractAsyncContextManager[None]:
-        """Begin a transaction that excludes the other instances of this reader, and commit it durably."""
+    async def prove_login(self) -> None:
+        """Log in, without a change or a lock."""
+
+    def transaction(self, token: int, old: str | None, new: str) -> AbstractAsyncContextManager[bool]:
+        """Begin a transaction that excludes the other instances of this reader, and commit it durably.
+
+        It first replaces the checkpoint `old` by `new`. The block gets whether the checkpoint had that value.
+        """
 
     async def fetch(self, sql: str, *arguments: str) -> Sequence[Sequence[Any]]:
         """Run one statement, and return its rows."""
@@ -46,6 +58,15 @@ class Database(Protocol):
 
     async def close(self) -> None:
         """Disconnect without waiting for a server."""
+
+
+async def swap_checkpoint(database: Database, reader: str, old: str | None, new: str) -> bool:
+    """Store a checkpoint if the stored one is `old`, and return whether it was."""
+    if old is None:
+        return bool(await database.fetch(_CREATE_CHECKPOINT, reader, new))
+    return bool(
+        await database.fetch(f"{REPLACE_CHECKPOINT.format('$1', '$2', '$3')} RETURNING 1", new, reader, old)
+    )
 
 
 def needs_person(text: str, reader: str) -> StopReading:

@@ -7,14 +7,16 @@
 4. Run the statements of the handlers, and commit.
 """
 
-from collections.abc import Sequence
+import asyncio
+import inspect
+from collections.abc import Awaitable, Sequence
 from functools import cached_property
 from importlib import import_module
-from pathlib import Path
 from typing import Any, ClassVar, Final
 
 from sequencer._problems import Problem, Step
-from sequencer.connectors.sql._config import POSTGRES, SQLITE, ProjectionConfig
+from sequencer.connectors.sql._binding import Binder
+from sequencer.connectors.sql._config import POSTGRES, ProjectionConfig, sqlite_path
 from sequencer.connectors.sql._database import Database
 from sequencer.connectors.sql._sqlite import Sqlite
 from sequencer.connectors.sql._statements import PLAIN, Effect, Statement, argument, parse, to_runs
@@ -27,10 +29,6 @@ STATEMENTS_MAX: Final = 1024
 """Bounds the cache of checked statements if a handler builds its SQL from data."""
 
 _READ: Final = "SELECT checkpoint FROM sequencer_checkpoints WHERE reader = $1"
-_CREATE: Final = "INSERT INTO sequencer_checkpoints VALUES ($1, $2) ON CONFLICT DO NOTHING RETURNING 1"
-_REPLACE: Final = (
-    "UPDATE sequencer_checkpoints SET checkpoint = $2 WHERE reader = $1 AND checkpoint = $3 RETURNING 1"
-)
 
 
 class Projection(Sink[Effect]):
@@ -39,9 +37,12 @@ class Projection(Sink[Effect]):
     Attributes:
         tables: The tables that it creates and owns. After a change, it stops until `sequencer reader rebuild`. It
             also stops if it gains or loses a handler.
+        portable: Whether both databases refuse a statement outside the SQL that they share. Set it if you test on
+            SQLite and run on PostgreSQL.
     """
 
     tables: ClassVar[Sequence[Table]] = ()
+    portable: ClassVar[bool] = False
     config_type = ProjectionConfig
     config: ProjectionConfig
     start = "beginning"
@@ -76,7 +77,8 @@ class Projection(Sink[Effect]):
 
         Args:
             sql: One statement on the declared tables, with `$1`, `$2` and so on for the arguments.
-            arguments: Values of the types that a `Table` accepts, or None. A datetime needs a time zone.
+            arguments: Values of the types that a `Table` accepts, or None. A datetime needs a time zone. In a text,
+                U+0000 becomes U+FFFD.
 
         Raises:
             TypeError, ValueError: The statement or an argument is invalid.
@@ -107,10 +109,25 @@ class Projection(Sink[Effect]):
             raise ValueError("rows() needs a projection that runs on SQLite: pass it to MemoryLog.read first")
         return self._database.rows(declared[table])
 
+    def database_password(self) -> str | Awaitable[str | None] | None:
+        """Return the password for a new connection to PostgreSQL; None for that of the URL or the environment.
+
+        Override it for passwords that expire. A plain method runs in a thread; it may also be `async`.
+        """
+        return None
+
+    async def prove_login(self) -> None:
+        """Log in without disturbing the active instance. The host of the reader calls this."""
+        await self._chosen().prove_login()
+
     async def read_checkpoint(self) -> Checkpoint | None:
         """Connect if necessary, and return the stored checkpoint. The host of the reader calls this."""
-        database = await self._connect()
-        rows = await database.fetch(_READ, self.name)
+        try:
+            database = await self._connect()
+            rows = await database.fetch(_READ, self.name)
+        except BaseException:
+            await self.close()
+            raise
         self._read = (Checkpoint.from_text(rows[0][0]), rows[0][0]) if rows else None
         return None if self._read is None else self._read[0]
 
@@ -120,12 +137,10 @@ class Projection(Sink[Effect]):
         """Commit statements together with a checkpoint. The host of the reader calls this."""
         try:
             database = await self._connect()
-            async with database.transaction(new.token):
-                if expected is None:
-                    is_stored = await database.fetch(_CREATE, self.name, new.to_text())
-                else:
-                    old = self._read[1] if self._read and self._read[0] == expected else expected.to_text()
-                    is_stored = await database.fetch(_REPLACE, self.name, new.to_text(), old)
+            old = None
+            if expected is not None:
+                old = self._read[1] if self._read and self._read[0] == expected else expected.to_text()
+            async with database.transaction(new.token, old, new.to_text()) as is_stored:
                 if not is_stored:
                     raise CheckpointMoved(f"another instance has changed the checkpoint in {database.place}")
                 if clear or expected is None:
@@ -148,20 +163,30 @@ class Projection(Sink[Effect]):
     def _statements(self) -> dict[str, Statement]:
         return {}
 
-    async def _connect(self) -> Database:
-        url, timeout_s = self.config.database, self.timeout_s
+    async def _fetch_password(self) -> str | None:
+        found = await asyncio.to_thread(self.database_password)
+        return await found if inspect.isawaitable(found) else found
+
+    def _chosen(self) -> Database:
+        url, binder = self.config.database, Binder(tuple(self.tables), self.portable)
         if self._database is None and url.startswith(POSTGRES):
             from sequencer.connectors.sql._postgres import Postgres  # asyncpg is optional
 
-            self._database = Postgres(url, reader=self.name, timeout_s=timeout_s)
+            self._database = Postgres(
+                url, binder, self._fetch_password, reader=self.name, timeout_s=self.timeout_s
+            )
         elif self._database is None:
             default = None if self.directory is None else self.directory / FILE
-            path = Path(url.removeprefix(SQLITE)) if url else default
-            self._database = Sqlite(path, self.tables, reader=self.name, timeout_s=timeout_s)
-        if not self._is_connected:
-            await self._database.connect()
-            self._is_connected = True
+            path = sqlite_path(url) if url else default
+            self._database = Sqlite(path, binder, reader=self.name, timeout_s=self.timeout_s)
         return self._database
+
+    async def _connect(self) -> Database:
+        database = self._chosen()
+        if not self._is_connected:
+            await database.connect()
+            self._is_connected = True
+        return database
 
     async def _create_tables(self, database: Database, *, may_drop: bool) -> None:
         """Create the declared tables. With `may_drop`, first drop those of the same names, and this reader's others."""

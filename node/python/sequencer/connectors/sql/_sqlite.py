@@ -8,34 +8,41 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from datetime import date, datetime
 from decimal import Decimal
-from functools import lru_cache
 from pathlib import Path
-from types import NoneType
 from typing import Any, Final, TypeVar
 from uuid import UUID
 
 from sequencer._system import _paths
-from sequencer.connectors.sql._database import BOOKKEEPING, needs_person
-from sequencer.connectors.sql._sqlite_check import inexact_word
-from sequencer.connectors.sql._sqlite_decimals import add_decimals, to_text
-from sequencer.connectors.sql._statements import TOKEN, Arguments, Run, Statement
+from sequencer.connectors.sql._binding import Binder
+from sequencer.connectors.sql._database import BOOKKEEPING, needs_person, swap_checkpoint
+from sequencer.connectors.sql._sqlite_functions import add_functions
+from sequencer.connectors.sql._statements import Run
 from sequencer.connectors.sql._tables import Column, Table, quoted
-from sequencer.reader import EffectRefused, Retry, StopReading
+from sequencer.connectors.sql._translation import Rules, with_question_marks
+from sequencer.reader import EffectRefused, Retry
 
 T = TypeVar("T")
 
-_TO_TEXT: Final[dict[type, Callable[[Any], str]]] = {
-    Decimal: to_text,
-    # All times are in UTC and have one length, so the order of the texts is that of the times.
-    datetime: lambda value: value.isoformat(" ", "microseconds"),
-    date: date.isoformat,
-    UUID: str,
-}
+_TRANSLATED: Final = "sequencer_translated"
+"""An empty view that marks a file whose rows follow PostgreSQL's rules. Files of release 0.3.0 lack it."""
 _BAD_DATA: Final = (sqlite3.IntegrityError, sqlite3.DataError, OverflowError, UnicodeError, ArithmeticError)
 _NEEDS_PERSON: Final = {
     *(sqlite3.SQLITE_ERROR, sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB),
     *(sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_PERM),
 }
+
+
+def connect(path: str | Path) -> sqlite3.Connection:
+    """Open a projection's SQLite file for reading, also while the projection runs.
+
+    Decimal columns come as text. They sort and compare by value, and `sum` adds them exactly.
+
+    Raises:
+        sqlite3.OperationalError: The file cannot be opened.
+    """
+    connection = sqlite3.connect(f"{Path(path).absolute().as_uri()}?mode=ro", uri=True)
+    add_functions(connection, [])
+    return connection
 
 
 class Sqlite:
@@ -46,7 +53,7 @@ class Sqlite:
         str: "TEXT",
         int: "INT CHECK (typeof({0}) IN ('integer', 'null'))",
         bool: "INT CHECK ({0} IN (0, 1))",
-        float: "REAL CHECK (typeof({0}) IN ('real', 'null'))",
+        float: "REAL CHECK (typeof({0}) IN ('real', 'null') OR {0} = 'NaN')",
         bytes: "BLOB",
         Decimal: "TEXT COLLATE decimal CHECK ({0} GLOB '*[0-9]' AND {0} NOT GLOB '*[^0-9.-]*')",
         datetime: "TEXT",
@@ -54,12 +61,11 @@ class Sqlite:
         UUID: "TEXT",
     }
 
-    def __init__(self, path: Path | None, tables: Sequence[Table], *, reader: str, timeout_s: float) -> None:
+    def __init__(self, path: Path | None, binder: Binder, *, reader: str, timeout_s: float) -> None:
         self.place = "SQLite in memory" if path is None else str(path.absolute())
         self._path, self._reader, self._timeout_s = path, reader, timeout_s
-        self._decimals = {
-            table.name: {one.name for one in table.columns if one.kind is Decimal} for table in tables
-        }
+        self._binder, self._rules = binder, Rules.SQLITE
+        self._failures: list[Exception] = []
         self._connection: Any = None
         self._inode = 0
         # Syncs and waits for locks must not block the event loop. One thread keeps the calls in order, also after
@@ -70,16 +76,21 @@ class Sqlite:
         """See `Database`."""
         await self._call(self._connect)
 
+    async def prove_login(self) -> None:
+        """See `Database`. A file has no login."""
+
     @contextlib.asynccontextmanager
-    async def transaction(self, token: int) -> AsyncIterator[None]:
+    async def transaction(self, token: int, old: str | None, new: str) -> AsyncIterator[bool]:
         """See `Database`."""
         await self._call(self._begin)
-        yield
+        yield await swap_checkpoint(self, self._reader, old, new)
         await self.fetch("COMMIT")
 
     async def fetch(self, sql: str, *arguments: str) -> Sequence[Sequence[Any]]:
         """See `Database`."""
-        return await self._call(lambda: self._connection.execute(_numbered(sql), arguments).fetchall())
+        return await self._call(
+            lambda: self._connection.execute(with_question_marks(sql), arguments).fetchall()
+        )
 
     async def has_table(self, name: str) -> bool:
         """See `Database`."""
@@ -117,7 +128,7 @@ class Sqlite:
             isolation_level=None,
             check_same_thread=False,
         )
-        add_decimals(connection)
+        add_functions(connection, self._failures)
         return connection
 
     def _connect(self) -> None:
@@ -129,9 +140,13 @@ class Sqlite:
                 # A database in memory outlives `close`, so that a test can read its rows.
                 weakref.finalize(self, self._connection.close)
             # With a write-ahead log, queries of other programs do not block commits. Only macOS needs `fullfsync`.
-            self._connection.executescript(
-                f"PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON; {BOOKKEEPING}"
-            )
+            script = "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON;"
+            names = {name for (name,) in self._connection.execute("SELECT name FROM sqlite_master")}
+            is_translated = _TRANSLATED in names or "sequencer_checkpoints" not in names
+            if is_translated:
+                script += f"CREATE VIEW IF NOT EXISTS {_TRANSLATED} AS SELECT 1 WHERE false;"
+            self._connection.executescript(script + BOOKKEEPING)
+            self._rules = Rules.SQLITE if is_translated or self._binder.is_portable else Rules.NATIVE
             self._inode = 0 if self._path is None else self._path.stat().st_ino
 
     def _begin(self) -> None:
@@ -150,29 +165,15 @@ class Sqlite:
             connection.close()
 
     def _apply(self, runs: Sequence[Run]) -> None:
-        for statement, rows in runs:
-            types = [set(map(type, values)) for values in zip(*rows, strict=True)]
-            self._check_exact(statement, types)
-            is_plain = all(map(_TO_TEXT.keys().isdisjoint, types))
+        for run in runs:
             try:
-                self._connection.executemany(
-                    _numbered(statement.sql), rows if is_plain else map(_encoded, rows)
-                )
+                for plan, rows in self._binder.bind(run, self._rules):
+                    self._connection.executemany(plan.text, rows)
             except sqlite3.Error as error:
-                error.args = (f"{error}, in: {statement.sql}",)
+                if self._failures:
+                    raise sqlite3.DataError(f"{self._failures.pop()}, in: {run[0].sql}") from error
+                error.args = (f"{error}, in: {run[0].sql}",)
                 raise
-
-    def _check_exact(self, statement: Statement, types: Sequence[set[type]]) -> None:
-        """Refuse a statement unless it is exact. `types` has those of all values of each parameter."""
-        decimals = {f"${number}": one for number, one in enumerate(types, 1) if Decimal in one}
-        texts = frozenset(name for name, one in decimals.items() if one <= {Decimal, NoneType})
-        columns = frozenset(name for word in statement.words for name in self._decimals.get(word, ()))
-        if word := inexact_word(statement.sql, columns, texts, frozenset(decimals) - texts):
-            raise StopReading(
-                f"SQLite cannot apply `{word}` to a Decimal exactly. Use numeric_add(a, b), numeric_sub, numeric_mul, "
-                f"numeric_larger or numeric_smaller, and numeric_cmp(a, b) > 0 for a > b; PostgreSQL has them too. "
-                f"Correct this statement, and restart the reader: {statement.sql}"
-            )
 
     async def _call(self, function: Callable[[], T]) -> T:
         """Call a function in the thread of the connection, and classify errors."""
@@ -192,16 +193,6 @@ class Sqlite:
             if code in _NEEDS_PERSON:
                 raise needs_person(f"{self.place}: {error}.", self._reader) from error
             raise Retry(f"{self.place}: {error}") from error
-
-
-@lru_cache(maxsize=256)
-def _numbered(sql: str) -> str:
-    """Replace `$2` by `?2`. SQLite would take `$2` for a name, and number the parameters as they appear."""
-    return TOKEN.sub(lambda token: f"?{token[0][1:]}" if token[0][0] == "$" else token[0], sql)
-
-
-def _encoded(arguments: Arguments) -> list[object]:
-    return [one if (encode := _TO_TEXT.get(type(one))) is None else encode(one) for one in arguments]
 
 
 def _decoded(column: Column, value: Any) -> object:  # noqa: ANN401  # any value of SQLite

@@ -17,7 +17,7 @@ Run = tuple["Statement", list[Arguments]]
 """One statement with the arguments of several executions, which travel to the database together."""
 
 PLAIN: Final = frozenset({str, int, bool, float, bytes, date, UUID, NoneType})
-"""Types of arguments that need neither a check nor a conversion."""
+"""Types of arguments that a handler passes on without a check."""
 EXPONENT_MAX: Final = 1000
 """SQLite stores all digits of a decimal, so `1E+999999999` would take a gigabyte."""
 
@@ -93,11 +93,12 @@ def argument(value: object) -> object:
             raise ValueError(
                 f"a Decimal must be finite, with an exponent of at most {EXPONENT_MAX}, not {value}"
             )
-        return value
+        return Decimal(value)
     if isinstance(value, datetime):
         if value.utcoffset() is None:
             raise ValueError(f"the datetime {value} needs a time zone")
-        return value.astimezone(UTC)
+        value = value.astimezone(UTC)
+        return value if type(value) is datetime else datetime.combine(value.date(), value.timetz())
     if isinstance(value, Enum):
         return argument(value.value)
     raise TypeError(f"no column holds a {type(value).__name__}; convert it, for example to JSON text")
