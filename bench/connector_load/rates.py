@@ -148,28 +148,33 @@ def _sources(cluster: RunningCluster, count: int) -> dict[str, Batches]:
     return {"bare loop": from_log, "library alone": from_list}
 
 
-def to_postgres(cluster: RunningCluster, server: PostgresServer, count: int) -> Comparison:
-    """Compare a projection with `executemany`. The log must have `count` messages."""
+def to_postgres(
+    cluster: RunningCluster, server: PostgresServer, count: int, *, is_distant: bool = False
+) -> Comparison:
+    """Compare a projection with `executemany` of a prepared statement. The log must have `count` messages."""
 
     async def connector(meter: Meter) -> None:
         url = await asyncio.to_thread(server.new_schema)
         await _connector(cluster, Rows(ProjectionConfig(database=url)), next(_names), meter)
-        assert await fetch(url, "SELECT count(*) FROM payments") == [(count,)]
+        assert await fetch(url, "SELECT count(*) FROM payments WHERE number < $1", count) == [(count,)]
 
-    def loop(batches: Batches) -> Side:
+    def loop(batches: Batches, *, begins: bool = True) -> Side:
         async def run(meter: Meter) -> None:
             connection = await asyncpg.connect(await asyncio.to_thread(server.new_schema))
             columns = "number bigint PRIMARY KEY, account text, cents bigint, reference text"
             await connection.execute(f"CREATE TABLE payments ({columns})")
             async for batch in batches(meter):
                 rows = [(paid.number, paid.account, paid.cents, paid.reference) for _, paid in batch]
-                async with connection.transaction():
+                async with connection.transaction() if begins else contextlib.nullcontext():
                     await connection.executemany(INSERT, rows)
             await connection.close()
 
         return run
 
-    loops = {name: loop(batches) for name, batches in _sources(cluster, count).items()}
+    sources = _sources(cluster, count)
+    loops = {name: loop(batches) for name, batches in sources.items()}
+    if is_distant:
+        loops = {"bare loop": loops["bare loop"], "one round trip": loop(sources["bare loop"], begins=False)}
     return Comparison(count, {"connector": connector, **loops})
 
 
