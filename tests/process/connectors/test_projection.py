@@ -37,7 +37,7 @@ class Side(Enum):
 ROUTES = [
     pytest.param(("", 0), id="direct"),
     pytest.param(("plain", 0), id="pooler"),
-    pytest.param(("", 0.002), id="delay"),
+    pytest.param(("", 0.002), id="delay", marks=pytest.mark.soak),
     pytest.param(("tracking", 0.025), id="distant-tracking-pooler", marks=pytest.mark.soak),
 ]
 
