@@ -189,7 +189,10 @@ async def fetch(url: str, sql: str, *arguments: object) -> list[tuple[Any, ...]]
     """As `query`, within an event loop."""
     if schema := re.search(r"search_path=(\w+)", url):
         url = re.sub(r":\d+/", f":{_DIRECT[schema[1]]}/", url)
-    connection = await asyncpg.connect(url, timeout=WAIT_S, command_timeout=WAIT_S, statement_cache_size=0)
+    # After a refused login, the event loop could end before TLS has closed the socket.
+    connection = await asyncpg.connect(
+        url, ssl=False, timeout=WAIT_S, command_timeout=WAIT_S, statement_cache_size=0
+    )
     try:
         return [tuple(row) for row in await connection.fetch(sql, *arguments)]
     finally:
