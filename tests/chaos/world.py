@@ -22,6 +22,7 @@ from support.exchange.processes import Exchange
 from support.processes.cluster import Cluster, small_disk
 from support.processes.dev_cluster import wait_for
 from support.processes.gateways import TIMEOUT_S, GatewayProcess
+from support.processes.probes import read_page
 from support.processes.services import ReplicaProcess
 
 _NODE_IDS: Final = (1, 2, 3)
@@ -56,8 +57,8 @@ class Victim(Protocol):
     def resume(self) -> None:
         """Continue the process."""
 
-    def text(self) -> str:
-        """Return the log output of the process."""
+    def wait_until_started(self) -> None:
+        """Wait until the process has imported its code."""
 
 
 class _ChangingCluster(Cluster):
@@ -87,8 +88,10 @@ class _Node:
     def resume(self) -> None:
         self._cluster.thaw(self._node)
 
-    def text(self) -> str:
-        return self._cluster.log_text(self._node)
+    def wait_until_started(self) -> None:
+        # The endpoint answers before the node has opened its log.
+        address = self._cluster.configs[self._node].admin
+        wait_for(lambda: read_page(address, "/healthz"), f"a start of node {self._node}")
 
 
 class World:
@@ -138,7 +141,6 @@ class World:
     def play(self, faults: Round) -> None:
         """Execute the faults of a round; return when the last one has ended and every process runs again."""
         hosts = self._hosts()
-        logged = {name: len(self._victim(hosts[name]).text()) for name in hosts}
         events: list[tuple[float, int, Callable[[], None]]] = []
         for number, fault in enumerate(faults):
             begin, end = self._acts(fault, hosts)
@@ -152,8 +154,7 @@ class World:
         # The start of the Python interpreter is not part of the cluster's recovery time.
         for fault in faults:
             if fault.kind is Kind.KILL:
-                victim, before = self._victim(hosts[fault.target]), logged[fault.target]
-                wait_for(lambda: len(victim.text()) > before or None, f"a new start of {fault.target}")  # noqa: B023
+                self._victim(hosts[fault.target]).wait_until_started()
 
     def check(self) -> None:
         """Check that every process runs.

@@ -158,7 +158,7 @@ class TestSource:
             wait_for_all(commands, [0, 1])
             wait_for(lambda: scene.facts(name).waiting_ns == 0 or None, "the end of the lag")
 
-    def test_a_refused_command_hides_none_of_those_behind_it(self, broker, scene, name, commands, caplog):
+    def test_a_refused_command_hides_none_of_those_behind_it(self, broker, scene, name, commands):
         @message(schema=3703)
         class Late(msgspec.Struct, frozen=True):
             pass
@@ -174,8 +174,8 @@ class TestSource:
         with scene.reader(Faulty, name, brokers=broker.address, topics=[topic]):
             scene.problem(name, "when a service that handles the command has registered", "retrying")
             assert commands() == [0]
-            begin, count = scene.facts(name).end, caplog.text.count("will try again")
-            wait_for(lambda: caplog.text.count("will try again") > count + 2 or None, "more attempts")
+            begin, count = scene.facts(name).end, scene.failures(name)
+            wait_for(lambda: scene.failures(name) > count + 2 or None, "more attempts")
             assert not [frame for frame in scene.frames(begin) if frame.kind == FrameKind.MESSAGE]
             scene.allow(3703)
             problem = scene.problem(name, "offset 3001 of topic")

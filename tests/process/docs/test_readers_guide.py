@@ -13,6 +13,7 @@ from pathlib import Path
 from sequencer.client.blocking import Client
 from sequencer.types import FrameKind
 from support.processes.dev_cluster import WAIT_S, running, sequencer, wait_for
+from support.processes.probes import free_address, read_json
 from support.shown_output import Guide, blocks
 
 JOURNAL = """
@@ -52,31 +53,26 @@ def transfer(cluster, key):
 
 
 @contextlib.contextmanager
-def process(*arguments, until):
-    """Run a command, from the moment at which it has printed a text."""
+def process(*arguments):
+    """Run a command in the background."""
     command = [sys.executable, "-m", "sequencer.cli", *arguments]
     with Path(f"{len(list(Path().glob('*.log')))}.log").open("w") as log:
         started = subprocess.Popen(command, stdout=log, stderr=log)
     try:
-        wait_for(lambda: re.search(until, Path(log.name).read_text()), f"{until} in {log.name}")
         yield started
     finally:
         started.terminate()
         started.wait(WAIT_S)
 
 
-def instance(name, directory=".sequencer", *, until):
-    return process(
-        "reader",
-        "run",
-        "journal:Journal",
-        "--name=journal",
-        "--instance",
-        name,
-        "--dir",
-        directory,
-        until=until,
-    )
+@contextlib.contextmanager
+def instance(name, directory=".sequencer", *, state):
+    """Run an instance of the journal, from the moment at which it has a state."""
+    address = free_address()
+    options = "--instance", name, "--dir", directory, "--metrics", address
+    with process("reader", "run", "journal:Journal", "--name=journal", *options) as started:
+        wait_for(lambda: read_json(address, "/role").get("state") == state, f"state {state} of {name}")
+        yield started
 
 
 def test_receipts_are_sent_as_printed_and_a_reader_outlasts_its_instances_and_its_cluster(
@@ -106,23 +102,23 @@ def test_receipts_are_sent_as_printed_and_a_reader_outlasts_its_instances_and_it
             )
         assert b"KeyError in receipts.py" in records and b"'bob'" not in records
 
-        with instance("a", until="message=active") as first, instance("b", until="in line") as second:
+        with instance("a", state="active") as first, instance("b", state="warm") as second:
             transfer(cluster, "before")
             first.terminate()
             assert first.wait(WAIT_S) == 0
             transfer(cluster, "handed-over")
             assert [one[0] for one in journal()] == ["t1", "t2", "before", "handed-over"]
-            with instance("c", until="in line"):
+            with instance("c", state="warm"):
                 second.kill()
                 transfer(cluster, "taken-over")
-                with process("backup", "log", "--delay", "0.1", until="copying"):
+                with process("backup", "log", "--delay", "0.1"):
                     cursor = reader(cluster, "journal")["status"]["cursor"]
                     wait_for(lambda: stored_end(cluster) > cursor or None, "the backup")
     assert len(list(Path("outbox").iterdir())) == 4
 
     assert sequencer("backup", "restore", "--into", "copy", "--nodes", "1").returncode == 0
     before = journal()
-    with running(Path("copy")) as copy, instance("a", "copy", until="is a copy"):
+    with running(Path("copy")) as copy, instance("a", "copy", state="off"):
         copy.event("ready")
         body = json.dumps({"key": "in-the-copy", "source": "ann", "target": "bob", "cents": 1})
         assert copy.run("publish", "--type", "ledger:Transfer", body).returncode == 0
@@ -130,6 +126,7 @@ def test_receipts_are_sent_as_printed_and_a_reader_outlasts_its_instances_and_it
         activated = copy.run("backup", "activate")
         assert activated.returncode == 0, activated.stderr
         transfer(copy, "activated")
+    assert any("is a copy" in log.read_text() for log in Path().glob("*.log"))
     keys = dict(journal())
     assert list(keys)[-3:] == ["taken-over", "in-the-copy", "activated"]
     assert {tuple(one) for one in journal()} == set(keys.items()) and len(set(keys.values())) == len(keys)

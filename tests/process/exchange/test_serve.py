@@ -39,13 +39,14 @@ class Served:
     Attributes:
         directory: Directory of the exchange.
         said: The JSON object that the command prints when everything is ready.
+        errors: File with its standard error.
     """
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         command = [sys.executable, "-m", "sequencer.cli", "dev", "--example", "exchange"]
-        self._errors = directory.with_suffix(".errors")
-        with self._errors.open("wb") as errors:
+        self.errors = directory.with_suffix(".errors")
+        with self.errors.open("wb") as errors:
             self.process = subprocess.Popen(
                 [*command, "--dir", str(directory), "-o", "json"],
                 stdout=subprocess.PIPE,
@@ -71,13 +72,12 @@ class Served:
 
     def kill(self, name: str) -> None:
         """Kill a process that was not killed before, and wait until the command has restarted it."""
-        os.kill(self.said["pids"][name], signal.SIGKILL)
-        wait_for(
-            lambda: (
-                True if f"Restarted {name} as process" in self._errors.read_text(encoding="utf-8") else None
-            ),
-            f"the restart of {name}",
-        )
+        pid = self.said["pids"][name]
+        parent = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1]
+        children = Path(f"/proc/{parent}/task/{parent}/children")
+        before = set(children.read_text().split())
+        os.kill(pid, signal.SIGKILL)
+        wait_for(lambda: set(children.read_text().split()) - before or None, f"the restart of {name}")
 
 
 @pytest.fixture(scope="module")
@@ -130,6 +130,7 @@ def test_a_client_trades_on_whatever_is_killed(served: Served) -> None:
                 assert (await client.new(1, "buy", 1, 80 + number)).event == "accepted"
 
     asyncio.run(story())
+    assert "Restarted node 1 as process" in served.errors.read_text(encoding="utf-8")
 
 
 def test_who_trades_without_a_gateway_is_decided_alike(served: Served) -> None:

@@ -9,6 +9,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from support.processes.dev_cluster import WAIT_S, sequencer, wait_for
+from support.processes.probes import free_address, read_json
 
 MESSAGES = """
 from msgspec import Struct
@@ -50,7 +51,7 @@ FILES = {
 
 @contextmanager
 def started(line):
-    """Run a command, and yield a function that waits until it has printed a text."""
+    """Run a command, and yield a function that checks that it shows a text to its user."""
     log = Path(f"{line.split()[0]}.log")
     with log.open("wb") as file:
         command = [sys.executable, "-m", "sequencer.cli", *line.split()]
@@ -85,7 +86,9 @@ def test_a_project_is_run_shown_and_reloaded(tmp_path, monkeypatch):
         shows("Version 1 of cash answers")
         with ExitStack() as others:
             others.enter_context(started("service book:Book"))
-            others.enter_context(started("gateway idle:Idle --group idle --name one"))("message=active")
+            address = free_address()
+            others.enter_context(started(f"gateway idle:Idle --group idle --name one --metrics {address}"))
+            wait_for(lambda: read_json(address, "/role").get("state") == "active", "an active gateway")
             assert sequencer("wait", "service", "book").returncode == 0
             at = sequencer("publish", "--type", "msgs:Order", '{"n": 1}').stdout.strip()
             shows("Filled(n=1)")

@@ -27,6 +27,7 @@ class Scene:
 
     def __init__(self, cluster: RunningCluster, loop: asyncio.AbstractEventLoop) -> None:
         self.cluster, self._loop = cluster, loop
+        self._hosts = {}
         self.client = self.wait(self._connect())
 
     def wait(self, coroutine):
@@ -120,7 +121,8 @@ class Scene:
         )
         reader = make_reader(cls, config)
         stopping, before = asyncio.Event(), self.facts(name).reported_ns
-        running = asyncio.run_coroutine_threadsafe(run_reader(settings, reader, stopping), self._loop)
+        run = run_reader(settings, reader, stopping, on_start=lambda host: self._hosts.update({name: host}))
+        running = asyncio.run_coroutine_threadsafe(run, self._loop)
         try:
             wait_for(
                 lambda: running.done() or self.facts(name).reported_ns > before or None,
@@ -130,6 +132,10 @@ class Scene:
         finally:
             self._loop.call_soon_threadsafe(stopping.set)
             running.result(WAIT_S)
+
+    def failures(self, name: str) -> int:
+        """Return how often the newest instance of a reader has failed and tried again."""
+        return self._hosts[name].counts.get("failures", 0)
 
     async def _connect(self):
         return self.cluster.connection.async_client()

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Self
 
-from support.processes.dev_cluster import WAIT_S
+from support.processes.dev_cluster import WAIT_S, wait_for
 
 
 class Program:
@@ -78,6 +78,17 @@ class Program:
         if self.process.stdin is not None:
             self.process.stdin.close()
         return code
+
+    def wait_until_started(self) -> None:
+        """Wait until the process has imported its code and handles SIGTERM, or has exited."""
+        wait_for(
+            lambda: self.process.poll() is not None or self._handles(signal.SIGTERM),
+            f"a start in {self._log}",
+        )
+
+    def _handles(self, number: signal.Signals) -> bool:
+        status = Path(f"/proc/{self.process.pid}/status").read_text(encoding="utf-8")
+        return bool(int(status.partition("SigCgt:")[2].split()[0], 16) >> (number - 1) & 1)
 
     def text(self) -> str:
         """Return the output of all runs."""

@@ -1,7 +1,6 @@
 """Runs replicas of a service as real processes, with a client that checks their replies in the log."""
 
 import re
-import signal
 import subprocess
 import sys
 from collections.abc import Callable, Sequence
@@ -75,15 +74,8 @@ class ReplicaProcess(Program):
     def stop(self) -> int:
         """Ask the replica to stop, and return its exit code."""
         # A process that is still starting has no handler for the signal.
-        wait_for(
-            lambda: self.process.poll() is not None or self._handles(signal.SIGTERM),
-            f"a start in {self._log}",
-        )
+        self.wait_until_started()
         return super().stop()
-
-    def _handles(self, number: signal.Signals) -> bool:
-        status = Path(f"/proc/{self.process.pid}/status").read_text(encoding="utf-8")
-        return bool(int(status.partition("SigCgt:")[2].split()[0], 16) >> (number - 1) & 1)
 
     def wait_for_text(self, pattern: str) -> None:
         """Wait until the log output matches a pattern; only for a test of that line, or of a released process."""
