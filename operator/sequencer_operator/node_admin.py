@@ -14,12 +14,11 @@ import aiohttp
 
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.channel import PLAIN, Channel, Way
-from sequencer_operator.node_answers import backup_facts, canary_facts, node_facts
+from sequencer_operator.node_answers import backup_facts, canary_facts, node_facts, restore_step
 from sequencer_operator.plan.actions import ChangeMember, LogOrder, MemberChange, ServiceOrder, SwitchVersion
-from sequencer_operator.plan.backup_facts import BackupFacts
+from sequencer_operator.plan.backup_facts import BackupFacts, RestoreStep
 from sequencer_operator.plan.facts import NodeFacts, PodFacts
 from sequencer_operator.plan.log_facts import CanaryFacts
-from sequencer_operator.plan.wordings import Wording
 
 logger = logging.getLogger(__name__)
 
@@ -94,10 +93,10 @@ class NodeAdmin:
             logger.debug("the pod at %s answered with an unknown status: %r", address, error)
             return None
 
-    async def read_restore_step(self, address: str) -> str:
-        """Ask a member that is not ready for the step of its restore; empty if it restores nothing, or is silent."""
+    async def read_restore_step(self, address: str) -> RestoreStep | None:
+        """Ask a member that is not ready for the step of its restore; None if it restores nothing, or is silent."""
         found = await self._get(f"{address}/readyz", {}, status=503) or {}
-        return Wording.RESTORE_STEP.read(str(found.get("reason", ""))).rstrip(".")
+        return restore_step(found)
 
     async def take_lease(self, address: str, token: str) -> NodeLease:
         """Take the lease at the leader. From then on, nodes reject commands of the previous holder.
@@ -251,6 +250,7 @@ class NodeAdmin:
             waits_for=str(found.get("waits_for") or ""),
             wait_reason=str(found.get("wait_reason") or ""),
             port_trouble=str(found.get("port_trouble") or ""),
+            port_code=str(found.get("port_code") or ""),
         )
 
     async def _read(self, address: str, token: str) -> NodeFacts | None:

@@ -8,7 +8,13 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 from sequencer_operator.api.common import JsonObject
-from sequencer_operator.plan.backup_facts import BackupFacts, StoredService, StoredSnapshot, Window
+from sequencer_operator.plan.backup_facts import (
+    BackupFacts,
+    RestoreStep,
+    StoredService,
+    StoredSnapshot,
+    Window,
+)
 from sequencer_operator.plan.facts import Checkpoint, NodeFacts
 from sequencer_operator.plan.log_facts import (
     CanaryFacts,
@@ -119,6 +125,17 @@ def halt_of(replica: JsonObject) -> Halt:
             halt, code="code_missing" if Wording.CODE_MISSING.is_in(halt.error) else "handover_failed"
         )
     return halt
+
+
+def restore_step(readiness: JsonObject) -> RestoreStep | None:
+    """Convert the answer to `GET /readyz`; None without a restore. A released node sends only a sentence."""
+    match readiness:
+        case {"restore": {"step": str(step), "is_waiting": bool(is_waiting)}}:
+            return RestoreStep(step, is_waiting)
+        case {"restore": _}:
+            return None
+    step = Wording.RESTORE_STEP.read(str(readiness.get("reason", ""))).rstrip(".")
+    return RestoreStep(step, Wording.RESTORE_WAITS.is_in(step)) if step else None
 
 
 def logged_service(found: JsonObject) -> LoggedService:

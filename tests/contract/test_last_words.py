@@ -7,39 +7,28 @@ import os
 import socket
 import subprocess
 import sys
-from dataclasses import replace
 from uuid import uuid4
 
 import pytest
 from sequencer.local.setup import config_path
-from sequencer.node.logs import LineFormatter, logging_failure
-from sequencer.service._divergence import DivergenceError, changed_code_error, own_error, taken_over_error
+from sequencer.service._divergence import changed_code_error, own_error, taken_over_error
 from sequencer.state_machine import Diverged, Divergence
-from sequencer_operator.observe.objects import pod_facts
 from sequencer_operator.plan.cluster.loss import lacks_log
-from support.operator.versions import LOG, among, condition, running
+from support.operator.last_words import IN_POD, MISLEADING, crashed, crashed_service, record_of
+from support.operator.versions import condition
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import WAIT_S
-
-IN_POD = "KUBERNETES_SERVICE_HOST"
 
 
 def last_words(*words, **variables):
     command, variables = (
         [sys.executable, "-m", "sequencer.cli", *map(str, words)],
-        variables | {IN_POD: "127.0.0.1"},
+        variables | IN_POD,
     )
     done = subprocess.run(
         command, env=os.environ | variables, capture_output=True, text=True, timeout=WAIT_S, check=False
     )
     return done.stderr.splitlines()
-
-
-def crashed(*lines):
-    ended = {"terminated": {"exitCode": 1, "message": "\n".join(lines) + "\n"}}
-    container = {"state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": ended}
-    status = {"phase": "Running", "containerStatuses": [container]}
-    return pod_facts({"metadata": {"name": "one", "uid": "1"}, "status": status})
 
 
 @pytest.mark.parametrize("form", ["text", "json"])
@@ -59,7 +48,7 @@ def test_a_replica_names_its_code_and_ends_with_the_sentence_that_released_opera
         pod = crashed(
             *last_words("service", "run", "sequencer.service.echo:Echo", "--client-schema", 7, *place)
         )
-    assert pod.trouble_code == "config"
+    assert pod.trouble_code == "unhandled_client_schema"
     assert pod.last_error.startswith("No state machine handles")
 
 
@@ -67,11 +56,11 @@ def test_a_replica_names_its_code_and_ends_with_the_sentence_that_released_opera
     ("error", "reason"),
     [(own_error, "Diverged"), (changed_code_error, "CodeDiffers"), (taken_over_error, "ReplicasNotReady")],
 )
-def test_the_code_of_a_difference_selects_the_reason(monkeypatch, caplog, error, reason):
-    monkeypatch.setenv(IN_POD, "127.0.0.1")
-    with pytest.raises(DivergenceError), logging_failure():
-        raise error(Divergence(1, 1, 80, 0, Diverged.DIGEST, 1, 2))
-    ended = crashed(*map(LineFormatter({}).format, caplog.records), "Other words.")
-    facts = among(1, running(1)[1], log=LOG)
-    pods = tuple(replace(ended, name=pod.name, template=pod.template) for pod in facts.pods)
-    assert condition(replace(facts, pods=pods), "Ready").reason == reason
+def test_the_code_of_a_difference_selects_the_reason(error, reason):
+    record = record_of(error(Divergence(1, 1, 80, 0, Diverged.DIGEST, 1, 2)))
+    assert condition(crashed_service(record, MISLEADING), "Ready").reason == reason
+
+
+def test_a_fault_in_code_selects_no_advice_by_its_words():
+    facts = crashed_service(record_of(ValueError()), MISLEADING)
+    assert condition(facts, "Ready").reason == "ReplicasNotReady"

@@ -15,6 +15,7 @@ from typing import Any, TypeAlias, TypeVar
 
 import msgspec
 
+from sequencer._problems import Problem, problem_of
 from sequencer._text._text_files import TOML_LEVELS_MAX, parse_toml, read_text_file
 from sequencer._text._variables import Expansion, Gap, hide_values, is_one_variable
 from sequencer.errors import ConfigError
@@ -77,9 +78,9 @@ class Configuration:
         except ConfigError as error:
             if (text := hide_values(str(error), self.values)) == str(error):
                 raise
-            path = error.path
+            path, code = error.path, problem_of(error).code
         # Outside the handler, the new error has no link to the one with the value.
-        raise ConfigError(text, path=path)
+        raise Problem(code, text).error(ConfigError, path=path)
 
     def check_variables(self, *, may_be_missing: bool = False) -> None:
         """Raise a `ConfigError` for a variable without a value, or in an unsupported form."""
@@ -106,7 +107,8 @@ class Configuration:
         return config
 
     def _error(self, why: object) -> ConfigError:
-        return ConfigError(f"{self._place}: {why}.", path="config")
+        text = f"{self._place}: {why}."
+        return Problem("wrong_config", text).error(ConfigError, path="config")
 
     def _read(self, source: Source) -> Mapping[str, Any]:
         try:
@@ -114,7 +116,8 @@ class Configuration:
                 return parse_toml(read_text_file(source))
             return msgspec.json.decode(source, type=dict[str, Any]) if isinstance(source, str) else source
         except OSError as error:
-            raise ConfigError(f"{source} cannot be read: {error.strerror}.", path="config") from error
+            text = f"{source} cannot be read: {error.strerror}."
+            raise Problem("wrong_config", text).error(ConfigError, path="config") from error
         except RecursionError:
             raise self._error(_TOO_DEEP) from None
         except (msgspec.MsgspecError, ValueError) as error:

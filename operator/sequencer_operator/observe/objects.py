@@ -33,7 +33,7 @@ _STUCK = {
 _LACKS_OBJECT: Final = "CreateContainerConfigError"
 """The Secret or ConfigMap may come with the same apply."""
 _FAILURE = re.compile(r'\bends_with(?:=|": ")(\w+)(?:"})?$', re.MULTILINE)
-"""Last field of the record that a failing member or replica logs, in either format."""
+"""Last field of the record that a failing member, replica, gateway or reader logs, in either format."""
 _TROUBLE_MAX: Final = 1500
 """Long enough for the error of a replica that names a difference, with both values and the next step."""
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from sequencer_operator.plan.steps import Step
-from sequencer_operator.plan.wordings import Wording
+from sequencer_operator.plan.wordings import Wording, code_of
 
 
 class Advice(NamedTuple):
@@ -57,13 +57,6 @@ _KNOWN: tuple[tuple[Wording, Advice], ...] = (
         Advice("NoPriorityClass", "Create the priority class, or correct spec.pod.priorityClassName."),
     ),
     (
-        Wording.WRONG_PORT,
-        Advice(
-            "WrongPort",
-            "The gateway must listen on all addresses, at spec.network.port: correct that field, or spec.config.",
-        ),
-    ),
-    (
         Wording.QUOTA_EXCEEDED,
         Advice("QuotaExceeded", "Raise the ResourceQuota of the namespace, or lower spec.resources."),
     ),
@@ -89,23 +82,6 @@ _KNOWN: tuple[tuple[Wording, Advice], ...] = (
         ),
     ),
     (
-        Wording.CODE_DIFFERS,
-        Advice("CodeDiffers", "Return to the previous spec.image, or raise spec.version with the new one."),
-    ),
-    (
-        Wording.DIVERGED,
-        Advice(
-            "Diverged",
-            Step(
-                "Replicas differ: replay the log with {command} to find the correct code. "
-                "SequencerServiceDiverged in docs/guides/alerts.md has the commands that promote it.",
-                "replay",
-            ).render(),
-        ),
-    ),
-    (Wording.CODE_MISSING, CODE_MISSING),
-    (Wording.EMPTY_DISK, DATA_LOST),
-    (
         Wording.NOT_EXPANDABLE,
         Advice(
             "NotExpandable", "Set allowVolumeExpansion in the storage class, or set spec.storage.size back."
@@ -123,17 +99,38 @@ _KNOWN: tuple[tuple[Wording, Advice], ...] = (
         ),
     ),
 )
-"""Wordings with their advice, the most specific first."""
-_CODES = {"code_differs": "CodeDiffers", "code_missing": "CodeMissing", "service_diverged": "Diverged"}
-"""Reasons of the advice for problems, by their code."""
+"""Advice for the messages of Kubernetes, the most specific first."""
+_DIVERGED = Advice(
+    "Diverged",
+    Step(
+        "Replicas differ: replay the log with {command} to find the correct code. "
+        "SequencerServiceDiverged in docs/guides/alerts.md has the commands that promote it.",
+        "replay",
+    ).render(),
+)
+_BY_CODE = {
+    "wrong_port": Advice(
+        "WrongPort",
+        "The gateway must listen on all addresses, at spec.network.port: correct that field, or spec.config.",
+    ),
+    "code_differs": Advice(
+        "CodeDiffers", "Return to the previous spec.image, or raise spec.version with the new one."
+    ),
+    "service_diverged": _DIVERGED,
+    "state_disputed": _DIVERGED,
+    "code_missing": CODE_MISSING,
+    "not_formatted": DATA_LOST,
+}
 
 
 def find_advice(said: str, namespace: str, code: str = "") -> Advice | None:
     """Find the advice for a message, and for the code of its problem if it has one; None if both are unknown."""
+    if code:
+        return _BY_CODE.get(code)
     for wording, advice in _KNOWN:
-        if advice.reason == _CODES[code] if code in _CODES else wording.is_in(said):
+        if wording.is_in(said):
             return Advice(advice.reason, advice.next_step.format(namespace=namespace))
-    return None
+    return _BY_CODE.get(code_of(said, code))
 
 
 def advise_all(advice: Iterable[Advice | None], otherwise: Advice) -> Advice:

@@ -54,3 +54,13 @@ class BackupFacts:
     window: Window | None = None
     """None before the first check, and for releases up to 0.2.0."""
     services: tuple[StoredService, ...] = ()
+
+
+@dataclass(frozen=True)
+class RestoreStep:
+    """Progress of a member that restores a backup."""
+
+    text: str
+    """The current step, as a clause."""
+    is_waiting: bool
+    """Whether the member waits for the replaced cluster to close."""

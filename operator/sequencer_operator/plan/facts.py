@@ -12,7 +12,7 @@ from sequencer_operator.api.pods import IMAGE_USER
 from sequencer_operator.api.security import TlsState
 from sequencer_operator.api.service import StateMachineServiceSpec, StateMachineServiceStatus
 from sequencer_operator.certificates import KeyPair
-from sequencer_operator.plan.backup_facts import BackupFacts
+from sequencer_operator.plan.backup_facts import BackupFacts, RestoreStep
 from sequencer_operator.plan.log_facts import (
     CanaryFacts,
     LoggedReader,
@@ -151,12 +151,14 @@ class PodFacts:
     """The kind of that wait: `comparing`, `conflict`, `stopped` or `unprovable`; empty from earlier releases."""
     port_trouble: str = ""
     """Why clients cannot reach a gateway at the port of its resource, in its own words; otherwise empty."""
+    port_code: str = ""
+    """Code of that problem; empty from earlier releases."""
     killed: str = ""
     """Reason why Kubernetes killed the last container, such as `OOMKilled`; empty if the process ended by itself."""
     last_error: str = ""
     """Last line of the process that has ended last, also while the next one runs; otherwise empty."""
     last_code: str = ""
-    """Code of the problem with which that member or replica has ended; empty from earlier releases."""
+    """Code of the problem with which that process has ended; empty from earlier releases."""
     image_id: str = ""
     """Image that its container runs, as the kubelet names it, with a digest; empty before the first start."""
     rejects_standby: bool = False
@@ -168,8 +170,8 @@ class PodFacts:
 
     @property
     def trouble_code(self) -> str:
-        """Code of the problem with which its process crashes again and again; otherwise empty."""
-        return self.last_code if self.trouble.startswith("CrashLoopBackOff") else ""
+        """Code of the problem with which its process crashes again and again, or is unreachable; otherwise empty."""
+        return self.last_code if self.trouble.startswith("CrashLoopBackOff") else self.port_code
 
     @property
     def acts(self) -> bool:
@@ -347,8 +349,8 @@ class ClusterFacts:
     references: dict[Reference, Content] = field(default_factory=dict)
     read_at: datetime | None = None
     """End of the observation, which has begun at `now`; None if it has taken no time."""
-    restoring: dict[int, str] = field(default_factory=dict)
-    """Current step of each member that restores a backup, as a clause."""
+    restoring: dict[int, RestoreStep] = field(default_factory=dict)
+    """Current step of each member that restores a backup."""
     search: SearchFacts = field(default_factory=SearchFacts)
     writes: Writes = field(default_factory=Writes)
     operator_namespace: str = ""

@@ -17,9 +17,11 @@ _NO_SKIP: Final = "a skip does not help"
 class Wording(Enum):
     """A pattern for sentences of one kind."""
 
-    # Members.
-    EMPTY_DISK = NO_LOG
+    # This only shortens the text that people read.
     EMPTY_DISK_WITH_ADVICE = r"(contains|holds) no log\. If this node is new.*"
+
+    # Released members.
+    EMPTY_DISK = NO_LOG
     RESTORE_STEP = "(?s)is restoring a backup: (.*)"
     RESTORE_WAITS = "it waits for cluster |has not closed within"
 
@@ -34,7 +36,7 @@ class Wording(Enum):
     HALT_IS_DISPUTED = f"^{_NO_SKIP}, because replicas differ from the log ?(.*)"
     CODE_MISSING = "lacks the code of version|with the code of that version"
 
-    # Last words of replicas, gateways and readers.
+    # Last words of released replicas, gateways and readers.
     NO_STANDBY = r"No such option\W+--standby"
     WRONG_PORT = "clients cannot reach it at port"
     CODE_DIFFERS = "has changed, and differs from"
@@ -43,11 +45,14 @@ class Wording(Enum):
     UNHANDLED_CLIENT_SCHEMA = "No state machine handles client schema"
     SCHEMA_TAKEN = r"which belongs to service |belongs to the outputs of service |belongs to Service\("
     NO_ENTRYPOINT = "There is no module | has no class |' has no '"
-    PACKAGE_MISSING = "cannot be imported: ModuleNotFoundError|, the extra `"
+    PACKAGE_MISSING = "cannot be imported: ModuleNotFoundError"
     WRONG_KIND = " is not a (state machine|gateway|reader)| is no (StateMachine|Gateway)"
     CONFIG_FILE = r"--config|/(gateway|reader)\.toml"
     RECOMPUTE_FLAG = "--recompute"
     STORE_FLAG = "--store"
+
+    # The SQL connector reports a missing driver as a wrong configuration.
+    EXTRA_MISSING = ", the extra `"
 
     # Messages of Kubernetes.
     NAMESPACE_TERMINATING = "because it is being terminated"
@@ -77,3 +82,30 @@ class Wording(Enum):
         """Return the value that the first match contains; empty without a match."""
         found = self.pattern.search(text)
         return "" if found is None else found[1]
+
+
+_CODES: Final = {
+    Wording.EMPTY_DISK: "not_formatted",
+    Wording.RESTORE_WAITS: "restore_unfinished",
+    Wording.WRONG_PORT: "wrong_port",
+    Wording.CODE_DIFFERS: "code_differs",
+    Wording.DIVERGED: "service_diverged",
+    Wording.CODE_MISSING: "code_missing",
+    Wording.UNHANDLED_CLIENT_SCHEMA: "unhandled_client_schema",
+    Wording.SCHEMA_TAKEN: "schema_taken",
+    Wording.NO_ENTRYPOINT: "no_entrypoint",
+    Wording.PACKAGE_MISSING: "package_missing",
+    Wording.WRONG_KIND: "wrong_kind",
+    Wording.CONFIG_FILE: "wrong_config",
+    Wording.RECOMPUTE_FLAG: "cannot_recompute",
+    Wording.CODE_UNCHECKED: "code_unchecked",
+    Wording.STORE_FLAG: "store_needed",
+}
+"""Codes for the sentences of released images, the most specific first."""
+
+
+def code_of(said: str, code: str) -> str:
+    """Return the code that a process has sent, or else that of its sentence; empty if the sentence is unknown."""
+    if code in {"", "wrong_config"} and Wording.EXTRA_MISSING.is_in(said):
+        return "package_missing"
+    return code or next((known for wording, known in _CODES.items() if wording.is_in(said)), "")

@@ -20,6 +20,7 @@ from sequencer.errors import RejectedError, UnavailableError
 from sequencer.local.setup import free_ports
 from sequencer.node.config import PeerAddress
 from sequencer.types import FrameKind, Term
+from sequencer_operator.node_answers import restore_step
 from support.logs.stored import OLD, StoredLog
 from support.processes.archiver import CopyProcess, run_backup, wait_until_copied
 from support.processes.cluster import Cluster
@@ -87,9 +88,15 @@ def test_founders_answer_their_probes_while_they_wait_and_a_later_member_needs_n
                 return Transport().request("GET", f"http://{new.configs[node].admin}{path}")
             return Response(0, b"")
 
-        waiting = f"is restoring a backup: it waits for cluster {OLD} to close".encode()
+        def waiting(node):
+            answer = json.loads(probe(node, "/readyz").body or "{}")
+            return answer if (answer.get("restore") or {}).get("is_waiting") else None
+
         for node in new.configs:
-            wait_for(lambda node=node: waiting in probe(node, "/readyz").body or None, "a founder that waits")
+            answer = wait_for(lambda node=node: waiting(node), "a founder that waits")
+            # A released operator reads the sentence.
+            assert f"is restoring a backup: it waits for cluster {OLD} to close" in answer["reason"]
+            assert restore_step(answer) == restore_step({"reason": answer["reason"]})
             assert (probe(node, "/healthz").status, probe(node, "/readyz").status) == (200, 503)
         new.kill(1)
         new.start(1)

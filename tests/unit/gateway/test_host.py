@@ -28,6 +28,7 @@ from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
 from sequencer.types import FrameKind, Position, Term
 from support.logs.builder import LogBuilder
 from support.machines.gateways import WORD, Word
+from support.processes.probes import read_json
 
 SETTINGS = GatewaySettings(cluster="c", addresses=("a:1",), group="doors", name="east", snapshot_bytes=4096)
 WAIT_S = 10.0
@@ -258,6 +259,8 @@ def test_probes_fail_if_clients_cannot_reach_the_port(address: str, is_that_port
             server = serve_metrics(host, "127.0.0.1:0", check_port=port)
             try:
                 with patch.object(GatewayHost, "state", GatewayState.ACTIVE):
+                    role = read_json(f"127.0.0.1:{server.server_port}", "/role")
+                    assert role["port_code"] == ("wrong_port" if trouble else "")
                     for path in ("startedz", "readyz", "role"):
                         status, text = probe(server.server_port, path)
                         assert status == (503 if trouble and path != "role" else 200)

@@ -6,7 +6,7 @@ from uuid import uuid4
 
 import pytest
 from sequencer_operator.api.cluster_status import SequencerClusterStatus
-from sequencer_operator.node_answers import backup_facts
+from sequencer_operator.node_answers import backup_facts, restore_step
 from sequencer_operator.plan import judge_cluster, judge_service, plan_cluster, plan_service
 from sequencer_operator.plan.actions import ApplyObject, DeletePod
 from sequencer_operator.plan.backup_facts import BackupFacts
@@ -15,6 +15,7 @@ from sequencer_operator.plan.names import TEMPLATE_LABEL
 from sequencer_operator.plan.service.stateful_set import service_set
 from support.operator import versions
 from support.operator.actions import words
+from support.operator.last_words import MISLEADING, crashed
 from support.operator.world import START, World, owner, settle, settled, spec
 
 OLD = "5b69402d-9d4e-44c9-ab83-0aa5b559c043"
@@ -78,9 +79,29 @@ def stuck(wanted):
 def test_a_condition_shows_what_the_restore_does_or_waits_for(step, trouble, reason, says):
     facts = stuck(restoring(replace=True)).facts()
     pods = {member: replace(pod, trouble=trouble) for member, pod in facts.pods.items()}
-    status = judge_cluster(replace(facts, pods=pods, restoring=dict.fromkeys(pods, step) if step else {}))
+    released = restore_step({"reason": f"The node is not ready: the node is restoring a backup: {step}."})
+    status = judge_cluster(replace(facts, pods=pods, restoring=dict.fromkeys(pods, released) if step else {}))
     found = condition(status, "Restored")
     assert (found.status, found.reason, says in found.message) == ("False", reason, True)
+
+
+@pytest.mark.parametrize(
+    ("restore", "lines", "reason"),
+    [
+        ({"step": "other words", "is_waiting": True}, (), "WaitingForOldCluster"),
+        ({"step": MISLEADING, "is_waiting": False}, (), "Restoring"),
+        (None, ("ends_with=restore_unfinished", "Other words."), "WaitingForOldCluster"),
+        (None, ("ends_with=storage", TIMED_OUT), "Failed"),
+    ],
+)
+def test_fields_and_codes_select_the_reason_of_a_restore(restore, lines, reason):
+    facts, ended = stuck(restoring(replace=True)).facts(), crashed(*lines)
+    pods = {
+        one: replace(pod, trouble=ended.trouble, last_code=ended.last_code) for one, pod in facts.pods.items()
+    }
+    step = restore_step({"reason": "the node is restoring a backup: no", "restore": restore})
+    status = judge_cluster(replace(facts, pods=pods, restoring=dict.fromkeys(pods, step) if step else {}))
+    assert condition(status, "Restored").reason == reason
 
 
 def test_new_options_reach_founders_that_restore_and_restart_no_member_later():

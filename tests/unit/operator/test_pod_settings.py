@@ -305,3 +305,9 @@ def test_a_gateway_with_a_wrong_port_is_not_ready_and_ends_the_rollout():
     ready = versions.condition(facts, "Ready")
     assert (changes(facts), ready.status, ready.reason) == ([], "False", "WrongPort")
     assert f"till-1: {trouble}" in ready.message
+    for text, code, reason in (
+        ("other words", "wrong_port", "WrongPort"),
+        (trouble, "gateway_halted", "ReplicasNotReady"),
+    ):
+        coded = replace(pods[1], port_trouble=text, port_code=code)
+        assert versions.condition(replace(facts, pods=(pods[0], coded)), "Ready").reason == reason

@@ -12,16 +12,21 @@ from sequencer.service._output_sender import _foreign_schema
 from sequencer.service._settings import ServiceSettings
 from sequencer_operator.plan.service.replica_advice import replica_advice
 from sequencer_operator.plan.service.verdicts import unmet_by_pods
+from support.operator.last_words import IN_POD, MISLEADING, crashed_service, record_of
 from support.operator.versions import LOG, among, condition, running
 
 CODE = """
 import msgspec
 from sequencer.gateway import Gateway
+from sequencer.reader import Reader
 
 class Config(msgspec.Struct):
     port: int
 
 class Door(Gateway):
+    config_type = Config
+
+class Mail(Reader):
     config_type = Config
 """
 OPTIONS = "--cluster 00000000-0000-4000-8000-000000000001 --state state"
@@ -50,6 +55,10 @@ def ready(facts):
         ("service run needy:Bank", "PackageMissing", "requirements.txt"),
         ("service run advised_door:Door", "WrongKind", "spec.kind"),
         ("gateway sequencer.service.echo:Echo --group a --name b", "WrongKind", "spec.kind"),
+        ("gateway needy:Door --group a --name b", "PackageMissing", "requirements.txt"),
+        ("reader run hidden:Mail --name a", "NoEntrypoint", "spec.entrypoints"),
+        ("reader run advised_door:Door --name a", "WrongKind", "spec.kind"),
+        ("reader run advised_door:Mail --name a --config-json {}", "WrongConfig", "spec.config"),
         ("gateway advised_door:Door --group a --name b", "WrongConfig", "spec.config"),
         (
             "gateway advised_door:Door --group a --name b --config ./a/gateway.toml",
@@ -60,6 +69,8 @@ def ready(facts):
 )
 def test_a_process_that_cannot_start(tmp_path, monkeypatch, capsys, command, reason, field):
     monkeypatch.chdir(tmp_path)
+    for name, value in IN_POD.items():
+        monkeypatch.setenv(name, value)
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.setattr("sequencer.cli.service.run.start_logging", lambda *_, **__: None)
     (tmp_path / "advised_door.py").write_text(CODE)
@@ -68,15 +79,18 @@ def test_a_process_that_cannot_start(tmp_path, monkeypatch, capsys, command, rea
     (tmp_path / "a/gateway.toml").write_text("")
     with socket.create_server(("127.0.0.1", 0)) as node:
         assert run(f"{command} {OPTIONS} --connect 127.0.0.1:{node.getsockname()[1]}".split()) != 0
-    facts = crashed(capsys.readouterr().err)
-    assert (ready(facts).reason, field in ready(facts).message) == (reason, True), ready(facts).message
-    assert field in unmet_by_pods(facts)[0]
+    *records, sentence = capsys.readouterr().err.splitlines()
+    # A released image writes only the sentence.
+    for facts in crashed(sentence), crashed_service(*records, MISLEADING):
+        assert (ready(facts).reason, field in ready(facts).message) == (reason, True), ready(facts).message
+        assert field in unmet_by_pods(facts)[0]
 
 
 def test_the_same_code_under_a_new_name():
     error = _foreign_schema({"schema": 102, "owner": {"service": 7}, "owner_name": "b" * 40})
     found = ready(crashed(str(error)))
     assert (found.reason, f"service {'b' * 40}" in found.message) == ("SchemaTaken", True)
+    assert ready(crashed_service(record_of(error), MISLEADING)).reason == "SchemaTaken"
     assert replica_advice("schema 102 belongs to Service(3630219130)").reason == "SchemaTaken"
     assert replica_advice(str(_foreign_schema({"schema": 101, "owner": {"class": 0}}))) is None
 
@@ -95,9 +109,9 @@ FAR = 10**15
     ],
 )
 def test_a_replica_that_lacks_older_log(error, field):
-    facts = crashed(str(error))
-    assert field in ready(facts).message
-    assert field in unmet_by_pods(facts)[0]
+    for facts in crashed(str(error)), crashed_service(record_of(error), MISLEADING):
+        assert field in ready(facts).message
+        assert field in unmet_by_pods(facts)[0]
 
 
 @pytest.mark.parametrize(

@@ -13,11 +13,12 @@ from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.option_groups import StdinOption
-from sequencer.node.logs import LogLevel, start_logging
+from sequencer.node.logs import LogLevel, logging_failure, start_logging
 
 _MIB = 1 << 20
 
 
+@logging_failure()
 def gateway(
     *,
     gateway: Annotated[

@@ -9,6 +9,7 @@ from typing import Annotated
 
 import typer
 
+from sequencer._problems import Problem
 from sequencer.admin._selection import check_stores
 from sequencer.cli.backup.restore_options import (
     AssumeDeadOption,
@@ -31,6 +32,7 @@ from sequencer.node.native import init_node, is_initialised
 _LOG = logging.getLogger(__name__)
 
 
+@logging_failure()
 def node(
     config: Annotated[Path, typer.Option("--config", "-c", metavar="PATH", help="TOML configuration file.")],
     init: Annotated[
@@ -114,7 +116,7 @@ def node(
     # A later member gets its log from the leader.
     is_founder = any(one.id == settings.node for one in settings.founders)
 
-    def prepare(describe: Callable[[str], None]) -> None:
+    def prepare(describe: Callable[[Problem], None]) -> None:
         if init and restore is not None and is_founder and not is_initialised(settings):
             from sequencer.node.restoring import restore_founder
 
@@ -137,8 +139,7 @@ def node(
 
     try:
         stdin = sys.stdin.fileno() if stop_with_stdin else None
-        with logging_failure():
-            run_node(settings, stop_at_end_of=stdin, lifeline=lifeline, prepare=prepare)
+        run_node(settings, stop_at_end_of=stdin, lifeline=lifeline, prepare=prepare)
     except NodeEndedError as error:
         raise FailedError(f"The node stopped unexpectedly: {error}") from error
 

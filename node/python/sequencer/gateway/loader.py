@@ -5,6 +5,7 @@ from pathlib import Path
 import msgspec
 
 from sequencer._configuration import Configuration, Source
+from sequencer._problems import Problem
 from sequencer.errors import ConfigError
 from sequencer.gateway._gateway import Gateway
 from sequencer.hosting.loading import load_class
@@ -21,13 +22,16 @@ def load_gateway(name: str, config: Source | None) -> Gateway:
     """
     _, found = load_class(name, path="gateway")
     if not issubclass(found, Gateway):
-        raise ConfigError(f"{name} is not a gateway. Derive the class from Gateway.", path="gateway")
+        text = f"{name} is not a gateway. Derive the class from Gateway."
+        raise Problem("wrong_kind", text, {"entrypoint": name}).error(ConfigError, path="gateway")
     if found.config_type is None:
         if config is not None:
-            raise ConfigError(f"{name} has no configuration: omit --config.", path="config")
+            text = f"{name} has no configuration: omit --config."
+            raise Problem("wrong_config", text).error(ConfigError, path="config")
         return found()
     if config is None:
-        raise ConfigError(f"{name} needs a configuration file: set it with --config.", path="config")
+        text = f"{name} needs a configuration file: set it with --config."
+        raise Problem("wrong_config", text).error(ConfigError, path="config")
     place = f"The configuration of {found.__qualname__} is invalid"
     gateway = Configuration(config, place, is_lenient=True).load(found.config_type, found)
     gateway.config_path = config if isinstance(config, Path) else None

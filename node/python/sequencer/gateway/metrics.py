@@ -26,6 +26,7 @@ from prometheus_client import CollectorRegistry, ProcessCollector
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from sequencer._problems import Problem
 from sequencer.gateway._host import GatewayHost
 from sequencer.gateway._port_check import PortCheck
 from sequencer.gateway._states import DemoteReason, GatewayState
@@ -126,19 +127,21 @@ def serve_metrics(host: GatewayHost, address: str, *, check_port: int = 0) -> WS
 
     port = PortCheck(check_port)
 
-    def unreachable() -> str:
+    def unreachable() -> Problem | None:
         if (problem := host.member.problem) is not None:
-            return problem.render().removesuffix(".")
+            return Problem(problem.code, problem.render().removesuffix("."))
         # Without a relay, a class may open its port only when it becomes active.
-        return port.trouble() if host.relay.is_open or host.state is GatewayState.ACTIVE else ""
+        text = port.trouble() if host.relay.is_open or host.state is GatewayState.ACTIVE else ""
+        return Problem("wrong_port", text) if text else None
 
-    def start_trouble() -> str:
+    def start_trouble() -> Problem | None:
         # Older parts of the log may need code that its end does not.
-        return "" if host.state is GatewayState.STARTING else host.gateway.start_trouble()
+        text = "" if host.state is GatewayState.STARTING else host.gateway.start_trouble()
+        return Problem("gateway_cannot_start", text) if text else None
 
-    def routed(is_good: bool, trouble: str = "") -> ProbeAnswer:  # the answer, and no mode
+    def routed(is_good: bool, trouble: Problem | None = None) -> ProbeAnswer:  # the answer, and no mode
         trouble = unreachable() if host.state is GatewayState.HALTED else trouble or unreachable()
-        return ProbeAnswer(is_good and not trouble, trouble or str(host.state))
+        return ProbeAnswer(is_good and not trouble, trouble.text if trouble else str(host.state))
 
     probes = {
         "/healthz": lambda: ProbeAnswer(host.still_s < STILL_S_MAX, str(host.state)),
@@ -152,9 +155,11 @@ def serve_metrics(host: GatewayHost, address: str, *, check_port: int = 0) -> WS
         facts |= {"lifelines": host._lifeline.connections, "is_stopping": host._is_stopping}
         reason, text = host._wait
         trouble = unreachable() or start_trouble()
-        return msgspec.json.encode(
-            {**facts, "wait_reason": reason, "waits_for": text, "port_trouble": trouble}
-        )
+        facts |= {
+            "port_trouble": trouble.text if trouble else "",
+            "port_code": trouble.code if trouble else "",
+        }
+        return msgspec.json.encode({**facts, "wait_reason": reason, "waits_for": text})
 
     pages = {"/role": role, "/uploads": lambda _: uploads_page(host.uploads, host.save_failure)}
     return serve_probes(registry, probes, address, pages, tls=host.settings.tls)

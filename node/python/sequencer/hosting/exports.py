@@ -72,11 +72,11 @@ def place_for(size: int, *, has_stores: bool) -> ExportPlace:
     if size > SMALL_BYTES_MAX and has_stores:
         return ExportPlace.STORE
     if size > LOG_EXPORT_BYTES_MAX:
-        raise ConfigError(
+        text = (
             f"the state has {size >> 20} MiB, but at most {LOG_EXPORT_BYTES_MAX >> 20} MiB can cross in the log: give "
-            "the replicas of both versions an object store (--store)",
-            path="stores",
+            "the replicas of both versions an object store (--store)"
         )
+        raise Problem("store_needed", text).error(ConfigError, path="stores")
     return ExportPlace.LOG
 
 
@@ -206,11 +206,12 @@ class ExportStores:
         ask = in_background(fetch, is_in_background())
         if (found := first_answer(stores, ask, self._environment, head_start_s=_HEAD_START_S)) is None:
             named = ", ".join(str(store.location) for store in self._stores)
-            raise StorageError(
+            text = (
                 f"The state that was exported at {exported.position} is in an object store, but "
                 f"{f'not in {named}' if named else 'none is named'}. Name the store of the replicas that have "
                 f"exported it (--store). If it is named, {exported.request:020d}-{exported.hash:016x}.data is lost."
             )
+            raise Problem("store_needed", text).error(StorageError)
         self._fastest, data = found
         return data
 

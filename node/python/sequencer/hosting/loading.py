@@ -7,6 +7,7 @@ import traceback
 from pathlib import Path
 from types import ModuleType
 
+from sequencer._problems import Problem
 from sequencer._project import (
     add_to_module_path,
 )
@@ -47,10 +48,10 @@ def load_module(name: str, *, path: str) -> ModuleType:
         # If the module itself exists, the error names the import that is missing in it.
         if error.name is not None and not (name + ".").startswith(error.name + "."):
             raise _broken(name, error, path) from error
-        raise ConfigError(
-            f"There is no module {name!r}. Run the command in the directory of the module, or set PYTHONPATH.",
-            path=path,
-        ) from error
+        text = (
+            f"There is no module {name!r}. Run the command in the directory of the module, or set PYTHONPATH."
+        )
+        raise Problem("no_entrypoint", text, {"module": name}).error(ConfigError, path=path) from error
     except MisuseError:
         raise
     except (Exception, SystemExit) as error:
@@ -68,7 +69,8 @@ def load_object(name: str, *, path: str) -> tuple[ModuleType, object]:
     module = load_module(module_name, path=path)
     found: object = getattr(module, class_name, None)
     if found is None:
-        raise ConfigError(f"Module {module.__name__!r} has no class {class_name!r}.", path=path)
+        text = f"Module {module.__name__!r} has no class {class_name!r}."
+        raise Problem("no_entrypoint", text, {"module": module.__name__}).error(ConfigError, path=path)
     return module, found
 
 
@@ -118,7 +120,6 @@ def _broken(module_name: str, error: BaseException, path: str) -> ConfigError:
                 " Set this environment variable, or read it only when it is needed: commands on your host import the "
                 "code without the Secrets of its pods."
             )
-    return ConfigError(
-        f"Module {module_name!r} cannot be imported: {type(error).__name__}: {what} ({where}).{advice}",
-        path=path,
-    )
+    text = f"Module {module_name!r} cannot be imported: {type(error).__name__}: {what} ({where}).{advice}"
+    code = "package_missing" if isinstance(error, ModuleNotFoundError) else "import_failed"
+    return Problem(code, text, {"module": module_name}).error(ConfigError, path=path)

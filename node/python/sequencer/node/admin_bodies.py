@@ -248,6 +248,13 @@ class LogLevelSet(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     level: LogLevel
 
 
+class RestoreStep(Struct, frozen=True, kw_only=True):
+    """Progress of a node that restores a backup."""
+
+    step: Annotated[str, Meta(description="The current step, as a clause.")]
+    is_waiting: Annotated[bool, Meta(description="Whether the node waits for the replaced cluster to close.")]
+
+
 class Readiness(Struct, frozen=True, kw_only=True):
     """Whether the node is ready."""
 
@@ -260,6 +267,7 @@ class Readiness(Struct, frozen=True, kw_only=True):
             "can recognize the cluster before it sends a token; null while the node has no status."
         ),
     ] = None
+    restore: Annotated[RestoreStep | None, Meta(description="Null unless the node restores a backup.")] = None
 
 
 class ReaderOrder(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -11,6 +11,7 @@ from typing import Annotated, Final
 import msgspec
 from msgspec import Meta
 
+from sequencer._problems import problem_of
 from sequencer._records._reader_records import READER_NAME_BYTES_MAX, encode_order, reader_group
 from sequencer._records._starts import announcements
 from sequencer.errors import ConfigError, UnavailableError
@@ -29,6 +30,7 @@ from sequencer.node.admin_bodies import (
     MemberPromote,
     ReaderOrder,
     Readiness,
+    RestoreStep,
     SavedState,
     ServicePromote,
     StoreRelease,
@@ -76,7 +78,10 @@ def get_readiness(surface: Surface) -> Answer:
     try:
         status = read_status(surface.node)
     except UnavailableError as error:
-        return Answer(Readiness(is_ready=False, reason=str(error)), HTTPStatus.SERVICE_UNAVAILABLE)
+        problem = problem_of(error)
+        restore = RestoreStep(**problem.facts) if problem.code == "restoring" else None
+        readiness = Readiness(is_ready=False, reason=str(error), restore=restore)
+        return Answer(readiness, HTTPStatus.SERVICE_UNAVAILABLE)
     leader = "no leader" if status.leader is None else f"leader {status.leader}"
     state = f"{status.role}, {leader}, {'caught up' if status.is_caught_up else 'not caught up'}"
     readiness = Readiness(

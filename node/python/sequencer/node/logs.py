@@ -16,7 +16,7 @@ from contextlib import contextmanager
 from enum import StrEnum
 from typing import TextIO
 
-from sequencer._problems import problem_of
+from sequencer._problems import class_code, problem_of
 from sequencer._text._printable import printable, printable_lines
 from sequencer.errors import SequencerError
 
@@ -110,8 +110,7 @@ def start_logging(
         who: See `LineFormatter`.
     """
     handler = logging.StreamHandler(stream)
-    is_json = os.environ.get("SEQUENCER_LOG_FORMAT") == "json"
-    handler.setFormatter(JsonFormatter(who) if is_json else LineFormatter(who, is_terminal=stream.isatty()))
+    handler.setFormatter(_formatter(who, stream))
     root = logging.getLogger()
     root.handlers[:] = [handler]
     # Uvicorn logs its own start and stop, which this process already does with more detail.
@@ -119,15 +118,27 @@ def start_logging(
     set_level(level)
 
 
+def _formatter(who: Mapping[str, object], stream: TextIO) -> LineFormatter:
+    is_json = os.environ.get("SEQUENCER_LOG_FORMAT") == "json"
+    return JsonFormatter(who) if is_json else LineFormatter(who, is_terminal=stream.isatty())
+
+
 @contextmanager
 def logging_failure() -> Iterator[None]:
     """In a pod, log the code of the error that ends the process. Kubernetes passes the last lines to the operator."""
     try:
         yield
-    except SequencerError as error:
+    except Exception as error:
         if "KUBERNETES_SERVICE_HOST" in os.environ:
-            facts = {"ends_with": problem_of(error).code}
-            logging.getLogger(__name__).error("the process fails", extra={"facts": facts})
+            code = problem_of(error).code if isinstance(error, SequencerError) else class_code(type(error))
+            fields = {"name": __name__, "levelname": "ERROR", "msg": "the process fails"}
+            record = logging.makeLogRecord({**fields, "facts": {"ends_with": code}})
+            # Logging may not have started yet, or the user's code may have changed it.
+            used = (one.formatter for one in logging.getLogger().handlers)
+            formatter = next(
+                (one for one in used if isinstance(one, LineFormatter)), _formatter({}, sys.stderr)
+            )
+            sys.stderr.write(f"{formatter.format(record)}\n")
         raise
 
 

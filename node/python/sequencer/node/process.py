@@ -25,6 +25,7 @@ import uvicorn
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from sequencer import _native
+from sequencer._problems import Problem
 from sequencer._system._stop_requests import hangup_signals, stop_requests
 from sequencer.counters import CountersError, read_counters
 from sequencer.errors import NotFormattedError, StartError, UnavailableError
@@ -65,7 +66,7 @@ def run_node(
     *,
     stop_at_end_of: int | None = None,
     lifeline: Path | None = None,
-    prepare: Callable[[Callable[[str], None]], None] = lambda _describe: None,
+    prepare: Callable[[Callable[[Problem], None]], None] = lambda _describe: None,
 ) -> None:
     """Run a node until it receives a request to stop. Must be called in the main thread.
 
@@ -179,7 +180,7 @@ async def serve(
     stop_at_end_of: int | None,
     lifeline: Path | None = None,
     access: Access | None = None,
-    prepare: Callable[[Callable[[str], None]], None] = lambda _describe: None,
+    prepare: Callable[[Callable[[Problem], None]], None] = lambda _describe: None,
 ) -> None:
     """Serve the admin endpoint, start a node and monitor it until it stops.
 

@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 from typing import Final
 
+from sequencer._problems import Problem
 from sequencer.backup import BackupStores, LogPoint, describe_losses, restore_cluster, without_skipped
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import ConfigError
@@ -29,7 +30,7 @@ def restore_founder(
     skipped: Collection[str] = (),
     assume_dead: bool = False,
     wait_s: float | None = None,
-    describe: Callable[[str], None] = lambda _doing: None,
+    describe: Callable[[Problem], None] = lambda _doing: None,
     environment: Environment = SYSTEM,
 ) -> None:
     """Create the log of a node that has none. After an interruption, another call continues the work.
@@ -47,11 +48,12 @@ def restore_founder(
         raise ConfigError("--restore needs an object store that is not skipped: use --store.", path="store")
     logged_s = -math.inf
 
-    def step(text: str, *, is_urgent: bool = False) -> None:
+    def step(text: str, *, is_waiting: bool = False) -> None:
         nonlocal logged_s
-        # The operator recognizes a restore by these first words.
-        describe(f"the node is restoring a backup: {text}")
-        if is_urgent or environment.clock.monotonic() - logged_s >= _LOG_EVERY_S:
+        # A released operator recognizes a restore by these first words.
+        doing = f"the node is restoring a backup: {text}"
+        describe(Problem("restoring", doing, {"step": text, "is_waiting": is_waiting}))
+        if is_waiting or environment.clock.monotonic() - logged_s >= _LOG_EVERY_S:
             logged_s = environment.clock.monotonic()
             _LOG.info("restoring a backup", extra={"facts": {"step": text}})
 
@@ -71,7 +73,7 @@ def restore_founder(
         on_progress=lambda done, whole: step(f"it has read {100 * done // max(1, whole)} % of the log"),
         # A mistyped directory must show before the old cluster is closed.
         on_checked=lambda: Path(config.directory).mkdir(parents=True, exist_ok=True),
-        on_waiting=lambda old: step(f"it waits for cluster {old} to close", is_urgent=True),
+        on_waiting=lambda old: step(f"it waits for cluster {old} to close", is_waiting=True),
     )
     for loss in describe_losses(origin):
         _LOG.warning("the restore leaves something out", extra={"facts": {"what": loss}})

@@ -10,6 +10,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import TypeVar
 
+from msgspec.structs import replace
+
+from sequencer._problems import Problem
 from sequencer.errors import UnavailableError
 from sequencer.node.health_log import Watch
 from sequencer.node.native import NativeNode
@@ -18,7 +21,7 @@ logger = logging.getLogger(__name__)
 
 RETRY_S = 1.0
 """Delay between two attempts to open the log while disk space or file descriptors are exhausted."""
-_OPENING = "the node is opening its log"
+_OPENING = Problem("opening_log", "the node is opening its log")
 T = TypeVar("T")
 
 
@@ -29,14 +32,14 @@ class Opening:
         self._node: NativeNode | None = None
         self._doing = _OPENING
 
-    async def prepare(self, work: Callable[[Callable[[str], None]], None], watch: Watch) -> None:
+    async def prepare(self, work: Callable[[Callable[[Problem], None]], None], watch: Watch) -> None:
         """Initialise or restore the directory. The liveness check passes meanwhile, however long that takes.
 
         Args:
             work: Gets a function that takes its current step. Its errors are not retried.
         """
 
-        def describe(doing: str) -> None:
+        def describe(doing: Problem) -> None:
             self._doing = doing
 
         await _heard(partial(work, describe), watch)
@@ -73,9 +76,9 @@ class Opening:
             try:
                 node = await _heard(start, watch)
             except UnavailableError as error:
-                if self._doing != str(error):
+                if self._doing.text != str(error):
                     logger.warning("the log cannot be opened yet", extra={"facts": {"why": str(error)}})
-                self._doing = str(error)
+                self._doing = Problem("opening_log", str(error))
                 await asyncio.sleep(RETRY_S)
                 continue
             self._node = node
@@ -83,7 +86,8 @@ class Opening:
 
     def _running(self) -> NativeNode:
         if self._node is None:
-            raise UnavailableError(f"The node is not ready: {self._doing}.", retry_after_s=RETRY_S)
+            problem = replace(self._doing, text=f"The node is not ready: {self._doing.text}.")
+            raise problem.error(UnavailableError, retry_after_s=RETRY_S)
         return self._node
 
 

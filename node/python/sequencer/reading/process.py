@@ -3,6 +3,7 @@
 import asyncio
 
 from sequencer._configuration import Source
+from sequencer._problems import Problem
 from sequencer._system._stop_requests import stop_requests
 from sequencer.errors import ConfigError
 from sequencer.hosting.loading import load_class
@@ -20,7 +21,8 @@ def load_reader(name: str, config: Source | None = None) -> Reader:
     """
     _, found = load_class(name, path="reader")
     if not issubclass(found, Reader):
-        raise ConfigError(f"{name} is not a reader. Derive the class from Reader.", path="reader")
+        text = f"{name} is not a reader. Derive the class from Reader."
+        raise Problem("wrong_kind", text, {"entrypoint": name}).error(ConfigError, path="reader")
     return make_reader(found, config)
 
 

@@ -10,6 +10,7 @@ does not reach back that far, one output is enough.
 
 from typing import Final
 
+from sequencer._problems import Problem
 from sequencer.errors import FailedError
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
@@ -112,9 +113,10 @@ class CheckExtent:
 
     def error(self) -> FailedError:
         """Return the error for changed code that cannot get an older state, or the log behind it."""
-        return FailedError(
+        text = (
             f"The code of this replica ({self._settings.replica}) has changed, and cannot be checked: the log has no "
             "output behind its snapshots, and no older state and log can be found. It has sent nothing. Start it again "
             "once another replica, or the previous code, has answered a message and taken a snapshot; or name a store "
             "with the older log (--store). To trust the code unchecked, pass --no-check-code."
         )
+        return Problem("code_unchecked", text).error(FailedError)

@@ -33,18 +33,21 @@ def lost_beginning_error(
         f"The log begins at {start}, after the start of {settings.name!r} at {registered_at}, so "
         "the state can no longer be computed from it."
     )
-    problem = Problem("log_is_gone", text, {"service": settings.name}, (step,))
+    problem = Problem(
+        "cannot_recompute" if recomputes else "log_is_gone", text, {"service": settings.name}, (step,)
+    )
     return problem.error(SubscriptionEndedError, reason="trimmed", position=start)
 
 
 def lost_base_error(settings: ServiceSettings, start: Position, base: Position) -> SubscriptionEndedError:
     """Return the error for a replica without state whose service has its base before the start of the log."""
-    return SubscriptionEndedError(
+    text = (
         f"The log begins at {start}, but the newest exported state of {settings.name!r} lies in the log from {base} "
         "on. Name an object store with that log or with a later snapshot (--store), or copy a snapshot of another "
-        f"replica into {settings.state}.",
-        reason="trimmed",
-        position=start,
+        f"replica into {settings.state}."
+    )
+    return Problem("log_is_gone", text, {"service": settings.name}).error(
+        SubscriptionEndedError, reason="trimmed", position=start
     )
 
 
@@ -63,6 +66,7 @@ def ended_error(
             f"The cluster was restored from a backup whose log ends at {position}, but this replica has applied the "
             f"lost log up to {at}. Empty {state}, and restart with --store."
         )
+        return Problem("store_needed", text).error(SubscriptionEndedError, reason=reason, position=position)
     elif reason == OTHER_HISTORY:
         text = (
             f"The cluster has lost committed log, and no longer has the frame that this replica read at {position}. "

@@ -138,15 +138,17 @@ def _foreign_schema(facts: dict[str, object]) -> RejectedError:
         case {"service": number}:
             # Leaders of earlier releases send no name.
             name = facts.get("owner_name", number)
+            code = "schema_taken"
             owner = f"service {name}"
             step = Step(
                 f"If this code replaces that service, deploy it as a new version of {name}; otherwise {own_id}."
             )
         case _:
+            code = "foreign_schema"
             owner, how = "clients", f"If no client sends it, run {{command}}; otherwise {own_id}."
             step = Step(how, "schema release", (str(facts.get("schema")),))
     text = f"This service cannot emit schema {facts.get('schema')}, which belongs to {owner} (not_owner)."
-    return Problem("foreign_schema", text, facts, (step,)).error(RejectedError, kind="not_owner", facts=facts)
+    return Problem(code, text, facts, (step,)).error(RejectedError, kind="not_owner", facts=facts)
 
 
 def facts_of(why: "Why") -> dict[str, object]:

@@ -4,6 +4,7 @@ import contextlib
 from collections.abc import Callable, Iterator, Sequence
 from types import MappingProxyType
 
+from sequencer._problems import Problem
 from sequencer._records._anchors import OTHER_HISTORY
 from sequencer.canary import Expectation, OutsideGate
 from sequencer.environment import SYSTEM, Environment
@@ -92,10 +93,12 @@ def open_replica(
     handled = handled_schemas(machines)
     for schema_id in settings.client_schemas:
         if schema_id not in handled:
-            raise ConfigError(
+            text = (
                 f"No state machine handles client schema {schema_id}. Handled schemas: "
-                f"{', '.join(map(str, sorted(handled)))}.",
-                path="client_schemas",
+                f"{', '.join(map(str, sorted(handled)))}."
+            )
+            raise Problem("unhandled_client_schema", text, {"schema": schema_id}).error(
+                ConfigError, path="client_schemas"
             )
     with (
         SnapshotDirectory(settings.state) as directory,

@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import TypeAlias
 
+from sequencer._problems import Problem
 from sequencer.errors import ConfigError
 from sequencer.hosting.loading import load_object
 from sequencer.service._native_kernel import NativeMachine, is_native
@@ -120,7 +121,6 @@ def _load(name: str) -> type[StateMachine] | NativeMachine:
     if is_native(found):
         return found
     if not (isinstance(found, type) and issubclass(found, StateMachine)):
-        raise ConfigError(
-            f"{name} is not a state machine. Derive the class from StateMachine.", path="machines"
-        )
+        text = f"{name} is not a state machine. Derive the class from StateMachine."
+        raise Problem("wrong_kind", text, {"entrypoint": name}).error(ConfigError, path="machines")
     return found

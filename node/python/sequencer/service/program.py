@@ -11,7 +11,6 @@ from sequencer._system._stop_requests import Stopping
 from sequencer.canary import Expectation, OutsideGate
 from sequencer.errors import ConfigError
 from sequencer.hosting.garbage_collection import collect_rarely
-from sequencer.node.logs import logging_failure
 from sequencer.service._host import Host
 from sequencer.service._run import run_service
 from sequencer.service._settings import ServiceSettings
@@ -110,7 +109,7 @@ def run_until_signal(
             serve_metrics(host, metrics)
 
     collect_rarely()
-    with logging_failure(), Stopping((signal.SIGTERM, signal.SIGINT), with_stdin=stop_with_stdin) as stopping:
+    with Stopping((signal.SIGTERM, signal.SIGINT), with_stdin=stop_with_stdin) as stopping:
         run_service(
             settings,
             code.machines,

@@ -19,6 +19,7 @@ from typing import Final, Generic, Literal, NamedTuple, TypeAlias, TypeVar
 
 import msgspec
 
+from sequencer._problems import Problem
 from sequencer.errors import RejectedError, UnsupportedError
 from sequencer.state_machine._codec._outline import Place, compare_outlines, compare_versions
 from sequencer.state_machine._errors import DamagedSnapshotError, HandoverError
@@ -139,6 +140,8 @@ class Export(msgspec.Struct, frozen=True, kw_only=True):
                 f"a state machine in {language} cannot read the state of one in {self.language}; run the new version "
                 "with --recompute, so that it computes its own state from the log"
             )
+            problem = Problem("recompute_needed", f"{self.refusal(version)}: {why}")
+            raise problem.error(HandoverError, position=self.position)
         elif (version < self.version or self.is_lowered) and version != self.for_version:
             why = f"the export was made for version {self.for_version}"
         else:

@@ -8,7 +8,7 @@ Invariants:
 
 from sequencer_operator.api.cluster import NetworkMode, SequencerClusterSpec
 from sequencer_operator.plan.facts import ClusterFacts, Identity, KubeNode, Member, PodFacts
-from sequencer_operator.plan.wordings import Wording
+from sequencer_operator.plan.wordings import code_of
 
 
 def replaces_lost(spec: SequencerClusterSpec, identity: Identity) -> bool:
@@ -62,6 +62,5 @@ def keeps_addresses(facts: ClusterFacts, identity: Identity) -> bool:
 
 
 def lacks_log(pod: PodFacts) -> bool:
-    """Return whether a member ends at its start, because its disk is empty. A released one logs no code."""
-    code = pod.trouble_code
-    return code == "not_formatted" if code else Wording.EMPTY_DISK.is_in(pod.trouble)
+    """Return whether a member ends at its start, because its disk is empty."""
+    return code_of(pod.trouble, pod.trouble_code) == "not_formatted"

@@ -11,7 +11,7 @@ from sequencer_operator.plan.conditions import Claim
 from sequencer_operator.plan.facts import ClusterFacts, Identity
 from sequencer_operator.plan.names import members_name
 from sequencer_operator.plan.steps import Step
-from sequencer_operator.plan.wordings import Wording
+from sequencer_operator.plan.wordings import code_of
 
 
 def restore_claims(facts: ClusterFacts, identity: Identity, health: Health) -> Iterator[Claim]:
@@ -36,10 +36,17 @@ def restore_claims(facts: ClusterFacts, identity: Identity, health: Health) -> I
         yield Claim("Restored", False, *_progress(facts, identity, health, restore))
 
 
+def _waits(facts: ClusterFacts, member: int) -> bool:
+    """Return whether a member waits for the replaced cluster, or has ended because that has not closed."""
+    if (step := facts.restoring.get(member)) is not None:
+        return step.is_waiting
+    pod = facts.pods.get(member)
+    return pod is not None and code_of(pod.trouble, pod.trouble_code) == "restore_unfinished"
+
+
 def _progress(facts: ClusterFacts, identity: Identity, health: Health, restore: Restore) -> tuple[str, str]:
     pending = [one.id for one in identity.members if one.is_founder and not one.is_initialised]
-    steps = {member: facts.restoring.get(member) or health.reasons.get(member, "") for member in pending}
-    if any(map(Wording.RESTORE_WAITS.is_in, steps.values())):
+    if any(_waits(facts, member) for member in pending):
         waits = f"The members wait for cluster {restore.cluster} to close"
         if restore.assume_dead:
             return "WaitingForOldCluster", f"{waits}, for 15 s at most."
@@ -51,7 +58,8 @@ def _progress(facts: ClusterFacts, identity: Identity, health: Health, restore: 
             f"{waits}, so that none of its messages is lost. If it runs, check its condition Archiving. If it is "
             f"dead, set bootstrap.restore.assumeDead to true. {keep.render()}",
         )
-    said = "; ".join(f"member {member}: {step.rstrip('.')}" for member, step in steps.items())
+    steps = {**health.reasons, **{member: step.text for member, step in facts.restoring.items()}}
+    said = "; ".join(f"member {member}: {steps.get(member, '').rstrip('.')}" for member in pending)
     ended = (facts.pods[one].trouble for one in pending if one in facts.pods and one not in facts.restoring)
     if any(trouble.startswith("CrashLoopBackOff") for trouble in ended):
         return (

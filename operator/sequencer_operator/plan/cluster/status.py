@@ -342,8 +342,10 @@ def _ready(
             "Restarting" if is_expected else "MembersUnwell",
             "Inspect these pods with `kubectl describe pod`.",
         )
+        codes = {member: pod.trouble_code for member, pod in facts.pods.items()}
         advice = (
-            _REPLACE.get(health.causes[member]) or find_advice(why, facts.owner.namespace)
+            _REPLACE.get(health.causes[member])
+            or find_advice(why, facts.owner.namespace, codes.get(member, ""))
             for member, why in health.reasons.items()
         )
         reason, next_steps = advise_all(advice, otherwise)

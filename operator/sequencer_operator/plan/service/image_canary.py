@@ -119,7 +119,7 @@ def _describe(facts: ServiceFacts, pod: PodFacts | None) -> tuple[str, str]:
         # Each restart finds the difference again, so the condition stays meanwhile.
         return advice.reason, f"{pod.name}: {pod.last_error.rstrip('.')}. {advice.next_step}"
     if trouble := pod.trouble or pod.killed or pod.port_trouble:
-        text = f"{pod.name}: {with_next_step(trouble).rstrip('.')}."
+        text = f"{pod.name}: {with_next_step(trouble, pod.trouble_code).rstrip('.')}."
         if is_gateway:
             return "Failed", text + variables * (trouble != pod.port_trouble)
         advice = find_advice(trouble, facts.owner.namespace, pod.trouble_code)

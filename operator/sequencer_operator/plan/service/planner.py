@@ -337,8 +337,11 @@ def _claims(
         troubles[f"{facts.spec.replicas - len(facts.pods)} without a pod"] = facts.set.refused
     troubles = {name: trouble for name, trouble in troubles.items() if trouble}
     unknown = Advice("ReplicasNotReady", "Fix the reported problem, or see `kubectl logs --previous`.")
-    own = (VOLUME_LOST if name in lost else replica_advice(trouble) for name, trouble in troubles.items())
     codes = dict(found.values())
+    own = (
+        VOLUME_LOST if name in lost else replica_advice(trouble, codes.get(trouble, ""))
+        for name, trouble in troubles.items()
+    )
     known = (find_advice(one, facts.owner.namespace, codes.get(one, "")) for one in troubles.values())
     reason, next_steps = advise_all(known, next(filter(None, own), unknown))
     said = "; ".join(f"{name}: {trouble}" for name, trouble in troubles.items())

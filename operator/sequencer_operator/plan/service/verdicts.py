@@ -76,7 +76,9 @@ def unmet_by_pods(trial: ServiceFacts) -> list[str]:
             "again with the current release"
         ]
     template = service_template_hash(trial)
-    unmet = [f"{pod.name}: {with_next_step(pod.trouble)}" for pod in trial.pods if pod.trouble]
+    unmet = [
+        f"{pod.name}: {with_next_step(pod.trouble, pod.trouble_code)}" for pod in trial.pods if pod.trouble
+    ]
     if (missing := trial.spec.replicas - len(trial.pods)) > 0:
         refused = f": {trial.set.refused}" if trial.set is not None and trial.set.refused else ""
         unmet.append(f"{missing} replicas have no pod yet{refused}")

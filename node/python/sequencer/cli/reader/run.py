@@ -13,9 +13,10 @@ from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.option_groups import StdinOption
 from sequencer.errors import ConfigError
-from sequencer.node.logs import LogLevel, start_logging
+from sequencer.node.logs import LogLevel, logging_failure, start_logging
 
 
+@logging_failure()
 def run(
     *,
     reader: Annotated[

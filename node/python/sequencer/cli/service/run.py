@@ -17,7 +17,7 @@ from sequencer.cli.option_groups import StdinOption
 from sequencer.cli.service.options import PreviousOption, ServiceOptions, name_of, policy_of
 from sequencer.cli.service.selection import registered_name, service_entry
 from sequencer.node.config import Idle
-from sequencer.node.logs import LogLevel, start_logging
+from sequencer.node.logs import LogLevel, logging_failure, start_logging
 from sequencer.types import service_id
 
 _LOG = logging.getLogger(__name__)
@@ -265,6 +265,7 @@ class _Snapshots:
     ] = 1024.0
 
 
+@logging_failure()
 def run(
     *,
     machines: Annotated[

@@ -11,6 +11,7 @@ Invariant: a replica that lacks a part of the history adds no frame to the log.
 import math
 from typing import Final
 
+from sequencer._problems import Problem
 from sequencer._records._starts import expectation_body
 from sequencer.backup import ArchivedLog
 from sequencer.errors import RejectedError, SubscriptionEndedError
@@ -66,11 +67,12 @@ class HistoryRequest:
     def _find_stored(self, floor: Position) -> None:
         if not self._archived.has(Position(0), floor):
             why = "no store can supply all of the log before" if self._settings.stores else "it has no store"
-            raise SubscriptionEndedError(
+            text = (
                 f"Service {self._settings.name!r} cannot start with history, and was not registered: the nodes keep "
                 f"the log only from {floor} on, and {why}. Name an object store that has the log from its beginning "
-                "(--store), or start the service without --start history.",
-                reason="trimmed",
-                position=floor,
+                "(--store), or start the service without --start history."
+            )
+            raise Problem("log_is_gone", text, {"service": self._settings.name}).error(
+                SubscriptionEndedError, reason="trimmed", position=floor
             )
         self._stored_to = floor

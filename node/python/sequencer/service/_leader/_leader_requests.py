@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from enum import Enum, auto
 from functools import partial
 
+from sequencer._problems import Problem
 from sequencer._records._bodies import (
     OwnerKind,
     SchemaOwner,
@@ -335,4 +336,8 @@ class LeaderRequests:
         }
         why = hints.get(kind, reply["message"])
         text = f"{what} is not in the log and cannot be registered: {why} ({kind})."
-        return RejectedError(text, kind=kind, facts=reply.get("facts"))
+        error = RejectedError(text, kind=kind, facts=reply.get("facts"))
+        match kind, error.facts:
+            case "not_owner", {"owner": {"service": _}}:
+                return Problem("schema_taken", text, error.facts).attach(error)
+        return error
