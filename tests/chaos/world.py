@@ -89,9 +89,13 @@ class _Node:
         self._cluster.thaw(self._node)
 
     def wait_until_started(self) -> None:
-        # The endpoint answers before the node has opened its log.
-        address = self._cluster.configs[self._node].admin
-        wait_for(lambda: read_page(address, "/healthz"), f"a start of node {self._node}")
+        def look() -> str | None:
+            # The endpoint answers before the log is open. Right after an outage, the host may have no route.
+            with contextlib.suppress(OSError):
+                return read_page(self._cluster.configs[self._node].admin, "/healthz")
+            return None
+
+        wait_for(look, f"a start of node {self._node}")
 
 
 class World:
