@@ -27,17 +27,19 @@ class Story(logging.Handler):
     Attributes:
         now_s: Returns the time of the history.
         speaker: Returns the name of the program that is running.
+        is_over: Whether it takes no more entries.
     """
 
     def __init__(self):
         super().__init__()
         self.now_s = lambda: 0.0
         self.speaker = lambda: ""
-        self._entries = []
+        self._entries, self.is_over = [], False
 
     def tell(self, text, *, depth=1, at_s=None):
         """Add an entry; steps have depth 0."""
-        self._entries.append((self.now_s() if at_s is None else at_s, depth, text))
+        if not self.is_over:
+            self._entries.append((self.now_s() if at_s is None else at_s, depth, text))
 
     def emit(self, record):
         """Add a warning of a program."""

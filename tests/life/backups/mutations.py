@@ -28,7 +28,7 @@ MUTATIONS = {
         (_STATE_AT, "if state.position == 0:", "if False:"),
     ),
     "lost-link-is-not-missed": _mutation(
-        -35, (f"{_BACKUP}._exports:export_problem", "if parent is None:", "if True:")
+        9, (f"{_BACKUP}._exports:export_problem", "if parent is None:", "if True:")
     ),
     "time-before-the-log-restores-nothing": _mutation(
         -2, (_STATE_AT, "if state.position == 0:", "if False:")

@@ -4,11 +4,12 @@ from collections import defaultdict
 from typing import NamedTuple
 
 import msgspec
+from life.edges.ground import START_NS
 from life.fix.desk import CANCEL_ALL, GRACE_S, PLACE, TOLERANCE_S
-from life.fix.ground import START_NS
 from life.fix.ledger import Ledger
 from life.fix.wire import stamp, take_messages
 from life.story import require
+from sequencer.types import FrameKind
 
 _ENVELOPE = frozenset({8, 9, 10, 34, 35, 43, 49, 52, 56, 122})
 FAIR = "a valid counterparty is not blamed"
@@ -28,32 +29,34 @@ class Audit:
     """See the module's description. What it has seen outlasts a restore, like the memory of a counterparty.
 
     Args:
-        halts: Returns the beginning and the end of each halt of the service.
+        service: Knows when it has halted, and when its commands were banned.
 
     Attributes:
         may_lack: Returns whether a gateway may be unable to resend the messages of a day.
         needs_reset: Names of the counterparties that were told so.
     """
 
-    def __init__(self, cluster, may_lack, halts):
-        self._halts = halts
-        self._cluster, self._ground, self._may_lack = cluster, cluster.ground, may_lack
-        self.ledger, self.needs_reset = Ledger(), set()
+    def __init__(self, cluster, may_lack, service):
+        self._service, self._ground, self._may_lack = service, cluster.ground, may_lack
+        self.needs_reset = set()
         self._orders, self._rejected, self._ever_executed = defaultdict(dict), set(), set()
         self._written, self._delivered, self._served_ns = {}, defaultdict(dict), {}
         self._reports, self._skipped = defaultdict(set), set()
-        cluster.readers.append(self._read)
+        self.follow(cluster)
 
-    def start_again(self):
-        """Read a restored log."""
-        self.ledger = Ledger()
+    def follow(self, cluster):
+        """Read the log of the first cluster, or of a restored one."""
+        self._cluster, self.ledger, self._holder = cluster, Ledger(cluster.family), None
         self._served_ns.clear()
-        for frame in self._cluster.frames:
+        for frame in cluster.frames:
             self.ledger.read(frame)
+        cluster.readers.append(self._read)
 
     def _read(self, frame):
         self.ledger.read(frame)
-        if frame.schema_id == PLACE:
+        if frame.kind == FrameKind.ROLE_GRANTED:
+            self._holder = frame.source_id
+        elif frame.schema_id == PLACE:
             client_id = msgspec.msgpack.decode(frame.payload)[1]
             require(
                 client_id not in self._ever_executed,
@@ -65,7 +68,7 @@ class Audit:
             self._ground.counts["orders"] += 1
         elif frame.schema_id == CANCEL_ALL:
             name = msgspec.msgpack.decode(frame.payload)[1]
-            away_s = (frame.time_ns - self._served_ns.get(name, 0)) / 1e9
+            away_s = (frame.timestamp_ns - self._served_ns.get(name, 0)) / 1e9
             require(away_s >= GRACE_S, "no cancel within the grace", f"{name} was served {away_s:.3f} s ago")
             self._ground.counts["cancels on disconnect"] += 1
 
@@ -81,7 +84,7 @@ class Audit:
 
         def on_write(data):
             nonlocal day
-            is_holder = host.session is not None and self._cluster.holder in (None, host.session.seat)
+            is_holder = self._holder == host.link.member.session[0]
             require(
                 host.may_speak and is_holder, "only the active gateway speaks", f"{host.name} writes {data}"
             )
@@ -129,13 +132,13 @@ class Audit:
 
     def _check_blame(self, host, peer, day, message):
         if "does not accept" in message.get(58, "") and 97 not in message:
-            late_s = (day.messages[int(message[34])].time_ns - START_NS) / 1e9 - self._cluster.banned.get(
+            late_s = (day.messages[int(message[34])].time_ns - START_NS) / 1e9 - self._service.banned.get(
                 PLACE, -99
             )
             require(late_s < 15, FAIR, f"{late_s:.0f} s after the last refusal, {peer.name} gets {message}")
         if "has halted" in message.get(58, "") and 97 not in message:
             late_s = (day.messages[int(message[34])].time_ns - START_NS) / 1e9 - max(
-                (end for _, end in self._halts()), default=-99
+                (end for _, end in self._service.halts), default=-99
             )
             require(late_s < 15, FAIR, f"{late_s:.0f} s after the last halt, {peer.name} gets {message}")
         if message[35] != "5" or not (text := message.get(58, "")) or text.startswith(_FAREWELLS):
@@ -188,9 +191,11 @@ class Audit:
             self._rejected.add(client_id)
             return
         if "was restored" in text:
-            is_due = any(order.time_ns <= one.time_ns + TOLERANCE_S * 10**9 for one in self.ledger.restores)
+            is_due = any(
+                order.time_ns <= one.timestamp_ns + TOLERANCE_S * 10**9 for one in self.ledger.restores
+            )
         elif "has halted" in text:
-            is_due = bool(self._halts())
+            is_due = bool(self._service.halts)
         elif "per second" in text:
             is_due = peer.has_stalled
         else:

@@ -1,22 +1,19 @@
 """The service, its mappings and the configuration of the gateways. The service does not notice repeated orders."""
 
-import asyncio
 import os
 from collections import deque
 
 import msgspec
-from life.fix.cluster import PAYLOAD_BYTES_MAX
-from life.fix.ground import START_NS
+from life.edges.cluster import PAYLOAD_BYTES_MAX
+from life.edges.ground import START_NS
+from life.edges.scripted_service import ScriptedService, register_schema
 from life.fix.wire import stamp
 from sequencer.fix import FixGateway, FixMessage, Mapping, Refuse, receives, sends
-from sequencer.gateway._services import Traffic
 from sequencer.state_machine import message, notices
 from sequencer.types import FrameKind
 
 PLACE, CANCEL_ALL, REPORT, NOTICE = 3801, 3802, 3803, 3804
 _FILL, _ALERT = 3805, 3806
-DESK, WATCHER = 900, 901
-"""The service that answers orders, and one that only reads them."""
 UNREAD, UNWATCHED, TIMED = "unread", "unwatched", "timed"
 """An order for one of these gets a notice of the desk, of the watcher, or of a timer. Only the first gets no report."""
 PASSWORD = "open-sesame"  # noqa: S105  # of no system
@@ -62,83 +59,111 @@ class Notice(msgspec.Struct, frozen=True, array_like=True):
     id: int
 
 
+@message(schema=_ALERT)
+class Alert(msgspec.Struct, frozen=True):
+    """An output that no mapping knows."""
+
+
+DESK = ScriptedService(900, "desk", (Place, CancelAll), (Report, Notice))
+WATCHER = ScriptedService(901, "watcher", (Place, CancelAll), (Alert,))
+"""It only reads the orders. It always reports a halt, which must not keep any order out."""
+
+
 class Service:
-    """Answers each command after a delay, exactly once. It is also what the leader says about the services.
+    """Answers each command after a delay, exactly once.
 
     Attributes:
         halts: Beginning and end of each halt of the desk.
+        banned: Until when the gateways may not use a schema, by its id.
     """
 
     def __init__(self, cluster):
-        self._cluster, self._outbox, self.slow_until_s = cluster, deque(), 0.0
-        self.halts = []
-        cluster.readers.append(self._read)
-
-    async def traffic(self):
-        """Return what both services have declared."""
-        await asyncio.sleep(0.001)
-        commands = frozenset({PLACE, CANCEL_ALL})
-        return {
-            DESK: Traffic(commands, frozenset({REPORT, NOTICE})),
-            WATCHER: Traffic(commands, frozenset({_ALERT})),
-        }
-
-    async def has_halted(self, service):
-        """Return whether a service has halted. The watcher always has, which must not keep any order out."""
-        await asyncio.sleep(0.001)
-        return service == WATCHER or any(
-            begin <= self._cluster.ground.time() < end for begin, end in self.halts
-        )
+        self._ground, self._outbox, self._fills = cluster.ground, deque(), deque()
+        self.slow_until_s, self.halts, self.banned, self._is_due = 0.0, [], {}, False
+        DESK.register(cluster)
+        WATCHER.register(cluster)
+        register_schema(cluster, _FILL)
+        self.follow(cluster)
 
     @property
     def is_idle(self):
         """Whether all commands are answered."""
-        return not self._outbox
+        return not (self._outbox or self._fills)
 
-    def start_again(self):
-        """Read a restored log."""
+    def follow(self, cluster):
+        """Read the log of the first cluster, or of a restored one."""
+        self._cluster = cluster
         self._outbox.clear()
-        for frame in self._cluster.frames:
+        for frame in cluster.frames:
             self._read(frame)
+        cluster.readers.append(self._read)
+        self.update_leader()
 
     def fill(self, account):
         """Cause a report, as another client of the cluster would."""
-        payload = msgspec.msgpack.encode([account, ""])
-        self._cluster.append(FrameKind.MESSAGE, 800, 1, payload, schema_id=_FILL)
+        self._fills.append(msgspec.msgpack.encode([account, ""]))
+        self._wake()
+
+    def halt(self, seconds):
+        """Halt the desk for a while."""
+        self.slow_until_s = self._ground.time() + seconds
+        self.halts.append((self._ground.time(), self.slow_until_s))
+        self.update_leader()
+        self._ground.after(seconds, self.update_leader)
+
+    def ban(self, schema_id, seconds):
+        """Give a schema to another class of clients for a while."""
+        self.banned[schema_id] = self._ground.time() + seconds
+        self.update_leader()
+        self._ground.after(seconds, self.update_leader)
+
+    def update_leader(self):
+        """Send the present halts and bans to the leader, if there is one."""
+        cluster, now_s = self._cluster, self._ground.time()
+        if cluster.is_up:
+            WATCHER.report(cluster, has_halted=True)
+            DESK.report(cluster, has_halted=any(now_s < end_s for _, end_s in self.halts))
+            for schema_id, until_s in self.banned.items():
+                register_schema(cluster, schema_id, owner=int(now_s < until_s))
 
     def _read(self, frame):
-        if frame.kind is FrameKind.OUTPUT:
+        if frame.kind == FrameKind.OUTPUT:
             self._outbox.popleft()
         elif frame.schema_id:
-            if not self._outbox:
-                self._cluster.ground.soon(self._answer)
+            self._wake()
             account, *_, symbol = msgspec.msgpack.decode(frame.payload)
-            outputs = [(REPORT, Report(account, frame.position, symbol))]
+            outputs = [(REPORT, Report(account, frame.at, symbol))]
             if symbol.isdecimal():
                 outputs += [
-                    (REPORT, Report(symbol, frame.position + 1, "")),
-                    (NOTICE, Notice(symbol, frame.position + 2)),
+                    (REPORT, Report(symbol, frame.at + 1, "")),
+                    (NOTICE, Notice(symbol, frame.at + 2)),
                 ]
             notice = 0, notices.Notice("undecodable", frame.schema_id, 1)
             if symbol == UNREAD:
                 outputs = [notice]
             elif symbol == UNWATCHED:
-                self._outbox.append((WATCHER, frame.position, *notice))
+                self._outbox.append((WATCHER, frame.at, *notice))
             elif symbol == TIMED:
                 outputs.insert(0, (0, notices.TimerNotice(7)))
-            self._outbox += [(DESK, frame.position, *one) for one in outputs]
+            self._outbox += [(DESK, frame.at, *one) for one in outputs]
+
+    def _wake(self, pause_s=0.0):
+        if not self._is_due:
+            self._is_due = True
+            self._ground.after(pause_s + self._ground.delay_s(), self._answer)
 
     def _answer(self):
-        ground = self._cluster.ground
-        if not self._cluster.is_up or ground.time() < self.slow_until_s:
-            ground.call_later(0.05, self._answer)
+        self._is_due, cluster = False, self._cluster
+        while self._fills and cluster.has_room:
+            cluster.hand().publish(self._fills.popleft(), (_FILL, 1))
+        if not cluster.has_room or self._ground.time() < self.slow_until_s:
+            self._wake(0.05)
             return
-        for _ in range(min(len(self._outbox), ground.dice.choice((1, 5, 100)))):
-            source, cause, schema_id, output = self._outbox[0]
-            payload = msgspec.msgpack.encode(output)
-            self._cluster.append(FrameKind.OUTPUT, source, 1, payload, schema_id=schema_id, cause=cause)
+        for _ in range(min(len(self._outbox), self._ground.dice.choice((1, 5, 100)))):
+            service, cause, schema_id, output = self._outbox[0]
+            service.emit(cluster, cause, schema_id, msgspec.msgpack.encode(output))
         if self._outbox:
-            ground.soon(self._answer)
+            self._wake()
 
 
 def gateway_class(code, altered):

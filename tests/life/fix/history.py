@@ -3,6 +3,7 @@
 import asyncio
 import shutil
 
+from life.edges.ground import dice_of
 from life.fix import disks
 from life.fix.desk import (
     BAD_SYMBOLS,
@@ -15,12 +16,10 @@ from life.fix.desk import (
     UNWATCHED,
     write_config,
 )
-from life.fix.ground import dice_of
 from life.fix.system import System
 from life.fix.wire import Pipe, seal, stamp
 from life.story import require
 from sequencer.fix._requests import HoldSessions, ReleaseSessions, RemoveSession, ResetSession
-from sequencer.types import FrameKind
 
 
 class History(System):
@@ -29,11 +28,13 @@ class History(System):
     def __init__(self, ground):
         super().__init__(ground)
         self._copies, self._restored_to = [], []
+        self._needed = self.cluster.end
+        """No restore ends earlier: it would lack the services, or a snapshot behind the last trim."""
         self._resets_at, self._quiet_s = {}, self.setting.period_s + BREAK_S
 
     async def play(self, steps):
         """Play the steps. Then end all faults, and check that everything recovers."""
-        self.cluster.readers.append(self._note_resets)
+        self._follow_resets()
         await self.begin()
         dice = self.ground.dice
         for index, step in enumerate(steps):
@@ -66,10 +67,13 @@ class History(System):
         other = self.hosts[dice.choice(list(self.hosts))]
         return (self.active or other) if dice.random() < 0.7 else other
 
-    def _in(self, dice, *seconds):
+    def _for(self, dice, *seconds):
         chosen = dice.choice(seconds)
         self.tell(f"for {chosen} s")
-        return self.ground.time() + chosen
+        return chosen
+
+    def _in(self, dice, *seconds):
+        return self.ground.time() + self._for(dice, *seconds)
 
     async def _burst(self, dice):
         for _ in range(dice.choice((1, 2, 5, 15))):
@@ -87,7 +91,7 @@ class History(System):
         host.kill(is_noticed=dice.random() < 0.6)
         self._harm_disk(host, dice, way)
         await asyncio.sleep(dice.choice((0, 0.01, 0.5, 3)))
-        await self.start(host.name, dice)
+        self.start(host.name, dice)
 
     async def _outage(self, dice):
         """Kill all gateways, while the service still answers."""
@@ -99,7 +103,7 @@ class History(System):
             self._harm_disk(host, dice)
         await asyncio.sleep(5)
         for name in self.hosts:
-            await self.start(name, dice)
+            self.start(name, dice)
 
     async def _stale_files(self, dice):
         await self._crash(dice, "stale")
@@ -120,20 +124,24 @@ class History(System):
         await host.stop()
         if host.code in ("altered", "failing"):
             self.harmed.add(host.name)
-        await self.start(host.name, dice, code)
+        self.start(host.name, dice, code)
 
     async def _hand_over(self, dice):
         self._host(dice).hand_over()
 
     async def _stall(self, dice):
-        host, what = self._host(dice), dice.choice(("stopped_until_s", "cut_until_s", "lags_until_s"))
+        host, what = self._host(dice), dice.choice(("stopped", "cut_until_s", "lags_until_s"))
         self.tell(f"{host.name} {what.split('_')[0]}")
-        setattr(host, what, self._in(dice, 0.3, 1.5, 2, 4, 8))
+        seconds = self._for(dice, 0.3, 1.5, 2, 4, 8)
+        if what == "stopped":
+            host.freeze(seconds)
+        else:
+            setattr(host, what, self.ground.time() + seconds)
 
     async def _interlude(self, dice):
         """Stop the active gateway, while another one has the role for a moment."""
         if (host := self.active) is not None and len(self.hosts) > 1:
-            host.stopped_until_s = self.ground.time() + self.setting.timeout_s + 1
+            host.freeze(self.setting.timeout_s + 1)
             await asyncio.sleep(self.setting.timeout_s + 0.9)
             others = [one for one in self.hosts.values() if one is not host]
             for other in others:
@@ -141,7 +149,7 @@ class History(System):
                 self.harmed.add(other.name)
             await asyncio.sleep(dice.choice((0.5, 3)))
             for other in others:
-                await self.start(other.name, dice)
+                self.start(other.name, dice)
 
     async def _damage(self, dice):
         host = self._host(dice)
@@ -154,7 +162,7 @@ class History(System):
         host = self._host(dice)
         await host.stop()
         self._harm_disk(host, dice)
-        await self.start(host.name, dice, "altered")
+        self.start(host.name, dice, "altered")
         for _ in range(3):
             await asyncio.sleep(0.5)
             if self.active not in (None, self.hosts[host.name]):
@@ -171,11 +179,13 @@ class History(System):
     # The cluster.
 
     async def _election(self, dice):
-        self.cluster.is_up = False
+        self.cluster.stop()
         for _ in range(2):
             await asyncio.sleep(dice.choice((0.02, 0.1, 0.3, 1, 3)))
             await self._burst(dice)
-        self.cluster.elect()
+        self.cluster.elect(0)
+        await self.cluster.leader()
+        self.service.update_leader()
 
     async def _refusal(self, dice):
         """Refuse one message. The gateway may learn of that long before it has read those in front of it."""
@@ -185,10 +195,10 @@ class History(System):
         await self._burst(dice)
 
     async def _full_log(self, dice):
-        self.cluster.full_until_s = self._in(dice, 0.01, 0.3, 2, 5)
+        self.cluster.fill_disk(self._for(dice, 0.01, 0.3, 2, 5))
 
     async def _ban(self, dice):
-        self.cluster.banned[dice.choice((PLACE, PLACE, CANCEL_ALL))] = self._in(dice, 0.1, 2, 6)
+        self.service.ban(dice.choice((PLACE, PLACE, CANCEL_ALL)), self._for(dice, 0.1, 2, 6))
 
     async def _slow_service(self, dice):
         self.service.slow_until_s = self._in(dice, 0.5, 3)
@@ -204,13 +214,12 @@ class History(System):
         """Refuse one of the messages with which the gateway follows some notices."""
         await self._notices(dice)
         await self.until(lambda: self.service.is_idle, "the session comes back", "the service is busy")
-        self.cluster.full_until_s = self._in(dice, 0.3)
+        self.cluster.fill_disk(self._for(dice, 0.3))
 
     async def _halt(self, dice):
         """Halt the service of a settled system. No order may enter the log once the gateway can know of that."""
         await self._recover(dice)
-        self.service.slow_until_s = end_s = self.ground.time() + 3
-        self.service.halts.append((self.ground.time(), end_s))
+        self.service.halt(3)
         host = self.active
         await asyncio.sleep(1)
         executed, is_calm = len(self.audit.ledger.executed), host is not None and host is self.active
@@ -223,50 +232,56 @@ class History(System):
         )
 
     async def _trim(self, dice):
+        await self.until(lambda: self.cluster.has_room, "the session comes back", "the log stays full")
+        self.cluster.pad()
+        await asyncio.sleep(0.3)
         read = min(one.position for one in self.hosts.values())
-        ends = {one.end for one in self.cluster.frames}
-        if usable := [
-            one for one in sorted(self.snapshots) if self.cluster.floor < one <= read and one in ends
-        ]:
-            self.cluster.floor = dice.choice(usable)
+        if usable := [one for one in self.usable_snapshots() if one <= read]:
+            self.cluster.trim(usable[-1])
+            self._needed = max(self._needed, usable[-1])
             self.tell(f"the log begins at position {self.cluster.floor}")
 
+    def _follow_resets(self):
+        for frame in self.cluster.frames:
+            if frame.at not in self._resets_at:
+                self._note_resets(frame)
+        self.cluster.readers.append(self._note_resets)
+
     def _note_resets(self, frame):
-        self._resets_at[frame.position] = {
+        self._resets_at[frame.at] = {
             name: None if peer.wants_reset else peer.resets - peer.periods + peer.upsets
             for name, peer in self.peers.items()
         }
 
     async def _restore(self, dice):
         cluster = self.cluster
-        least = max(1, sum(one.position < cluster.floor for one in cluster.frames))
+        least = sum(one.at < self._needed for one in cluster.frames)
         kept = cluster.frames[: max(least, len(cluster.frames) - dice.choice((0, 1, 2, 5, 20, 60, 200)))]
         earlier = [
-            one for one in self._restored_to if one[-1].end >= cluster.floor and one[-1] in cluster.frames
+            one for one in self._restored_to if one[-1].end >= self._needed and one[-1] in cluster.frames
         ]
         kept = dice.choice([kept, *earlier])
         self._restored_to.append(kept)
-        cluster.is_up = False
+        cluster.stop()
+        cluster.archive(cluster.floor)
         for host in self.hosts.values():
             host.kill()
             self._harm_disk(host, dice)
         await asyncio.sleep(dice.choice((1, 3)))
         self.tell(f"the log is restored up to position {kept[-1].end}")
-        cluster.cut_back(kept)
-        self.audit.start_again()
-        self.service.start_again()
-        cluster.append(FrameKind.CLUSTER_VERSION, epoch=cluster.restores, cause=kept[-1].end)
-        cluster.close_all()
-        cluster.elect()
+        self.cluster = cluster.restore(len(kept))
+        self.audit.follow(self.cluster)
+        self.service.follow(self.cluster)
+        self._follow_resets()
         for name in self.hosts:
-            await self.start(name, dice)
+            self.start(name, dice)
         await self._wait(dice)
         await self.until(
             lambda: len(self.books) == len(self.peers), "the session comes back", "one has no terms"
         )
         # No number is right after a lost reset outside the schedule.
         for name, peer in self.peers.items():
-            if self._resets_at[kept[-1].position].get(name, 0) != peer.resets - peer.periods + peer.upsets:
+            if self._resets_at[kept[-1].at].get(name, 0) != peer.resets - peer.periods + peer.upsets:
                 self.tell(f"a person resets both sides of {name}")
                 await self._reset_both(peer)
         await self.request(lambda _: ReleaseSessions(None))
@@ -431,8 +446,7 @@ class History(System):
         peer.wants_reset = True
         peer.drop()
         await asyncio.sleep(0.3)
-        if self.cluster.is_up:
-            self.service.fill(self.terms[name]["account"])
+        self.service.fill(self.terms[name]["account"])
         await asyncio.sleep(0.1)
         if (host := self.active) is not None:
             pipe = Pipe(host, None, self.audit.tap(host, peer))

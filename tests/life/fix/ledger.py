@@ -8,9 +8,9 @@ import msgspec
 from life.fix.desk import CANCEL_ALL, NOTICE, PASSWORD, PLACE, REPORT, UNREAD
 from life.fix.wire import fields_of
 from life.story import require
+from sequencer.client import Restore
 from sequencer.fix._records import Agreed, Check, Hold, Mark, NewDay, Removed, Step, decode_record
 from sequencer.gateway import Note
-from sequencer.types import FrameKind
 
 _NOTE = b"seqgwnt1"
 
@@ -71,7 +71,7 @@ class Book:
     def add(self, kind, fields, frame):
         """Number a message."""
         day = self.days[-1]
-        day.messages[day.next_out] = Numbered(kind, fields, frame.time_ns)
+        day.messages[day.next_out] = Numbered(kind, fields, frame.timestamp_ns)
         day.unsent += [day.next_out] * (kind in "8j")
         day.next_out += 1
         self.owed |= {fields[17]} if kind == "8" else set()
@@ -87,6 +87,9 @@ class Book:
 class Ledger:
     """See the module's description.
 
+    Args:
+        family: All clusters of the history, also those whose restores are lost.
+
     Attributes:
         executed: Time of each order in the log, by ClOrdID.
         unread: Position of the mark of each order that the desk cannot read, by ClOrdID, until its session is removed.
@@ -95,31 +98,36 @@ class Ledger:
         restores: The frames that began a restored log.
     """
 
-    def __init__(self):
+    def __init__(self, family):
+        self._family = family
         self.books, self.executed, self.restores = {}, {}, []
         self.unread, self.told, self.reset_ns, self._marked_at, self._ever_unread = {}, set(), 0, 0, set()
         self._last_order, self._record_ns, self._skipped, self._holds_new = Counter(), 0, 0, False
 
     def read(self, frame):
         """Process the next frame."""
-        require(PASSWORD.encode() not in frame.payload, "secrets stay secret", f"the log has {frame}")
-        if frame.kind is FrameKind.CLUSTER_VERSION:
-            count = frame.epoch - (self.restores[-1].epoch if self.restores else 0)
+        require(
+            PASSWORD.encode() not in frame.payload,
+            "secrets stay secret",
+            f"the log has {frame.payload[:300]}",
+        )
+        if (restore := Restore.from_frame(frame)) is not None:
+            count = sum(restore.ancestor_end < one.start <= frame.at for one in self._family)
             self.restores.append(frame)
-            lost_s = (frame.time_ns - (self._record_ns or frame.time_ns)) // 10**9
+            lost_s = (frame.timestamp_ns - (self._record_ns or frame.timestamp_ns)) // 10**9
             self._skipped, self._holds_new = 1_000_000 * count + 1000 * lost_s, True
             for book in self.books.values():
-                book.held_at = frame.position
+                book.held_at = frame.at
                 book.days[-1].next_out += self._skipped
         elif frame.payload.startswith(_NOTE):
-            self._record_ns = frame.time_ns
-            self._on_record(decode_record(Note(frame.payload[len(_NOTE) + 4 :]), frame.position), frame)
+            self._record_ns = frame.timestamp_ns
+            self._on_record(decode_record(Note(frame.payload[len(_NOTE) + 4 :]), frame.at), frame)
         elif frame.schema_id == PLACE:
             client_id = msgspec.msgpack.decode(frame.payload)[1]
             name, serial = client_id.split("-")
             require(client_id not in self.executed, "no order runs twice", f"{client_id} runs again")
             require(int(serial) > self._last_order[name], "orders keep their order", f"{client_id} runs late")
-            self.executed[client_id], self._last_order[name] = frame.time_ns, int(serial)
+            self.executed[client_id], self._last_order[name] = frame.timestamp_ns, int(serial)
             if msgspec.msgpack.decode(frame.payload)[2] == UNREAD:
                 self.unread[client_id] = self._marked_at
                 self._ever_unread.add(client_id)
@@ -131,7 +139,7 @@ class Ledger:
             self._on_output(frame, *msgspec.msgpack.decode(frame.payload)[:2])
 
     def _on_output(self, frame, account, exec_id):
-        flags = {97: "Y"} if self.restores and frame.cause < self.restores[-1].position else {}
+        flags = {97: "Y"} if self.restores and frame.cause < self.restores[-1].at else {}
         for book in self.books.values():
             terms = book.terms
             if terms.counterparty.account != account:
@@ -153,10 +161,8 @@ class Ledger:
             book.days[-1].next_in = record.next_in
         match record:
             case Agreed():
-                first = Day(frame.position, 1 + self._skipped * self._holds_new)
-                book = self.books.setdefault(
-                    record.name, Book(None, [first], frame.position * self._holds_new)
-                )
+                first = Day(frame.at, 1 + self._skipped * self._holds_new)
+                book = self.books.setdefault(record.name, Book(None, [first], frame.at * self._holds_new))
                 book.terms, book.ends_ns = record.terms, record.ends_ns
             case Check():
                 for name, book in self.books.items():
@@ -166,7 +172,7 @@ class Ledger:
                         day.unsent = [one for one in day.unsent if one >= record.sent_below.get(name, 0)]
             case Hold():
                 day, is_reconciling = book.days[-1], book.held_for and not record.reason
-                book.held_at, book.held_for = frame.position * record.is_held, record.reason
+                book.held_at, book.held_for = frame.at * record.is_held, record.reason
                 self._holds_new &= record.is_held
                 if record.next_out > day.next_out or is_reconciling:
                     day.next_out = max(day.next_out, record.next_out)
@@ -176,17 +182,17 @@ class Ledger:
                 self.unread = {
                     one: at for one, at in self.unread.items() if not one.startswith(f"{record.name}-")
                 }
-                self.reset_ns = frame.time_ns
+                self.reset_ns = frame.timestamp_ns
             case NewDay():
-                is_lost = any(0 < book.ends_ns <= one.time_ns for one in self.restores)
-                book.days.append(Day(frame.position, 1 + self._skipped * is_lost))
-                book.ends_ns, self.reset_ns = record.ends_ns, frame.time_ns
+                is_lost = any(0 < book.ends_ns <= one.timestamp_ns for one in self.restores)
+                book.days.append(Day(frame.at, 1 + self._skipped * is_lost))
+                book.ends_ns, self.reset_ns = record.ends_ns, frame.timestamp_ns
                 book.carry(book.days[-2], record.remainder.sent_below, frame)
                 if record.remainder.sent_below == 2**63:
                     # A person has given up a session that was in doubt.
                     book.owed.clear()
             case Mark():
-                self._marked_at = frame.position
+                self._marked_at = frame.at
                 require(
                     not (record.next_in and book.is_leaving), "no order runs behind a Logout", f"{record}"
                 )
@@ -202,7 +208,7 @@ class Ledger:
                     self.told.add(client_id)
                     book.add("j", fields, frame)
             case Step():
-                book.days += [Day(frame.position)] * (record.kind == "reset")
+                book.days += [Day(frame.at)] * (record.kind == "reset")
                 book.logons += bool(record.logon_number)
                 if book.held_for and record.logon_number and record.next_in > 1:
                     book.held_at, book.held_for = 0, ""

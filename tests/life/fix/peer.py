@@ -1,7 +1,7 @@
 """The reference counterparty: a FIX initiator that shares no code with the product."""
 
+from life.edges.ground import dice_of
 from life.fix.desk import BAD_SYMBOLS, BREAK_S, PASSWORD
-from life.fix.ground import dice_of
 from life.fix.wire import seal, stamp, take_messages
 from life.story import require
 

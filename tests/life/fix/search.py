@@ -12,8 +12,10 @@ from types import SimpleNamespace
 from unittest.mock import patch
 
 from life import search
-from life.fix.ground import Ground
+from life.edges.ground import Ground
+from life.edges.sources import parsed_once
 from life.fix.history import History
+from life.fix.process import Port
 from life.fix.steps import plan
 from life.search import _MEMORY, Outcome
 from life.story import Story, Violation
@@ -46,16 +48,20 @@ def play_steps(setting, steps, *, tells=False):
 
 @contextlib.contextmanager
 def _adapted(ground):
-    """Give the product the dice and the limits of a history, and send its log to the story."""
+    """Give the product the clock, the dice, the ports and the limits of a history, and send its log to the story."""
     setting, logger = ground.setting, logging.getLogger("sequencer")
     level = logger.level
     logger.setLevel(logging.INFO)
     try:
         with (
+            parsed_once(),
             patch.multiple(logger, handlers=[ground.story], propagate=False),
             patch("secrets.randbits", ground.dice.getrandbits),
             patch("sequencer.fix._answers.time", SimpleNamespace(monotonic=ground.time)),
-            patch("sequencer.gateway._member.code_of", lambda _: "life"),
+            patch("sequencer.gateway._host.now_s", ground.time),
+            patch("sequencer.gateway._member.code_of", lambda _: "11fe"),
+            patch("sequencer.gateway._snapshots.code_of", lambda _: "11fe"),
+            patch.multiple("sequencer.gateway._relay", Port=Port, ChosenConnections=Port.chosen),
             patch("sequencer.fix._day_files.PART_BYTES", setting.part_bytes),
             patch("sequencer.fix._repair.PART_BYTES", setting.part_bytes),
             patch("sequencer.fix._repair._MESSAGES_PER_STEP", 1 if setting.part_bytes == 1 else 64),

@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from life.fix.ground import dice_of
+from life.edges.ground import dice_of
 
 
 class Setting(NamedTuple):

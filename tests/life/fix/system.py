@@ -3,11 +3,11 @@
 import asyncio
 
 import msgspec
+from life.edges.cluster import Cluster
 from life.fix.audit import Audit
-from life.fix.cluster import Cluster
 from life.fix.desk import GRACE_S, Service, gateway_class, write_config
-from life.fix.host import Host
 from life.fix.peer import Peer
+from life.fix.process import GatewayProcess
 from life.fix.wire import Pipe, fields_of
 from life.story import Violation, require
 from sequencer.fix._requests import Changed, ListSessions, Reply
@@ -27,8 +27,9 @@ class System:
     def __init__(self, ground):
         self.ground, self.setting, self.tell = ground, ground.setting, ground.story.tell
         self.cluster = Cluster(ground)
-        self.audit = Audit(self.cluster, self._may_lack, lambda: self.service.halts)
         self.service = Service(self.cluster)
+        self.audit = Audit(self.cluster, self._may_lack, self.service)
+        self._states = {}
         self.hosts, self.peers, self.terms, self.snapshots, self.harmed = {}, {}, {}, {}, set()
 
     @property
@@ -47,7 +48,7 @@ class System:
         for _ in range(self.setting.peers):
             self.add_peer(dice)
         for name in "ABC"[: self.setting.gateways]:
-            await self.start(name, dice)
+            self.start(name, dice)
         await self.settle()
 
     def add_peer(self, dice):
@@ -65,25 +66,23 @@ class System:
         write_config(self.ground, self.terms)
         self.peers[name] = Peer(self.ground, name, self.terms[name], self.connect, self.audit)
 
-    async def start(self, name, dice, code=""):
+    def start(self, name, dice, code=""):
         """Start a gateway, from any snapshot that the log continues, or from the beginning."""
-        frames, floor = self.cluster.frames, self.cluster.floor
-        usable = [
-            one
-            for position, one in sorted(self.snapshots.items())
-            if position >= floor and one.read <= len(frames) and frames[one.read - 1].end == position
-        ]
-        usable = [None] * (not floor) + usable
+        usable = [0] * (not self.cluster.floor) + self.usable_snapshots()
         start = usable[-1] if dice.random() < 0.5 else dice.choice(usable)
-        if start is not None and (name not in self.hosts or start.position > self.hosts[name].position):
+        if start and (name not in self.hosts or start > self.hosts[name].position):
             self.harmed.add(name)
         code = code or ("old" if self.setting.has_old_code and dice.random() < 0.5 else "current")
-        self.tell(f"{name} starts with {code} code at position {start.position if start else 0}")
+        self.tell(f"{name} starts with {code} code at position {start}")
         covered = {one: book.reports[2] for one, book in self.books.items()}
-        self.hosts[name] = Host(
-            self.cluster, self.service, name, gateway_class(code, covered), code, self.snapshots, start
+        self.hosts[name] = GatewayProcess(
+            self.cluster, name, gateway_class(code, covered), code, self.snapshots, self._states, start
         )
-        await self.hosts[name].start()
+
+    def usable_snapshots(self):
+        """Return the positions of the snapshots that the log continues, in order."""
+        floor = self.cluster.floor
+        return [one.end for one in self.cluster.frames if one.end >= floor and one.end in self.snapshots]
 
     def connect(self, peer):
         """Connect a counterparty with a gateway whose port is open."""
@@ -108,7 +107,7 @@ class System:
         """
 
         async def ask(host, request):
-            reply = await host.gateway.on_request(msgspec.msgpack.encode(request))
+            reply = await host.spawn(host.gateway.on_request(msgspec.msgpack.encode(request)))
             return reply and msgspec.msgpack.decode(reply, type=Reply)
 
         reply, end_s = None, self.ground.time() + SETTLE_S
@@ -154,7 +153,7 @@ class System:
     def _leftovers(self, host):
         acceptor = host.gateway._acceptor
         return (
-            host.read < len(self.cluster.frames)
+            host.position < self.cluster.end
             or any(acceptor.publisher.in_flight.values())
             or acceptor.publisher._futures
             or acceptor.connections

@@ -61,9 +61,15 @@ class Pipe:
         self._up, self._down = bytearray(), bytearray()
         self._is_due = self._is_paused = self._is_full = self._is_ending = False
         self._is_client_gone = self._is_server_gone = False
-        self._protocol = host.factory()
-        self._protocol.connection_made(self)
+        self._protocol = None
         host.pipes.append(self)
+        host.run(host.port.take, self, self.get_extra_info("peername"))
+
+    def accept(self, factory):
+        """Give the connection to the gateway."""
+        self._protocol = factory()
+        self._protocol.connection_made(self)
+        self.wake()
 
     # The client's side.
 
@@ -131,8 +137,11 @@ class Pipe:
             self._is_server_gone = self._is_ending = True
             del self._down[self._ground.dice.randint(0, len(self._down)) :]
             self.host.pipes.remove(self)
-            self._ground.call_soon(lambda: self.host.is_dead or self._protocol.connection_lost(None))
+            if self._protocol is not None:
+                self.host.run(self._ground.call_soon, lambda: self._protocol.connection_lost(None))
             self.wake()
+
+    close = abort
 
     # The network.
 
@@ -149,8 +158,10 @@ class Pipe:
                 self._client.on_bytes(self._take(self._down))
             elif self._is_ending:
                 self._client.on_end()
-        if self._is_server_gone or not self.host.is_running:
-            return
+        if self._protocol is not None and self.host.is_running and not self._is_server_gone:
+            self.host.run(self._serve)
+
+    def _serve(self):
         if self._is_full and len(self._down) <= self._ground.setting.socket_bytes // 4:
             self._is_full = False
             self._protocol.resume_writing()

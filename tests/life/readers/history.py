@@ -4,15 +4,15 @@ import asyncio
 import re
 from typing import NamedTuple
 
-import msgspec
-from life.fix.ground import dice_of
+from life.edges.ground import dice_of
+from life.edges.lines import Program
 from life.fix.steps import Step
-from life.readers.cluster import NAME, TIMEOUT_S, Cluster, Connection
-from life.readers.world import Paid, Process, Table, Target, Topic, Webhook
+from life.readers.payments import NAME, Payments
+from life.readers.world import Paid, Table, Target, Topic, Webhook
 from life.story import Violation
 from sequencer.reading import ReaderHost, ReaderSettings
-from sequencer.types import FrameKind
 
+TIMEOUT_S = 3.0
 _KINDS = {"table": Table, "topic": Topic, "webhook": Webhook}
 _STEPS = {
     **{"pay": 8, "wait": 4, "kill": 2, "pause": 2, "pause_in_request": 3, "stop": 1, "elect": 1, "outage": 2},
@@ -27,6 +27,8 @@ _STEPS = {
         "advice": 2,
     },
 }
+_WITHOUT_LEADER = ("wait", "kill", "pause", "stop", "elect")
+"""All other steps wait for the end of an election."""
 _SETTLE_S = 45.0
 """Longer than a takeover, the longest pause between two attempts, and the next look of a stopped reader."""
 
@@ -49,13 +51,13 @@ def plan(seed):
 
 
 class History:
-    """The real host and its readers, between the models of a cluster and of a target."""
+    """The real host and its readers, between a real node and the model of a target."""
 
     def __init__(self, ground):
         self.ground, self.setting, self.target = ground, ground.setting, Target(ground)
-        self.cluster = Cluster(ground, "cluster-0")
+        self.cluster = Payments(ground)
         self.instances, self.outputs, self.earlier = [], {}, []
-        self.numbers = self.restores = self.since = self.order = 0
+        self.numbers = self.since = self.order = 0
         self.inherited_problem = None
         self.may_stop = {"skip"}
         """Reasons for a stop that this history has given."""
@@ -69,9 +71,12 @@ class History:
             self.ground.story.tell(f"{name} {number}")
             self.ground.counts[f"step: {name}"] += 1
             dice = dice_of(number)
+            if name not in _WITHOUT_LEADER:
+                await self.cluster.leader()
             await getattr(self, name)(dice)
             await asyncio.sleep(dice.choice((0, 0.003, 0.05, 1)))
         self.target.traps.clear()
+        await self.cluster.leader()
         await self.pay(dice_of(0))
         if steps and steps[-1][1] % 2:
             await self.noise(None)
@@ -104,16 +109,16 @@ class History:
 
     def start(self):
         """Start an instance."""
-        cluster, process, stopping = self.cluster, Process(self.ground), asyncio.Event()
-        reader = _KINDS[self.setting.kind]((self.target, cluster, process))
+        name, stopping = f"instance{len(self.ground.processes)}", asyncio.Event()
+        process = Program(self.cluster, name, has_stores=self.setting.has_stores)
+        reader = _KINDS[self.setting.kind]((self.target, self.cluster, process))
         reader.start = "beginning"
         settings = ReaderSettings(
-            cluster=cluster.uuid, addresses=(), name=NAME, instance="a", timeout_s=TIMEOUT_S
+            **process.place, stores=process.stores, name=NAME, instance=name, timeout_s=TIMEOUT_S
         )
-        host = ReaderHost(settings, reader, Connection(cluster, process, has_stores=self.setting.has_stores))
-        task = asyncio.create_task(host.run(stopping))
-        task.add_done_callback(lambda _: (process.freeze(), task.cancelled() or task.result()))
-        self.instances.append((host, process, stopping, task))
+        host = ReaderHost(settings, reader, process.client)
+        process.spawn(host.run(stopping)).add_done_callback(lambda _: process.kill())
+        self.instances.append((host, process, stopping))
 
     def _active(self):
         return max(self.instances, key=lambda one: one[0].turn is not None)
@@ -123,27 +128,14 @@ class History:
     async def pay(self, dice, flaw=""):
         """Let a service answer some causes, with several outputs for each."""
         for _ in range(dice.randint(1, 12)):
-            cause = self.cluster.append(FrameKind.MESSAGE, b"x", schema_id=300, schema_version=1)
+            cause = self.cluster.cause()
             self.outputs[cause] = []
             for _ in range(dice.randint(1, 3)):
                 self.numbers += 1
                 self.outputs[cause].append(Paid(self.numbers, flaw if dice.random() < 0.3 else ""))
                 flaw = "" if self.outputs[cause][-1].flaw else flaw
-                self._emit(cause, self.outputs[cause][-1])
+                self.cluster.emit(cause, self.outputs[cause][-1])
                 await asyncio.sleep(dice.choice((0, 0, self.setting.hop_s)))
-
-    def _emit(self, cause, paid):
-        payload = b"\xc1" if paid.flaw == "decoder" else msgspec.msgpack.encode(paid)
-        # After a restore, other messages get the output sequences of lost ones.
-        sequence = 1 + sum(one.message is not None for one in self.cluster.entries)
-        head = {
-            "source_id": 7,
-            "source_sequence": sequence,
-            "cause": cause,
-            "schema_id": 301,
-            "schema_version": 1,
-        }
-        self.cluster.append(FrameKind.OUTPUT, payload, paid, **head)
 
     async def poison(self, dice):
         """Emit a message that fails."""
@@ -152,8 +144,7 @@ class History:
 
     async def noise(self, dice):
         """Write much log that does not concern the reader."""
-        for _ in range(5):
-            self.cluster.append(FrameKind.MESSAGE, bytes(250_000))
+        self.cluster.pad(1_100_000)
 
     async def wait(self, dice):
         """Let time pass."""
@@ -162,8 +153,7 @@ class History:
     async def kill(self, dice):
         """Kill the active instance, and start another."""
         self.instances.remove(instance := self._active())
-        instance[1].freeze()
-        instance[3].cancel()
+        instance[1].kill()
         self.start()
 
     async def stop(self, dice):
@@ -198,8 +188,14 @@ class History:
         await self.pay(dice)
 
     async def trim(self, dice):
-        """Trim the log."""
-        self.cluster.trim()
+        """Trim as much as the reader's hold allows. One with stores holds nothing."""
+        cluster = self.cluster
+        cluster.pad()
+        await self.pay(dice)
+        await asyncio.sleep(dice.choice((0.3, 3)))
+        if cluster.ledger.is_known:
+            cluster.archive()
+            cluster.trim(cluster.end)
 
     async def rebuild(self, dice):
         """Order a rebuild, if the log is there."""
@@ -239,19 +235,19 @@ class History:
     async def _restore(self, dice, source):
         """Restore a cluster, with or without a loss. The present cluster and its readers may go on."""
         old, mode = self.cluster, dice.choice(("copy", "replacement"))
-        self.restores += 1
         self.earlier.append(old)
-        count = max(1, len(source.entries) - dice.choice((0, 1, 2, 5, 30)))
-        new = self.cluster = source.restore(f"cluster-{self.restores}", count, self.restores, mode)
+        count = max(source.founded, len(source.frames) - dice.choice((0, 1, 2, 5, 30)))
+        source.archive()
+        new = self.cluster = source.restore(count, mode)
         new.is_inactive_copy, self.inherited_problem = mode == "copy", new.ledger.problem
         self.since = new.ledger.rewind_to if self.setting.kind == "webhook" else self.since
         if dice.random() < 0.5:
-            old.record(is_off=True)
-        kept = {one.message for one in new.entries}
-        for entry in list(new.entries):
-            for paid in self.outputs.get(entry.at, ()):
+            old.close()
+        kept = set(new.paid.values())
+        for frame in list(new.frames):
+            for paid in self.outputs.get(frame.at, ()):
                 if paid not in kept:
-                    self._emit(entry.at, paid)
+                    self.cluster.emit(frame.at, paid)
         # A point before the source's own restore belongs to an earlier cluster too.
         continues_old = source is old and new.ledger.restores[:-1] == old.ledger.restores
         self.may_stop |= {"ahead"} if continues_old else {"ahead", "another restore"}
@@ -259,12 +255,11 @@ class History:
         self.start()
         self.start()
         await asyncio.sleep(dice.choice((0, 8)))
-        new.is_inactive_copy = False
-        new.record(is_off=False)
+        new.activate()
         await asyncio.sleep(dice.choice((0, 8)))
-        for _, process, _, task in before:
-            process.freeze()
-            task.cancel()
+        for _, process, _ in before:
+            process.kill()
+        old.stop()
         if (checkpoint := self.target.checkpoint) and self.order not in (
             new.ledger.rewind,
             *self.target.obeyed,
@@ -289,7 +284,7 @@ class History:
             raise Violation("a reader stops only for a reason", ledger.problem)
         if reason == "skip":
             at = int(re.search(rf"reader skip {NAME} (\d+)", ledger.problem)[1])
-            flaw = next(one.message.flaw for one in self.cluster.entries if one.at == at)
+            flaw = self.cluster.paid[at].flaw
             if not flaw:
                 raise Violation("a reader stops only at a poisoned message", ledger.problem)
             if flaw == "decoder" or dice.random() < 0.5:
@@ -299,7 +294,7 @@ class History:
                 target.is_mended = True
                 self.cluster.order("retry")
             return True
-        lost = (target.delivered | target.skipped) - {one.at for one in self.cluster.entries}
+        lost = (target.delivered | target.skipped) - self.cluster.paid.keys()
         if reason == "ahead" and not any(f"message at position {at}," in ledger.problem for at in lost):
             raise Violation("a reader stops only for a reason", ledger.problem)
         found = re.search(r"--from (\d+)", ledger.problem)

@@ -1,5 +1,6 @@
 """Plays the seeds of histories of readers."""
 
+import hashlib
 import logging
 import time
 import traceback
@@ -7,7 +8,8 @@ from functools import partial
 from unittest.mock import patch
 
 from life import search
-from life.fix.ground import Ground
+from life.edges.ground import Ground
+from life.edges.sources import parsed_once
 from life.readers.history import History, plan
 from life.search import Outcome
 from life.story import Story, Violation
@@ -24,15 +26,19 @@ def play_steps(setting, steps, *, tells=False):
     """Play any steps."""
     story, began_s, broken, text = Story(), time.process_time(), "", ""
     ground = Ground(setting, None, story, is_verbose=tells)
+    history = History(ground)
     try:
-        with patch.multiple(logging.getLogger("sequencer"), handlers=[story], propagate=False):
-            ground.play(History(ground).play(steps))
+        with parsed_once(), patch.multiple(logging.getLogger("sequencer"), handlers=[story], propagate=False):
+            ground.play(history.play(steps))
     except Violation as violation:
         broken, text = violation.name, str(violation)
     except Exception as error:  # noqa: BLE001  # the other seeds go on
         broken, text = "no crash", "".join(traceback.format_exception(error, limit=-8))
     told = f"{setting}\n{story}" if broken or tells else ""
-    return Outcome(setting.seed, (), broken, text, told, ground.counts, "", time.process_time() - began_s)
+    # Payloads may name the build, which depends on the modules that the process has loaded.
+    frames = [(one.at, one.kind, one.timestamp_ns) for one in history.cluster.frames]
+    log = hashlib.sha256(repr(frames).encode()).hexdigest()
+    return Outcome(setting.seed, (), broken, text, told, ground.counts, log, time.process_time() - began_s)
 
 
 shrink = partial(search.shrink, tries=60, play=play)

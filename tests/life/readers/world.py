@@ -1,4 +1,4 @@
-"""The outside world of a history: processes that freeze, and a target that fails, and checks each effect."""
+"""The outside world of a history: a target that fails, and checks each effect."""
 
 import asyncio
 
@@ -15,48 +15,6 @@ class Paid(msgspec.Struct, frozen=True):
     number: int
     flaw: str = ""
     """Who fails at it: the `handler`, the `target` or the `decoder`."""
-
-
-class Process:
-    """Everything that a process sends or receives waits while it is frozen. What it has sent still arrives."""
-
-    def __init__(self, ground):
-        self._ground, self._thawed = ground, asyncio.Event()
-        self._thawed.set()
-
-    @property
-    def is_frozen(self):
-        """Whether it is paused or dead."""
-        return not self._thawed.is_set()
-
-    def freeze(self, seconds=None):
-        """Pause the process, or kill it."""
-        self._thawed.clear()
-        self._thawed, before = asyncio.Event(), self._thawed
-        if seconds is not None:
-            after = self._thawed
-            self._ground.call_later(seconds, lambda: (before.set(), after.set()))
-
-    async def send(self, act):
-        """Let the other side act, and return its result."""
-        await self._thawed.wait()
-        result = self._ground.create_future()
-
-        def arrive():
-            try:
-                result.set_result((act(), None))
-            except Violation:
-                raise
-            except Exception as error:  # noqa: BLE001  # the caller gets it
-                result.set_result((None, error))
-
-        self._ground.soon(arrive)
-        value, error = await asyncio.shield(result)
-        await asyncio.sleep(self._ground.delay_s())
-        await self._thawed.wait()
-        if error is not None:
-            raise error
-        return value
 
 
 class Target:
@@ -89,7 +47,22 @@ class Target:
             return result
 
         self.traps.pop(name, lambda _: None)(process)
-        return await process.send(handle)
+        # A process that the trap has stopped waits here. Once the request is sent, it arrives in any case.
+        await asyncio.sleep(0)
+        result = self.ground.create_future()
+
+        def arrive():
+            try:
+                result.set_result((handle(), None))
+            except Exception as error:  # noqa: BLE001  # the caller gets it
+                result.set_result((None, error))
+
+        self.ground.soon(arrive)
+        value, error = await asyncio.shield(result)
+        await asyncio.sleep(self.ground.delay_s())
+        if error is not None:
+            raise error
+        return value
 
     def commit(self, cluster, effects, expected, new, *, clear):
         """Run one transaction, and check that the rows are exactly the messages before its checkpoint."""
@@ -123,11 +96,9 @@ class Target:
         """Return the numbers of the messages in a part of a log. A skipped message may have its effect, or not."""
         found = {number for number, _ in self.rows}
         return [
-            one.message.number
-            for one in cluster.entries
-            if one.message
-            and begin <= one.at < end
-            and (one.at not in self.skipped or one.message.number in found)
+            paid.number
+            for at, paid in cluster.paid.items()
+            if begin <= at < end and (at not in self.skipped or paid.number in found)
         ]
 
     def _row(self, cluster, paid, delivery):

@@ -181,7 +181,7 @@ class _Client:
         if self._program.hides_frames:
             return [_hidden(event) if event[0] == "frames" else event for event in events]
         count = self._program.frames_per_event
-        return events if count is None else _regroup(events, count)
+        return events if count is None else regroup(events, count)
 
     def _is_asleep(self, until_ns: float) -> bool:
         scheduler = self._program.scheduler
@@ -200,7 +200,7 @@ def _hidden(event: Any) -> Any:
     return "frames", at + len(data), last_term(piece_at(at, term, data)), commit, b""
 
 
-def _regroup(events: list[Any], count: int) -> list[Any]:
+def regroup(events: list[Any], count: int) -> list[Any]:
     """Cut the frames of consecutive events into events of `count` frames, as another node might have sent them."""
     joined: list[Any] = []
     for event in events:

@@ -3,11 +3,10 @@
 import asyncio
 
 import pytest
-from life.fix.ground import Ground
+from life.edges.ground import Ground
 from life.readers.history import History, Setting
 from life.readers.world import Paid
 from life.story import Story
-from sequencer.types import FrameKind
 
 
 @pytest.mark.parametrize("kept", [0, 1])
@@ -19,16 +18,17 @@ def test_outputs_that_a_restore_has_cut_from_their_cause_keep_their_keys(kept):
         history.start()
         await asyncio.sleep(5)
         old = history.cluster
-        cause = old.append(FrameKind.MESSAGE, b"x")
-        count = len(old.entries) + kept
+        cause = old.cause()
+        count = len(old.frames) + kept
         for paid in outputs:
-            history._emit(cause, paid)
+            history.cluster.emit(cause, paid)
         await asyncio.sleep(5)
         before = list(history.target.rows)
 
-        history.cluster = old.restore("restored", count, 1, "replacement")
+        old.archive()
+        history.cluster = old.restore(count)
         for paid in outputs[kept:]:
-            history._emit(cause, paid)
+            history.cluster.emit(cause, paid)
         await history.kill(None)
         await asyncio.sleep(10)
         history.may_stop.add("ahead")

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from life.fix.ground import Ground
+from life.edges.ground import Ground
 from life.readers.history import History, Setting
 from life.readers.world import Paid
 from life.story import Story
@@ -26,17 +26,16 @@ def play(kind, script):
 
 
 async def stop_at_a_message(history, cluster):
-    at = cluster.end
-    history._emit(0, Paid(1, "target"))
+    at = cluster.emit(cluster.cause(), Paid(1, "target"))
     await asyncio.sleep(10)
     assert (cluster.ledger.state, cluster.ledger.problem_at) == ("stopped", at)
-    return cluster.ledger, len(cluster.entries)
+    return cluster.ledger, cluster.end
 
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_stop_stays_in_the_log_through_orders_restarts_and_elections(kind):
     async def script(history, cluster):
-        stop, count = await stop_at_a_message(history, cluster)
+        stop, end = await stop_at_a_message(history, cluster)
         cluster.order("retry")
         await asyncio.sleep(10)
         assert cluster.ledger.obeyed == cluster.ledger.ordered
@@ -44,7 +43,7 @@ def test_a_stop_stays_in_the_log_through_orders_restarts_and_elections(kind):
         await asyncio.sleep(10)
         cluster.elect(1)
         await asyncio.sleep(10)
-        reports = {(one.ledger.state, one.ledger.problem) for one in cluster.entries[count:]}
+        reports = {(one["state"], one["problem"]) for one in cluster.reports(end)}
         assert reports == {("stopped", stop.problem)}
 
         history.target.is_mended = True
@@ -58,12 +57,12 @@ def test_a_stop_stays_in_the_log_through_orders_restarts_and_elections(kind):
 @pytest.mark.parametrize("kind", KINDS)
 def test_an_outage_keeps_the_position_of_a_stop(kind):
     async def script(history, cluster):
-        stop, count = await stop_at_a_message(history, cluster)
+        stop, end = await stop_at_a_message(history, cluster)
         history.target.down_until_s = float("inf")
         cluster.order("retry")
         await asyncio.sleep(10)
         assert cluster.ledger.state == "retrying"
-        assert {one.ledger.problem_at for one in cluster.entries[count:]} == {stop.problem_at}
+        assert {one["problem_at"] for one in cluster.reports(end)} == {stop.problem_at}
 
     play(kind, script)
 
@@ -73,9 +72,9 @@ def test_an_outage_keeps_the_position_of_a_stop(kind):
 def test_lasting_trouble_adds_no_more_records_than_idleness(kind, trouble):
     async def count_records(history):
         await asyncio.sleep(120)
-        before = history.ground.counts["cursor records"]
+        before = history.cluster.end
         await asyncio.sleep(300)
-        return history.ground.counts["cursor records"] - before
+        return len(history.cluster.reports(before))
 
     async def fail(*_):
         raise Retry(f"no answer at {asyncio.get_running_loop().time()}")
@@ -86,7 +85,7 @@ def test_lasting_trouble_adds_no_more_records_than_idleness(kind, trouble):
             history.target.down_until_s = float("inf")
         elif trouble == "changing text":
             history.target.request = fail
-        history._emit(0, Paid(1, "target"))
+        cluster.emit(cluster.cause(), Paid(1, "target"))
         assert 4 <= await count_records(history) <= idle + 1
         assert cluster.ledger.state == ("stopped" if trouble == "stop" else "retrying")
 

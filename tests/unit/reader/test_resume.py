@@ -2,14 +2,21 @@
 
 import msgspec
 import pytest
-from life.readers.cluster import UNKNOWN
 from life.readers.world import Table, Topic
-from sequencer.client._facts import Descent
+from sequencer.client._facts import Descent, ReaderFacts
 from sequencer.reader import Checkpoint, StopReading
 from sequencer.reading._resume import resume
 
 FIRST, SECOND = 1 << 20, 2 << 20
 """Starts of the two restored clusters. The first one has the original log up to 500."""
+UNKNOWN = ReaderFacts(
+    **dict.fromkeys(
+        ("cursor", "rewind", "rewind_to", "ordered", "problem_at", "waiting_ns", "reported_ns"), 0
+    ),
+    **dict.fromkeys(("holder", "holder_epoch", "role_epoch", "floor", "end", "now_ns"), 0),
+    **{"name": "report", "is_known": False, "data": b"", "skips": (), "state": "running", "problem": ""},
+    **{"holder_name": "", "is_off": False, "cluster_version": 4, "restores": ()},
+)
 
 
 def continued(sink, restored_to, **stored):
