@@ -6,23 +6,20 @@ import shutil
 from life.edges.ground import dice_of
 from life.fix import disks
 from life.fix.desk import (
-    BAD_SYMBOLS,
     BREAK_S,
     CANCEL_ALL,
-    PASSWORD,
     PLACE,
     TIMED,
     UNREAD,
     UNWATCHED,
     write_config,
 )
-from life.fix.system import System
-from life.fix.wire import Pipe, seal, stamp
+from life.fix.peer_steps import PeerSteps
 from life.story import require
 from sequencer.fix._requests import HoldSessions, ReleaseSessions, RemoveSession, ResetSession
 
 
-class History(System):
+class History(PeerSteps):
     """Has one method for each name in `steps.py`, which takes the dice of the step."""
 
     def __init__(self, ground):
@@ -30,7 +27,7 @@ class History(System):
         self._copies, self._restored_to = [], []
         self._needed = self.cluster.end
         """No restore ends earlier: it would lack the services, or a snapshot behind the last trim."""
-        self._resets_at, self._quiet_s = {}, self.setting.period_s + BREAK_S
+        self._resets_at = {}
 
     async def play(self, steps):
         """Play the steps. Then end all faults, and check that everything recovers."""
@@ -60,26 +57,9 @@ class History(System):
         await asyncio.sleep(max(0, self._quiet_s - self.ground.time()))
         await self.settle()
 
-    def _peer(self, dice):
-        return self.peers[dice.choice(list(self.peers))]
-
     def _host(self, dice):
         other = self.hosts[dice.choice(list(self.hosts))]
         return (self.active or other) if dice.random() < 0.7 else other
-
-    def _for(self, dice, *seconds):
-        chosen = dice.choice(seconds)
-        self.tell(f"for {chosen} s")
-        return chosen
-
-    def _in(self, dice, *seconds):
-        return self.ground.time() + self._for(dice, *seconds)
-
-    async def _burst(self, dice):
-        for _ in range(dice.choice((1, 2, 5, 15))):
-            self._peer(dice).order(dice.choice(BAD_SYMBOLS if dice.random() < 0.08 else ("rests", "1", "2")))
-            if dice.random() < 0.3:
-                await asyncio.sleep(self.setting.hop_s)
 
     async def _wait(self, dice):
         await asyncio.sleep(dice.choice((1, 3, 6)))
@@ -316,6 +296,15 @@ class History(System):
         write_config(self.ground, self.terms)
         await asyncio.sleep(dice.choice((0, 1)))
 
+    async def _late_terms(self, dice):
+        """Let the active gateway read new terms just when the period ends."""
+        await asyncio.sleep(max(0, self.setting.period_s - 1.2 - self.ground.time()))
+        self.terms["firm1"]["desk"] = "late"
+        write_config(self.ground, self.terms)
+        await asyncio.sleep(0.5)
+        if (host := self.active) is not None:
+            host.lags_until_s = self.setting.period_s
+
     async def _newcomer(self, dice):
         self.add_peer(dice)
 
@@ -392,101 +381,42 @@ class History(System):
             peer.away_until_s = 0.0
         await self.settle()
 
-    # Counterparties.
-
-    async def _break(self, dice):
-        self._peer(dice).drop(is_noticed=dice.random() < 0.8)
-
-    async def _away(self, dice):
-        peer = self._peer(dice)
-        peer.away_until_s = max(peer.away_until_s, self._in(dice, 1, 2.9, 3.3, 6))
-        peer.drop()
-
-    async def _steady_flow(self, dice):
-        """Send orders for a while, during the next steps."""
-        end_s, peer = self._in(dice, 2, 8), self._peer(dice)
-        self._quiet_s = max(self._quiet_s, end_s)
-        self.ground.every(0.1, lambda: self.ground.time() > end_s or peer.order("rests"))
-
-    async def _log_out(self, dice):
-        self._peer(dice).log_out()
-
-    async def _reset(self, dice):
-        self._peer(dice).log_on_with_reset()
-
-    async def _hasty_reset(self, dice):
-        self.service.slow_until_s, peer = self._in(dice, 0.2), self._peer(dice)
-        await self._burst(dice)
-        await asyncio.sleep(0.1)
-        peer.away_until_s, peer.is_hasty = max(peer.away_until_s, self.ground.time() + 0.5), True
-        peer.drop()
-
     async def _cut_resend(self, dice):
-        """Reset both sides, and end the first connection of the day at the first report that is resent.
+        """End the first connection of a day at the first report that is resent."""
+        (peer := await self._hidden_reset(dice)).leaves_at_report = True
+        # If it misses our request for a resend, none of its numbers counts.
+        peer.skips = dice.random() < 0.5
+        await self.until(lambda: not peer.leaves_at_report, "each report arrives", f"{peer.name} gets none")
 
-        The counterparty has tried in vain so often that the number of its Logon does not show the reset.
+    async def _second_reset(self, dice):
+        """Reset again within the first connection of a day."""
+        (await self._hidden_reset(dice)).is_hasty = True
+        await asyncio.sleep(8)
+
+    async def _early_report(self, dice):
+        """Cause a report behind the first Logon of a day, while the counterparty's numbers cannot enter the log."""
+        peer = await self._hidden_reset(dice, reports=0)
+        peer.deaf_until_s, peer.leaves_at_report = self.ground.time() + 1, True
+        await asyncio.sleep(0.7)
+        self.service.fill(self.terms[peer.name]["account"])
+        await asyncio.sleep(0.2)
+        self.cluster.fill_disk(0.6)
+        await asyncio.sleep(8)
+
+    async def _hidden_reset(self, dice, reports=3):
+        """Reset both sides while reports wait, and return the counterparty.
+
+        It has tried in vain so often that the number of its Logon does not show the reset.
         """
         await self._recover(dice)
         name = (peer := self._peer(dice)).name
         peer.away_until_s = float("inf")
         peer.drop()
         await asyncio.sleep(0.3)
-        for _ in range(3):
+        for _ in range(reports):
             self.service.fill(self.terms[name]["account"])
         await self.until(lambda: self.service.is_idle, "the session comes back", "the service is busy")
         number = peer.next_out
         await self._reset_both(peer)
-        peer.next_out, peer.leaves_at_report = number, True
-        await self.until(lambda: not peer.leaves_at_report, "each report arrives", f"{name} gets none")
-
-    async def _abandoned_logon(self, dice):
-        """Let a Logon with a reset arrive from a socket that the counterparty has closed."""
-        name = (peer := self._peer(dice)).name
-        away_until_s, peer.away_until_s = peer.away_until_s, float("inf")
-        peer.wants_reset = True
-        peer.drop()
-        await asyncio.sleep(0.3)
-        self.service.fill(self.terms[name]["account"])
-        await asyncio.sleep(0.1)
-        if (host := self.active) is not None:
-            pipe = Pipe(host, None, self.audit.tap(host, peer))
-            pipe.send(self._logon(name, PASSWORD, (141, "Y"), (1137, 9)))
-            await asyncio.sleep(0.2)
-            pipe.cut()
-            await self.until(pipe.is_closing, "all comes to rest", "a closed connection stays")
-        peer.away_until_s = away_until_s
-
-    def _logon(self, name, password, *more):
-        head = [(35, "A"), (49, name), (56, "DESK"), (34, 1), (52, stamp(self.ground.now_ns()))]
-        return seal(self.terms[name]["version"], [*head, (98, 0), (108, 1), (554, password), *more])
-
-    async def _garble(self, dice):
-        if (peer := self._peer(dice)).pipe is not None:
-            peer.has_stalled = True
-            peer.pipe.garbles, peer.skips = dice.choice(((True, False), (False, True), (True, True)))
-            await self._burst(dice)
-
-    async def _slow_reader(self, dice):
-        peer = self._peer(dice)
-        peer.deaf_until_s, peer.has_stalled = self._in(dice, 0.1, 1, 4), True
-        await self._burst(dice)
-
-    async def _deaf_end(self, dice):
-        """Stop reading until after the end of the period."""
-        if (peer := self.peers["firm1"]).periods == 0 and self.setting.period_s:
-            await asyncio.sleep(max(0, self.setting.period_s - 1 - self.ground.time()))
-            peer.deaf_until_s, peer.has_stalled = self.setting.period_s + 2, True
-            await self._burst(dice)
-
-    async def _ask_again(self, dice):
-        for peer in self.peers.values():
-            peer.ask_again(dice.choice((1, dice.randint(1, max(1, peer.next_in - 1)))))
-
-    async def _stranger(self, dice):
-        """Log on with the ids of a counterparty and a wrong password, which contains the right one."""
-        if (host := self.active) is not None:
-            name = self._peer(dice).name
-            pipe = Pipe(
-                host, None, lambda data: require(not data, "strangers get nothing", f"one gets {data}")
-            )
-            pipe.send(self._logon(name, f"{PASSWORD}?"))
+        peer.next_out = number
+        return peer

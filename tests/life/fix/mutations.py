@@ -56,9 +56,9 @@ MUTATIONS = {
         (f"{_STATE}._announce", "", "if mark.next_in: self.sessions[mark.name].next_in = mark.next_in"),
     ),
     "publishing-goes-on-behind-a-refusal": _mutation(
-        "refusals", 0, (f"{_PUBLISHER}._is_intact", "", "return not self._barrier")
+        "refusals", 2, (f"{_PUBLISHER}._is_intact", "", "return not self._barrier")
     ),
-    "session-stays-ahead-of-the-log": _mutation("refusals", 1, (f"{_CONNECTION}.rewind", "", "return")),
+    "session-stays-ahead-of-the-log": _mutation("refusals", 2, (f"{_CONNECTION}.rewind", "", "return")),
     "session-returns-before-the-probe": _mutation(
         "refusals", 5, (f"{_PUBLISHER}.tick", "self.probe(now_ns)", "self.settle()")
     ),
@@ -82,12 +82,15 @@ MUTATIONS = {
     "reject-in-flight-is-repeated": _mutation(
         "slow notices", 2, (f"{_REJECTS}._settle", "self._published_to = position", "")
     ),
-    "dropped-reject-counts-as-published": _mutation("notices", 4, (f"{_REJECTS}.rewind", "", "return")),
+    "dropped-reject-counts-as-published": _mutation("notices", 6, (f"{_REJECTS}.rewind", "", "return")),
     "any-service-rejects-an-order": _mutation(
         "notices", 0, ("sequencer.fix._rejects:Rejects._judge", "answering(services,", "answering({},")
     ),
     "late-notice-loses-its-order": _mutation(
         "notices", 0, (f"{_REJECTS}._position_before", "", "return max(command, self._facts.checked_at)")
+    ),
+    "trimmed-order-blocks-the-rejects": _mutation(
+        "trimmed notices", 0, (f"{_REJECTS}._gather", 'error.reason != "trimmed"', "True")
     ),
     "halted-service-gets-orders": _mutation("halt", 0, ("sequencer.fix._halts:Halts.tick", "", "return")),
     # Everything that decides numbers is in the log.
@@ -103,14 +106,14 @@ MUTATIONS = {
         ("sequencer.fix._gateway:FixGateway.snapshot", "", "return msgspec.msgpack.encode(self._facts)"),
     ),
     "state-depends-on-the-classes-of-the-code": _mutation(
-        "old code", 13, (f"{_STATE}.apply", "", "self.facts.time_ns = message.timestamp_ns")
+        "old code", 0, (f"{_STATE}.apply", "", "self.facts.time_ns = message.timestamp_ns")
     ),
     # A reset loses no report, and lets no order run again.
     "order-runs-behind-the-logout": _mutation(
         "logout", 1, (f"{_CONNECTION}.log_out", "self._is_leaving = True", "")
     ),
     "reset-discards-unsent-reports": _mutation(
-        "end of a period", 0, (f"{_ACCEPTOR}.remainder", "", "return Remainder(session.next_out)")
+        "end of a period", 1, (f"{_ACCEPTOR}.remainder", "", "return Remainder(session.next_out)")
     ),
     "logon-counts-as-a-resend": _mutation(
         "absent reset",
@@ -129,15 +132,24 @@ MUTATIONS = {
         "one-sided reset", 3, ("sequencer.fix._reset_guard:ResetGuard.on_logon", "", "return")
     ),
     "gap-fill-counts-before-the-hold": _mutation(
-        "crowded reset", 11, (f"{_CONNECTION}.work", "self._guard.awaits_request", "False")
+        "crowded reset", 6, (f"{_CONNECTION}.work", "self._guard.awaits_request", "False")
     ),
     "resend-precedes-its-request-in-the-log": _mutation(
-        "cut resend", 0, (f"{_CONNECTION}._write_stored", "self._guard.delays_resend and", "False and")
+        "cut resend", 5, (f"{_CONNECTION}._write_stored", "self._guard.delays_resend and", "False and")
     ),
     "request-for-unsent-reports-is-forgotten": _mutation(
         "cut resend",
-        0,
-        ("sequencer.fix._reset_guard:ResetGuard.on_logon", "state.has_asked_for_unsent", "False"),
+        5,
+        ("sequencer.fix._reset_guard:ResetGuard._is_unshown", "state.has_asked_for_unsent", "False"),
+    ),
+    "report-leaves-before-a-number-counts": _mutation(
+        "early report", 2, ("sequencer.fix._reset_guard:ResetGuard.keeps_back", "", "return False")
+    ),
+    "second-reset-leaves-the-doubt": _mutation(
+        "second reset", 0, ("sequencer.fix._reset_guard:ResetGuard.on_reset", "", "return")
+    ),
+    "end-of-a-period-counts-as-new-hours": _mutation(
+        "late terms", 0, (f"{_ACCEPTOR}.on_record", " and now_ns < record.ends_ns", "")
     ),
     "buffers-count-as-delivered": _mutation(
         "deaf end", 0, (f"{_CONNECTION}._note_proof", "self._session.delivered_below", "self._state.next_out")

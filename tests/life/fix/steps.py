@@ -99,7 +99,7 @@ FOCUSED = {
     "restore": ("burst, slow service, restore", {"gateways": 1}),
     "two restores": ("burst, restore, wait, restore", {"gateways": 1}),
     "lost session": ("newcomer, wait, burst, restore", {"gateways": 1, "peers": 1}),
-    "lost period": ("wait, wait, burst, restore", {"gateways": 1, "peers": 1, "period_s": 2}),
+    "lost period": ("burst, wait, wait, restore", {"gateways": 1, "peers": 1, "period_s": 5}),
     "lost history": ("burst, burst, wait, restore, burst, wait, stale files", {"gateways": 1, "peers": 1}),
     "end of a period": ("steady flow, steady flow, outage, burst", {"peers": 1, "period_s": 3}),
     "logout": ("steady flow, hold, hold, hold", {"peers": 1, "hop_s": 0.02}),
@@ -118,6 +118,10 @@ FOCUSED = {
     "crowded reset": ("burst, one sided reset", {"gateways": 1, "peers": 1, "window": 7, "hop_s": 0.004}),
     "cut resend": ("cut resend", {"peers": 1}),
     "deaf logout": ("slow reader, log out, break, reset", {"peers": 1}),
+    "early report": ("early report", {"gateways": 1, "peers": 1}),
+    "second reset": ("second reset", {"gateways": 1, "peers": 1}),
+    "late terms": ("late terms", {"gateways": 1, "peers": 1, "period_s": 4}),
+    "trimmed notices": ("notices, trim, restore", {"gateways": 1, "peers": 1}),
 }
 """Short histories for the mutations. Each has `VARIANTS` negative seeds, which differ in their dice."""
 VARIANTS = 100

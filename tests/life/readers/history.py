@@ -4,6 +4,7 @@ import asyncio
 import re
 from typing import NamedTuple
 
+from life.edges.cluster import PAYLOAD_BYTES_MAX
 from life.edges.ground import dice_of
 from life.edges.lines import Program
 from life.fix.steps import Step
@@ -236,7 +237,13 @@ class History:
         """Restore a cluster, with or without a loss. The present cluster and its readers may go on."""
         old, mode = self.cluster, dice.choice(("copy", "replacement"))
         self.earlier.append(old)
-        count = max(source.founded, len(source.frames) - dice.choice((0, 1, 2, 5, 30)))
+        # Noise does not count, so that a restore also loses what lies in front of it.
+        points = [
+            index
+            for index, one in enumerate(source.frames, 1)
+            if index == len(source.frames) or len(one.payload) < PAYLOAD_BYTES_MAX
+        ]
+        count = max(source.founded, points[-1 - dice.choice((0, 1, 2, 5, 30)) :][0])
         source.archive()
         new = self.cluster = source.restore(count, mode)
         new.is_inactive_copy, self.inherited_problem = mode == "copy", new.ledger.problem

@@ -21,7 +21,7 @@ def _mutation(hint, needs, *edits):
 MUTATIONS = {
     # The target fences.
     "stale-instance-claims": _mutation(
-        14,
+        18,
         "pause_in_request",
         (f"{_DELIVERER}._claim", "await turn.confirm()\n    cluster", "cluster"),
         (f"{_RESUME}:resume", "stored.token > token or stored.position > facts.end", "False"),
@@ -73,7 +73,7 @@ MUTATIONS = {
     "another-restore-counts-as-an-ancestor": _mutation(
         173, "restore", (f"{_RESUME}:_shared_end", "(*one, *other)", "other")
     ),
-    "rebuild-is-done-twice": _mutation(1, "rebuild", (f"{_RESUME}:_includes_rewind", "", "return False")),
+    "rebuild-is-done-twice": _mutation(11, "rebuild", (f"{_RESUME}:_includes_rewind", "", "return False")),
     "old-cluster-repeats-a-rebuild": _mutation(
         65,
         "rebuild.*restore",
@@ -83,7 +83,7 @@ MUTATIONS = {
             "(stored.cluster == cluster and _includes_rewind(stored, facts))",
         ),
     ),
-    "rebuild-is-missed": _mutation(1, "rebuild", (f"{_RESUME}:_includes_rewind", "", "return True")),
+    "rebuild-is-missed": _mutation(13, "rebuild", (f"{_RESUME}:_includes_rewind", "", "return True")),
     "lost-target-goes-on-at-the-cursor": _mutation(
         22,
         "lose_target",
@@ -106,7 +106,7 @@ MUTATIONS = {
         1, "restore", (f"{_CALLS}.calls", "source, cause, schema_id", "source, 0, schema_id")
     ),
     "key-depends-on-the-start": _mutation(
-        40,
+        75,
         "restore",
         (f"{_CALLS}.calls", "kind == _OUTPUT", "kind == _OUTPUT and cause >= self._checkpoint.since"),
     ),
