@@ -97,7 +97,7 @@ class Ground(asyncio.BaseEventLoop):
         self.processes, self.ready = [], deque()
         self._now_s, self._timers, self._numbers = 0.0, [], itertools.count()
         self._outside = contextvars.Context()
-        self._tasks = []
+        self._tasks = {}
         """The collector would run the `finally` blocks of a killed process, at a time that no seed decides."""
         story.now_s, story.speaker = self.time, lambda: getattr(running_process(), "name", "")
         self.set_exception_handler(lambda _, facts: self.fail(facts.get("exception") or Exception(facts)))
@@ -162,7 +162,8 @@ class Ground(asyncio.BaseEventLoop):
 
     def create_task(self, coro, **options):
         """Start a task."""
-        self._tasks.append(task := super().create_task(coro, **options))
+        self._tasks[task := super().create_task(coro, **options)] = None
+        task.add_done_callback(self._tasks.pop, context=self._outside)
         return task
 
     def call_soon(self, callback, *args, context=None):

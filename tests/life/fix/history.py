@@ -113,6 +113,7 @@ class History(PeerSteps):
         host, what = self._host(dice), dice.choice(("stopped", "cut_until_s", "lags_until_s"))
         self.tell(f"{host.name} {what.split('_')[0]}")
         seconds = self._for(dice, 0.3, 1.5, 2, 4, 8)
+        self._quiet_s = max(self._quiet_s, self.ground.time() + seconds)
         if what == "stopped":
             host.freeze(seconds)
         else:

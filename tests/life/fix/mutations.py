@@ -234,6 +234,9 @@ MUTATIONS = {
     ),
     # A slow counterparty has a cursor, not a queue.
     "slow-reader-gets-a-queue": _mutation("slow reader", 0, (f"{_CONNECTION}.pause_writing", "", "return")),
+    "reset-socket-gets-bytes": _mutation(
+        "breaks", 0, (f"{_CONNECTION}.send", " or self._transport.is_closing()", "")
+    ),
     # Passwords and failed logons never enter the log.
     "password-enters-the-log": _mutation(
         "orders",

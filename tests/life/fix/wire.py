@@ -138,7 +138,9 @@ class Pipe:
             del self._down[self._ground.dice.randint(0, len(self._down)) :]
             self.host.pipes.remove(self)
             if self._protocol is not None:
-                self.host.run(self._ground.call_soon, lambda: self._protocol.connection_lost(None))
+                # A transport reports this in the next turn of its loop, and other sockets may come first.
+                hop_s = self._ground.setting.hop_s
+                self.host.run(self._ground.call_later, hop_s, lambda: self._protocol.connection_lost(None))
             self.wake()
 
     close = abort
