@@ -132,7 +132,7 @@ MUTATIONS = {
         "one-sided reset", 3, ("sequencer.fix._reset_guard:ResetGuard.on_logon", "", "return")
     ),
     "gap-fill-counts-before-the-hold": _mutation(
-        "crowded reset", 6, (f"{_CONNECTION}.work", "self._guard.awaits_request", "False")
+        "crowded reset", 0, (f"{_CONNECTION}.work", "self._guard.awaits_request", "False")
     ),
     "resend-precedes-its-request-in-the-log": _mutation(
         "cut resend", 5, (f"{_CONNECTION}._write_stored", "self._guard.delays_resend and", "False and")
@@ -169,7 +169,7 @@ MUTATIONS = {
         ),
     ),
     "rebuilt-part-ends-within-a-frame": _mutation(
-        "small parts", 2, ("sequencer.fix._repair:_Rebuild._apply", "self._reach(message.position + 1)", "")
+        "small parts", 3, ("sequencer.fix._repair:_Rebuild._apply", "self._reach(message.position + 1)", "")
     ),
     "orders-of-the-day-before-run-again": _mutation(
         "one-sided reset", 1, ("sequencer.fix._reset_guard:ResetGuard.is_old", "", "return False")
@@ -226,7 +226,7 @@ MUTATIONS = {
     ),
     "repair-ignores-changes-of-terms": _mutation(
         "lost files",
-        0,
+        2,
         ("sequencer.fix._repair:_Rebuild._reach", "", "self._state.change = lambda *_: None"),
     ),
     "repair-stops-at-a-lost-history": _mutation(
@@ -235,7 +235,7 @@ MUTATIONS = {
     # A slow counterparty has a cursor, not a queue.
     "slow-reader-gets-a-queue": _mutation("slow reader", 0, (f"{_CONNECTION}.pause_writing", "", "return")),
     "reset-socket-gets-bytes": _mutation(
-        "breaks", 0, (f"{_CONNECTION}.send", " or self._transport.is_closing()", "")
+        "breaks", 4, (f"{_CONNECTION}.send", " or self._transport.is_closing()", "")
     ),
     # Passwords and failed logons never enter the log.
     "password-enters-the-log": _mutation(

@@ -112,7 +112,7 @@ class Pipe:
 
     def write(self, data):
         """Send bytes to the client."""
-        assert not self._is_ending, "write after write_eof"
+        require(not self._is_ending, "a closed socket gets nothing", f"{self.host.name} writes to one")
         require(not self._is_full, "a slow reader has no queue", f"{self.host.name} writes to a full socket")
         self._on_write(data)
         self._down += data

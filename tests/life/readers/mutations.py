@@ -61,14 +61,14 @@ MUTATIONS = {
     ),
     # Restores and rebuilds.
     "sink-ahead-goes-on": _mutation(
-        1,
+        4,
         "restore",
         (f"{_RESUME}:_check_effects", "", "return"),
         (f"{_RESUME}:resume", "anchor=stored.last", "anchor=None"),
         (f"{_RESUME}:_over_gaps", "anchor=checkpoint.last", "anchor=None"),
     ),
     "idle-sink-counts-as-ahead": _mutation(
-        66, "restore", (f"{_RESUME}:_check_effects", "stored.last[1] > shared", "stored.position > shared")
+        14, "restore", (f"{_RESUME}:_check_effects", "stored.last[1] > shared", "stored.position > shared")
     ),
     "another-restore-counts-as-an-ancestor": _mutation(
         173, "restore", (f"{_RESUME}:_shared_end", "(*one, *other)", "other")
@@ -83,7 +83,7 @@ MUTATIONS = {
             "(stored.cluster == cluster and _includes_rewind(stored, facts))",
         ),
     ),
-    "rebuild-is-missed": _mutation(13, "rebuild", (f"{_RESUME}:_includes_rewind", "", "return True")),
+    "rebuild-is-missed": _mutation(14, "rebuild", (f"{_RESUME}:_includes_rewind", "", "return True")),
     "lost-target-goes-on-at-the-cursor": _mutation(
         22,
         "lose_target",
@@ -101,9 +101,9 @@ MUTATIONS = {
     ),
     # Keys.
     "outputs-of-one-cause-share-a-key": _mutation(1, "pay", (f"{_CALLS}.calls", "sequence if", "1 if")),
-    "key-is-the-position": _mutation(1, "restore", (f"{_CALLS}.calls", "kind == _OUTPUT", "False")),
+    "key-is-the-position": _mutation(4, "restore", (f"{_CALLS}.calls", "kind == _OUTPUT", "False")),
     "key-lacks-the-cause": _mutation(
-        1, "restore", (f"{_CALLS}.calls", "source, cause, schema_id", "source, 0, schema_id")
+        4, "restore", (f"{_CALLS}.calls", "source, cause, schema_id", "source, 0, schema_id")
     ),
     "key-depends-on-the-start": _mutation(
         75,
