@@ -65,6 +65,13 @@ class Cluster:
         if snapshot is None:
             self.node.command(json.dumps({"do": "finalize", "version": _native.CLUSTER_VERSION}).encode(), 1)
         ground.every(0.2, self.turn)
+        ground.cleanup.callback(self._free)
+
+    def _free(self):
+        """The collector does not know how large a node and its clients are, and would come late."""
+        for line in list(self.lines):
+            line.close()
+        self.node = self._hands = None
 
     # Running.
 

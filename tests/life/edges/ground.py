@@ -1,6 +1,7 @@
 """An event loop in virtual time, which runs all processes of a history, and what these share."""
 
 import asyncio
+import contextlib
 import contextvars
 import heapq
 import itertools
@@ -88,13 +89,14 @@ class Ground(asyncio.BaseEventLoop):
     Attributes:
         dice: Decides all delays and sizes.
         is_verbose: Whether the story also gets each message.
+        cleanup: Is closed behind the history.
     """
 
     def __init__(self, setting, directory, story, *, is_verbose):
         super().__init__()
         self.setting, self.directory, self.story, self.is_verbose = setting, directory, story, is_verbose
         self.dice, self.counts, self.error = dice_of(setting.seed), Counter(), None
-        self.processes, self.ready = [], deque()
+        self.processes, self.ready, self.cleanup = [], deque(), contextlib.ExitStack()
         self._now_s, self._timers, self._numbers = 0.0, [], itertools.count()
         self._outside = contextvars.Context()
         self._tasks = {}
@@ -155,6 +157,7 @@ class Ground(asyncio.BaseEventLoop):
             self.stop()
             self.run_forever()
         self.close()
+        self.cleanup.close()
         if error is not None:
             raise error
 

@@ -71,6 +71,8 @@ class Peer:
         # It keeps to half of its limit.
         if states.get(self.state) and self._spent_s < now_s:
             self._spent_s = max(self._spent_s, now_s - 1) + 1 / per_s if per_s else -1
+            # Orders behind an unanswered Logon may wait at the port, where no session measures their times.
+            self.has_stalled |= self.state == "logging on" and now_s - self._heard_s > 0.5
             self._orders += 1
             client_id = f"{self.name}-{self._orders}"
             self._audit.on_order(self, client_id, is_bad=symbol in BAD_SYMBOLS)

@@ -53,6 +53,8 @@ class GatewayProcess(Program):
         )
         keeper = GatewaySnapshots(settings, gateway, directory, environment=self.environment)
         self.link = GatewayHost(settings, gateway, keeper, self.client)
+        # The collector cannot free a host, because it does not see all references of the native reader.
+        ground.cleanup.callback(vars(self.link).clear)
         self._task = self.spawn(self.link.run(self._stopping))
 
     @property
