@@ -94,7 +94,7 @@ MUTATIONS = {
         20, "outage", ("sequencer.reading._remedies:is_outage", "", "return False")
     ),
     "first-of-the-batch-is-blamed": _mutation(
-        9, "poison", (f"{_DELIVERER}._blame", "len(suspects) > 1", "False")
+        3, "poison", (f"{_DELIVERER}._blame", "len(suspects) > 1", "False")
     ),
     "undecodable-message-is-skipped": _mutation(
         11, "poison", (f"{_CALLS}.calls", "at not in skips", "at not in skips and item[-1] != b'\\xc1'")
