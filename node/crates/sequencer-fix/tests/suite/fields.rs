@@ -67,11 +67,11 @@ fn fuzz_an_accepted_message_has_valid_values_and_balanced_groups() {
                 Item::Group(counter) => depth += i32::from(DICTIONARY.field(counter).is_some()),
                 Item::Entry => assert!(depth > 0),
                 Item::End => depth -= 1,
-                Item::Behind(field) => assert!(*ignores_unknown && DICTIONARY.field(field.tag).is_none()),
+                Item::Behind(field) => assert!(ignores_unknown && DICTIONARY.field(field.tag).is_none()),
                 Item::Value(field) => {
                     let value = message.value(field);
                     assert!(match DICTIONARY.field(field.tag).map(|it| it.kind) {
-                        None => *ignores_unknown,
+                        None => ignores_unknown,
                         Some(Kind::Int | Kind::Count) => read_int(value).is_some(),
                         Some(Kind::Decimal) => str::from_utf8(value).unwrap().parse::<f64>().is_ok(),
                         Some(Kind::Timestamp) => Timestamp::read(value).is_some(),
