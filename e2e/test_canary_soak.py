@@ -25,7 +25,7 @@ FAULTS = {
     "RarelyFaulty": r"NewOrder\(.*number=\d*0000, .*gets OrderAccepted",
     "Crashing": r"the new version fails: its process ended with signal 11",
     "Slow": r"needs \d+ µs for a message \(p99\)",
-    "Leaking": r"CrashLoopBackOff|OOMKilled|signal 9|has started \d+ times",
+    "Leaking": r"CrashLoopBackOff|OOMKilled|lack of memory|has started \d+ times",
     "Forgetful": r"Risk\.keys",
     "Unreadable": r"accounts",
 }

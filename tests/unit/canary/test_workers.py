@@ -167,6 +167,15 @@ def test_a_crash_is_a_difference_but_a_kill_only_costs_the_round(start, number, 
     assert sum(one.compared for one in run.trial.messages.values()) == len(found)
 
 
+def test_rounds_that_are_always_killed_are_a_problem(start):
+    run = start(ending(signal.SIGKILL))
+    for count in (2, 3, 4):
+        assert not run.trial.problem
+        run.deposit()
+        run.until(lambda count=count: len(run.trial.rounds) == count)
+    assert "lack of memory" in run.trial.problem and not run.trial.differences
+
+
 def test_a_worker_frees_its_memory_at_a_low_priority():
     workers = WorkerProcesses()
     worker = workers.start(lambda _: None)

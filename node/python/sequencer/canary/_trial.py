@@ -43,6 +43,8 @@ _RUNNING_MAX: Final = 3
 """Rounds that may have a worker at the same time, each with a copy of the state."""
 _BUSY_BYTES: Final = 64 << 10
 """Lag of a worker from which on its caller should look for results more often."""
+_KILLS_MAX: Final = 3
+"""Rounds in a row whose process was killed. A single kill may have any cause, and only costs its round."""
 _STUCK_S: Final = 10.0
 
 Apply = Callable[[Any, bytes, Position], object]
@@ -94,6 +96,7 @@ class Trial(Findings):
             clock=clock,
         )
         self._clock, self._start_worker = clock, start_worker
+        self._kills = 0
         self._running: list[RunningRound] = []
         self._listed: dict[int, tuple[Round, float]] = {}
         """Rounds by request, each with its `current_s`."""
@@ -137,6 +140,11 @@ class Trial(Findings):
         for one in self._running:
             if one.applying_s > _STUCK_S:
                 return f"its code has not returned from the inputs behind position {one.applied} for {_STUCK_S:.0f} s"
+        if self._kills >= _KILLS_MAX:
+            return (
+                "the process that runs its code is killed again and again, probably for lack of memory; "
+                "look for a leak, or give the replica more memory"
+            )
         return "" if self.rehearsal is None else self.rehearsal.problem
 
     @property
@@ -350,6 +358,7 @@ class Trial(Findings):
             if invariant_of(text) not in excused:
                 self.broken.setdefault(invariant_of(text), text + BROKEN)
         self._confirm(one.messages)
+        self._kills = 0
         self.revision += 1
         self._running.remove(one)
         one.worker.close()
@@ -363,7 +372,9 @@ class Trial(Findings):
             return
         self._abandon(one)
         self._has_missed = True
-        if not result.is_killed:
+        if result.is_killed:
+            self._kills += 1
+        else:
             detail = f"{result.failure}, at this position or soon behind it"
             at, epoch = one.applied, one.round.epoch
             stop = Difference(what=What.STOP, position=at, cause=at, epoch=epoch, k=0, detail=detail)
