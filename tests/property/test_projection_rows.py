@@ -4,18 +4,19 @@ Input: generated statements and values, from seeds. FIRST=N chooses the first se
 the scale of a decimal counts. A third side runs each statement with asyncpg alone, as release 0.3.0 did.
 """
 
-# the SQL is the tests' own
+# ruff: noqa: S608  # the SQL is the tests' own
 
 import os
 import re
 from collections import Counter
+from datetime import UTC, date, datetime
 from decimal import Decimal
 
 import asyncpg
+import pytest
 from hypothesis import settings
 from sequencer._problems import problem_of
 from sequencer.connectors.sql import Table
-from sequencer.connectors.sql._binding import Binder
 from sequencer.connectors.sql._statements import argument
 from sequencer.reader import EffectRefused, StopReading
 from support.readers.generated_sql import TABLES, Example
@@ -67,30 +68,26 @@ def test_generated_statements_give_equal_rows_or_are_refused_in_both(start, post
         f"{postgres.new_schema()}&TimeZone=UTC&jit=off",
         int(os.environ.get("FIRST") or 0),
     )
-    sqlite, server = (start(one, *TABLES) for one in ("", url))
+    sqlite, server = (start(one, *TABLES, portable=True) for one in ("", url))
     connection = server.run(asyncpg.connect(url))
     counts, wrong = Counter(), []
 
-    def both(statement, *, is_portable):
-        for report in (sqlite, server):
-            report.projection._database._binder = Binder(TABLES, is_portable)
-        right = outcome(server, statement, lambda: server.run(connection.fetch(ROWS)))
-        if right[0] != "rows" and not is_portable:
-            return right, right
-        return outcome(sqlite, statement, lambda: sqlite.projection.rows("t")), right
+    loose = start(f"{postgres.new_schema()}&TimeZone=UTC&jit=off", *TABLES)
 
     for seed in range(first, first + 2 * settings().max_examples):
         example = Example(seed)
         for report in (sqlite, server):
             report.commit(*example.setup)
         released = server.run(as_written(connection, *example.statement))
-        found, right = both(example.statement, is_portable=True)
+        found = outcome(sqlite, example.statement, lambda: sqlite.projection.rows("t"))
+        right = outcome(server, example.statement, lambda: server.run(connection.fetch(ROWS)))
         counts[right[0]] += 1
         is_equal = found == right or found[0] == right[0] != "rows"
         if is_equal and right[0] == "statement_not_portable":
-            # Without `portable`, one database may refuse a statement alone.
-            found, right = both(example.statement, is_portable=False)
-            is_equal = found == right or found[0] != "rows"
+            loose.commit(*example.setup)
+            right = outcome(
+                loose, example.statement, lambda: loose.run(loose.projection._database.fetch(ROWS))
+            )
         if not is_equal:
             wrong.append(f"seed {seed}: SQLite {difference(found, right)}: {example.statement}")
         elif released is not None and right[1] != released:
@@ -147,3 +144,58 @@ def test_each_use_of_a_decimal_gives_the_rows_of_postgres(start, postgres, tmp_p
             report.commit(*batch)
     found, right = ({form: Decimal(one) for form, one in sql(url, "SELECT * FROM results")} for url in urls)
     assert found == right
+
+
+SMALL = Table("t", {"k": int, "i": int, "at": datetime | None, "day": date | None}, key="k")
+SEED = ("INSERT INTO t (k, i, day) VALUES (1, 7, $1), (2, 8, NULL), (3, 9, NULL)", date.max)
+LATE = datetime(2026, 3, 1, 23, 30, tzinfo=UTC)
+
+
+@pytest.mark.parametrize(
+    ("statement", "right"),
+    [
+        (("UPDATE t SET i = i + ceil($1 / 60)", Decimal(90)), [9, 10, 11]),
+        (("UPDATE t SET i = i / $1 * 100", 2.0), [350, 400, 450]),
+        (("UPDATE t SET i = $1 * 100", 1.25), [125] * 3),
+        (("INSERT INTO t (k, i) VALUES ($1, $1 / 2 * 10)", Decimal(7)), [7, 8, 9, 35]),
+        (("UPDATE t SET i = i + 10 WHERE i >= (SELECT max(i) FROM t x WHERE x.k <= t.k)",), [17, 18, 19]),
+        (("UPDATE t SET i = 0 WHERE k = 1 OR i > (SELECT avg(i) FROM t)",), [0, 8, 0]),
+        (("DELETE FROM t WHERE k = 1 OR i = (SELECT min(i) FROM t)",), [8, 9]),
+        (("UPDATE t SET i = 0 WHERE day::text = 'infinity'",), [0, 8, 9]),
+        (("UPDATE t SET i = x.i FROM t AS x WHERE t.k > 1 AND $1 = x.k", 3), [7, 9, 9]),
+        (("UPDATE t SET k = $1 WHERE k = 1", 4), [8, 9, 7]),
+        (("UPDATE t SET i = CAST($1 AS integer)", 2**40), EffectRefused),
+        (("UPDATE t SET at = $1, day = $1", LATE), StopReading),
+        (
+            ("WITH a AS (SELECT max(k) m FROM t), t AS (SELECT 5 k) UPDATE t SET i = (SELECT m FROM a)",),
+            StopReading,
+        ),
+        *(
+            ((f"UPDATE t SET {change}",), StopReading)
+            for change in (
+                "i = x.i FROM t x WHERE x.k > t.k",
+                "i = x.i FROM t x WHERE x.k = t.k AND t.i = 7 OR t.i = 8",
+                "i = 0 WHERE day = '9999-12-31'",
+                "at = '2026-01-01T00:00:00.1234567Z'",
+                "day = day + 1",
+                "k = k - 1",
+                *("i = i%-2", "i = 0 WHERE i!=-1", "i = length('a'||-1)"),
+            )
+        ),
+    ],
+)
+def test_a_portable_statement_has_one_outcome(start, postgres, tmp_path, statement, right):
+    for url in (f"sqlite:///{tmp_path}/twin.db", postgres.new_schema()):
+        report = start(url, SMALL, portable=True)
+        if isinstance(right, list):
+            report.commit(SEED, statement)
+            assert [row[1] for row in sql(url, ROWS)] == right
+        else:
+            with pytest.raises(right, match=r"may differ at|does not fit"):
+                report.commit(SEED, statement)
+
+
+def test_without_portable_the_server_finds_the_day_of_a_time(start, postgres):
+    url = f"{postgres.new_schema()}&TimeZone=Europe/Berlin"
+    start(url, SMALL).commit(("INSERT INTO t VALUES (1, 1, $1::timestamptz, $1::date)", LATE))
+    assert sql(url, "SELECT day FROM t") == [(date(2026, 3, 2),)]

@@ -108,7 +108,11 @@ class Configuration:
 
     def _error(self, why: object) -> ConfigError:
         text = f"{self._place}: {why}."
-        return Problem("wrong_config", text).error(ConfigError, path="config")
+        # A valid setting may need a package, and then the remedy is not in the configuration.
+        is_valid = isinstance(why, Exception) and problem_of(why).code == "package_missing"
+        return Problem("package_missing" if is_valid else "wrong_config", text).error(
+            ConfigError, path="config"
+        )
 
     def _read(self, source: Source) -> Mapping[str, Any]:
         try:

@@ -51,7 +51,7 @@ class Wording(Enum):
     RECOMPUTE_FLAG = "--recompute"
     STORE_FLAG = "--store"
 
-    # The SQL connector reports a missing driver as a wrong configuration.
+    # Released images report a missing driver of PostgreSQL as a wrong configuration.
     EXTRA_MISSING = ", the extra `"
 
     # Messages of Kubernetes.

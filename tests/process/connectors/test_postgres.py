@@ -83,7 +83,7 @@ def test_a_timeout_asks_for_a_smaller_transaction(start, postgres, route, limit)
 
 def test_a_transaction_takes_three_round_trips(start, postgres):
     with Proxy(postgres.port) as proxy:
-        report = start(postgres.new_schema().replace(f":{postgres.port}/", f":{proxy.port}/"))
+        report = start(postgres.new_schema().replace(f":{postgres.port}/", f":{proxy.port}/"), portable=True)
         report.commit(ONE)
         requests = []
         proxy.arm(requests.append)
@@ -113,6 +113,8 @@ def trusted(postgres, certificate, monkeypatch, tmp_path):
     [
         "sslmode=verify-full",
         "sslrootcert=system",
+        "ssl=require",
+        "replication=false&options=-c%20post_auth_delay%3D0%20-c%20SEARCH_PATH%3Dnone",
         "sslmode=verify-ca&sslrootcert={}",
         "sslmode=require&channel_binding=prefer&gssencmode=disable&connect_timeout=60",
         "ssl=true&keepalives=1&keepalives_idle=30&tcp_user_timeout=9000&target_session_attrs=read-write",
@@ -129,6 +131,8 @@ def test_a_url_of_libpq_or_a_managed_service_works(start, trusted, certificate, 
     ("parameters", "name"),
     [
         ("channel_binding=require", "channel_binding"),
+        ("shared_buffers=1GB", "shared_buffers"),
+        (f"password=a&{PASSWORD}=b", "%26"),
         ("sslmode=verify-ca", "sslrootcert"),
         ("sslmode=require&sslrootcert=system", "verify-full"),
         (f"sslmode=verify-full&sslrootcert={PASSWORD}", "sslrootcert"),
@@ -213,5 +217,5 @@ def test_a_text_column_that_was_changed_by_hand_still_takes_its_values(start, po
     url = postgres.new_schema()
     start(url, MODES).commit()
     sql(url, "ALTER TABLE modes ALTER mode TYPE jsonb USING mode::jsonb")
-    start(url, MODES).commit(("INSERT INTO modes VALUES ($1)", "[1,2]"))
+    start(url, MODES, portable=True).commit(("INSERT INTO modes VALUES ($1)", "[1,2]"))
     assert sql(url, "TABLE modes") == [("[1, 2]",)]

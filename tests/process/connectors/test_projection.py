@@ -89,7 +89,9 @@ def test_each_type_comes_back_unchanged(start, url):
 
 
 def test_arguments_are_converted_by_one_rule(start, url):
-    start(url).commit((ADD, "i\0da", 0.1), (ADD, "i\0da", "0.20"), (INSERT, 7, 1, Decimal("2.0")))
+    start(url, portable=True).commit(
+        (ADD, "i\0da", 0.1), (ADD, "i\0da", "0.20"), (INSERT, 7, 1, Decimal("2.0"))
+    )
     assert balances(url) == {"i\ufffdda": ("0.30", 2), "7": ("1", 2)}
 
 
@@ -100,7 +102,9 @@ def test_a_parameter_without_a_typed_neighbour_takes_the_type_of_its_value(start
 
 
 def test_a_quoted_literal_takes_the_type_of_its_column(start, url):
-    start(url, Table("files", {"data": bytes})).commit((r"INSERT INTO files VALUES ('a'), ('\x00ff')",))
+    start(url, Table("files", {"data": bytes}), portable=True).commit(
+        (r"INSERT INTO files VALUES ('a'), ('\x00ff')",)
+    )
     assert sql(url, "SELECT * FROM files") == [(b"a",), (b"\0\xff",)]
 
 
@@ -297,6 +301,19 @@ def test_an_open_transaction_blocks_neither_the_successor_nor_its_own_instance(s
     assert balances(url) == {"ida": ("2", 2)}
 
 
+def test_a_successor_ends_an_open_transaction_although_it_has_taken_a_role(start, server):
+    url = server.new_schema()
+    ((schema,),) = sql(url, "SELECT current_schema()")
+    sql(server.url, "CREATE ROLE own ROLE app")
+    sql(url, f"GRANT ALL ON SCHEMA {schema} TO own")
+    url += "&options=-c%20role%3Down"
+    start(url).commit(ONE)
+    with Proxy(server.port) as proxy:
+        hang_at_commit(start(url.replace(f":{server.port}/", f":{proxy.port}/")), proxy)
+        start(url, token=2).commit(("UPDATE balances SET account = current_user",))
+    assert balances(url) == {"own": ("1", 1)}
+
+
 def test_an_instance_ends_no_transaction_of_its_successor_or_of_another_reader(start, proxied):
     proxy, through, url = proxied
     start(url).commit(ONE)
@@ -380,6 +397,17 @@ def test_a_wrong_url_needs_a_person_and_shows_no_password(start, postgres, old, 
     assert PASSWORD not in "".join(traceback.format_exception(caught.value)) + repr(
         ProjectionConfig(database=url)
     )
+
+
+@pytest.mark.parametrize("portable", [False, True])
+def test_a_change_of_portable_stops_sqlite_until_a_rebuild(start, url, portable):
+    start(url, portable=not portable).commit()
+    if url.startswith("sqlite:"):
+        with pytest.raises(StopReading, match=r"portable.*`sequencer reader rebuild report`"):
+            start(url, portable=portable).commit(ONE)
+        start(url, portable=portable).commit(clear=True)
+    start(url, portable=portable).commit(ONE)
+    assert balances(url) == {"ida": ("1", 1)}
 
 
 def test_a_locked_file_is_an_outage(start, tmp_path):

@@ -14,7 +14,6 @@ import pytest
 from msgspec import Struct
 from sequencer._problems import problem_of
 from sequencer.connectors.sql import Projection, Table, connect
-from sequencer.connectors.sql._database import BOOKKEEPING
 from sequencer.connectors.sql._statements import parse, regroup
 from sequencer.errors import ConfigError
 from sequencer.reader import EffectRefused, StopReading, handles
@@ -73,14 +72,6 @@ def test_rows_follow_the_log_through_a_refusal_and_a_rebuild():
         sales.rows("sale")
 
 
-@pytest.fixture
-def released(tmp_path):
-    """Return the URL of a file that release 0.3.0 has begun."""
-    with contextlib.closing(sqlite3.connect(tmp_path / "old.db")) as old:
-        old.executescript(BOOKKEEPING)
-    return f"sqlite:///{tmp_path}/old.db"
-
-
 @pytest.mark.parametrize(
     ("change", "right"),
     [
@@ -115,11 +106,10 @@ def released(tmp_path):
         ("price = (SELECT sum(price) FROM sales GROUP BY item ORDER BY 1)", "0.1"),
     ],
 )
-def test_sqlite_computes_with_decimals_exactly(change, right, released):
-    for database in ("", released):
-        (row,) = running(f"UPDATE sales SET {change}", *[Decimal(1)] * change.count("$"), database=database)
-        found = row[change.split()[0]]
-        assert found == type(found)(right)
+def test_sqlite_computes_with_decimals_exactly(change, right):
+    (row,) = running(f"UPDATE sales SET {change}", *[Decimal(1)] * change.count("$"))
+    found = row[change.split()[0]]
+    assert found == type(found)(right)
 
 
 @pytest.mark.parametrize(
@@ -132,7 +122,6 @@ def test_sqlite_computes_with_decimals_exactly(change, right, released):
         "price = (WITH r(p) AS (SELECT price UNION SELECT p + 1 FROM r WHERE p < 2) SELECT max(p) FROM r)",
         "count = 2 WHERE (count, price) > (1, 0)",
         "price = (SELECT price + 1 FROM main.sales)",
-        "item = CAST('2026-03-01' AS date) + 1",
     ],
 )
 def test_sqlite_refuses_what_it_cannot_keep_exact(change):
@@ -169,11 +158,9 @@ def test_sqlite_refuses_what_it_cannot_keep_exact(change):
         "UPDATE sales SET count = (SELECT 2 FROM main.sales)",
     ],
 )
-def test_the_dialect_of_sqlite_works_unless_the_projection_is_portable(statement, released):
+def test_the_dialect_of_sqlite_works_unless_the_projection_is_portable(statement):
     arguments = [Decimal("0.1")] * statement.count("$")
-    for database in ("", released):
-        (row,) = running(statement, *arguments, database=database)
-        assert row == {"item": "tea", "price": Decimal("0.1"), "count": 2}
+    assert running(statement, *arguments) == [{"item": "tea", "price": Decimal("0.1"), "count": 2}]
     with pytest.raises(StopReading, match="may differ at"):
         running(statement, *arguments, is_portable=True)
 
@@ -188,21 +175,30 @@ def test_the_dialect_of_sqlite_works_unless_the_projection_is_portable(statement
         ("coalesce((SELECT NULL UNION SELECT 'a' ORDER BY 1 LIMIT 1), 'null')", "null", "a"),
     ],
 )
-def test_a_released_file_keeps_the_rules_of_its_rows(value, old, new, released, tmp_path):
+def test_sqlite_keeps_its_own_rules_unless_the_projection_is_portable(value, old, new, tmp_path):
     statement = (
-        f"UPDATE sales SET price = numeric_add(price, 1), item = {value}",
+        f"UPDATE sales SET price = numeric_add(price, 1), item = (SELECT {value} FROM sales)",
         *["a\0b"] * value.count("$"),
     )
-    reopened = Sales(Sales.config_type(database=f"sqlite:///{tmp_path}/new.db"))
-    asyncio.run(reopened.read_checkpoint())
-    asyncio.run(reopened.close())
-    assert running(*statement, database=released)[0]["item"] == old
-    assert running(*statement, database=reopened.config.database)[0]["item"] == new
+    for is_portable, right in ((False, old), (True, new)):
+        for database in ("", f"sqlite:///{tmp_path}/{is_portable}.db"):
+            assert running(*statement, database=database, is_portable=is_portable)[0]["item"] == right
+
+
+def test_a_computed_float_keeps_the_digits_of_sqlite_in_a_decimal_column():
+    assert str(running("UPDATE sales SET price = round($1)", 2.5)[0]["price"]) == "3.0"
+
+
+def test_only_a_portable_projection_refuses_a_division_by_zero():
+    statement = "UPDATE sales SET count = coalesce(count / 0, 2)"
+    assert running(statement)[0]["count"] == 2
+    with pytest.raises(EffectRefused, match="division by zero"):
+        running(statement, is_portable=True)
 
 
 def test_long_chains_of_operators_fit_into_sqlite():
     total, test = " + ".join(["count"] * 200), " OR ".join(f"count = {n}" for n in range(200))
-    assert running(f"UPDATE sales SET count = {total} WHERE {test}")[0]["count"] == 200
+    assert running(f"UPDATE sales SET count = {total} WHERE {test}", is_portable=True)[0]["count"] == 200
 
 
 def test_other_programs_sort_and_add_decimals(tmp_path, monkeypatch):
@@ -219,6 +215,31 @@ def test_other_programs_sort_and_add_decimals(tmp_path, monkeypatch):
             other.execute("DELETE FROM sales")
     with contextlib.closing(sqlite3.connect(tmp_path / "a#1.db")) as plain:
         assert plain.execute("SELECT price FROM sales ORDER BY price + 0").fetchall() == rising
+
+
+@pytest.mark.parametrize(
+    ("query", "parameters", "right"),
+    [
+        ("item FROM sales GROUP BY item ORDER BY sum(price) DESC;", (), ["a", "b", "tea"]),
+        ("item FROM sales GROUP BY item HAVING sum(price) > ? AND max(price) < ?", (1, 9.5), ["b"]),
+        ("item FROM sales WHERE coalesce(price, 0) > :low -- ?", {"x": 1, "low": Decimal("9.2")}, ["a"]),
+        ("sum(price) OVER (ORDER BY item) FROM sales", (), ["10", "19.20", "19.30"]),
+        (
+            "sum(price) OVER (ORDER BY item ROWS BETWEEN 1 PRECEDING AND CURRENT ROW) FROM sales",
+            (),
+            ["10", "19.20", "9.30"],
+        ),
+        ("sum(count) OVER (ROWS BETWEEN 2 PRECEDING AND 1 PRECEDING) FROM sales", (), [None, 1, 2]),
+    ],
+)
+def test_a_query_compares_computed_decimals_by_value(query, parameters, right, tmp_path):
+    running("INSERT INTO sales VALUES ('a', 10, 1), ('b', 9.20, 1)", database=f"sqlite:///{tmp_path}/a.db")
+    with contextlib.closing(connect(tmp_path / "a.db")) as other:
+        other.row_factory = sqlite3.Row
+        name = query.partition(" FROM")[0]
+        assert [row[name] for row in other.execute(f"SELECT {query}", parameters)] == right
+        with pytest.raises(sqlite3.NotSupportedError, match="`total`"):
+            other.cursor().execute("SELECT total(price) FROM sales")
 
 
 def test_a_file_that_a_misread_url_has_created_stays_in_use(tmp_path, monkeypatch):
@@ -339,6 +360,9 @@ def test_a_wrong_class_is_refused(attributes):
         "postgresql://ida:x@hidden@127.0.0.1/a",
         "postgresql://ida:[hidden@127.0.0.1/a",
         "postgresql://ida:hidden/a",
+        "postgresql://ida@127.0.0.1/a&password=hidden",
+        "postgresql://127.0.0.1;Password=hidden",
+        "postgresql://127.0.0.1/a?user=ida?password=hidden",
         "sqlite://hidden.db",
         "sqlite:///:memory:",
         "sqlite:///hidden.db?timeout=30",
@@ -352,5 +376,6 @@ def test_a_wrong_url_is_refused_without_its_password(url):
 
 def test_without_asyncpg_the_error_says_what_to_install(monkeypatch):
     monkeypatch.setitem(sys.modules, "asyncpg", None)
-    with pytest.raises(ConfigError, match="`pip install asyncpg`"):
+    with pytest.raises(ConfigError, match="`pip install asyncpg`") as caught:
         make_reader(Sales, {"database": "postgresql://127.0.0.1/a"})
+    assert problem_of(caught.value).code == "package_missing"

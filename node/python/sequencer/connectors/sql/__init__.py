@@ -6,7 +6,7 @@ checkpoint. See docs/guides/projections.md.
 
 from sequencer.connectors.sql._config import ProjectionConfig
 from sequencer.connectors.sql._projection import Projection
-from sequencer.connectors.sql._sqlite import connect
+from sequencer.connectors.sql._sqlite_queries import connect
 from sequencer.connectors.sql._tables import Table
 
 __all__ = ["Projection", "ProjectionConfig", "Table", "connect"]

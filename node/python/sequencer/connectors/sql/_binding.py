@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from sequencer._problems import Problem, Step
 from sequencer.connectors.sql._statements import Arguments, Run, Statement
 from sequencer.connectors.sql._tables import Table
-from sequencer.connectors.sql._translation import Plan, Rules, plan
+from sequencer.connectors.sql._translation import Plan, Rules, plan, untyped
 from sequencer.connectors.sql._values import TO_TEXT, convert, stored
 from sequencer.reader import EffectRefused, StopReading
 
@@ -39,14 +39,16 @@ class Binder(NamedTuple):
             yield found, _converted(statement, found, rules, *_columns(part)) or part
 
     def _plan(self, statement: Statement, values: tuple[type, ...], rules: Rules) -> Plan:
-        found = plan(statement, values, self.tables, rules, is_portable=self.is_portable)
+        if rules is Rules.POSTGRES and not self.is_portable:
+            return untyped(statement.sql, len(values))
+        found = plan(statement, values, self.tables, rules)
         if found.text and not (found.dialect and self.is_portable):
             return found
         word = found.dialect[:60]
         if self.is_portable:
             text, other = f"SQLite and PostgreSQL may differ at `{word}`", "set `portable = False`"
         else:
-            text, other = f"SQLite cannot keep decimals and dates exact at `{word}`", "use PostgreSQL"
+            text, other = f"SQLite cannot keep decimals exact at `{word}`", "use PostgreSQL"
         step = Step(f"Correct the statement or {other}, and restart the reader.")
         text = f"{text}, in: {statement.sql[:600]}."
         raise Problem("statement_not_portable", text, {"word": word}, (step,)).error(StopReading)

@@ -5,15 +5,19 @@ import re
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
-from urllib.parse import urlsplit
+from urllib.parse import parse_qsl, unquote, urlsplit
 
 import msgspec
 
+from sequencer._problems import Problem, Step
 from sequencer._system import _paths
 
 SQLITE: Final = "sqlite:///"
 POSTGRES: Final = ("postgresql://", "postgres://")
 _HOST: Final = re.compile(r"(\[.*\]|[^:]*)(:[0-9]{1,5})?")
+_PASSWORD: Final = re.compile(r"(pass(word|wd)?|pwd)\s*=", re.IGNORECASE)
+_SHOWN: Final = ("host", "port", "user", "dbname", "database")
+"""Parameters whose values an error may quote."""
 
 
 class ProjectionConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -73,5 +77,18 @@ def _check_postgres(url: str) -> None:
             "database is not a valid URL of the form postgresql://USER:PASSWORD@HOST:PORT/NAME. In the user and the "
             "password, percent-encode the characters @ / ? # [ ], or set PGPASSWORD instead"
         )
+    parts = urlsplit(url)
+    shown = [value for name, value in parse_qsl(parts.query) if name in _SHOWN]
+    if _PASSWORD.search(
+        unquote(" ".join([parts.username or "", parts.netloc.rpartition("@")[2], parts.path, *shown]))
+    ):
+        raise ValueError(
+            "database is not a valid URL, because its password is part of another value. Write `?` in front of the "
+            "first parameter, and `&` in front of each other"
+        )
     if find_spec("asyncpg") is None:
-        raise ValueError("PostgreSQL needs asyncpg, the extra `postgres`. Install it: `pip install asyncpg`")
+        text, step = (
+            "PostgreSQL needs asyncpg, the extra `postgres`.",
+            Step("Install it: `pip install asyncpg`"),
+        )
+        raise Problem("package_missing", text, {}, (step,)).error(ValueError)

@@ -17,6 +17,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from decimal import Decimal
 from operator import itemgetter
 from typing import Any, Final, TypeVar
+from urllib.parse import unquote_plus
 
 import asyncpg
 
@@ -33,8 +34,8 @@ T = TypeVar("T")
 
 _BAD_DATA: Final = ("21", "22", "23", "27", "44", "54", "P0")
 """Classes of SQLSTATE: bad values, violated constraints, values that are too large, and errors from triggers."""
-_NEEDS_PERSON: Final = ("0A", "2B", "3F", "42")
-"""Unsupported or invalid SQL, dependent views, a missing schema or permission."""
+_NEEDS_PERSON: Final = ("0A", "2B", "3F", "42", "25001", "55P02")
+"""Unsupported or invalid SQL, dependent views, a missing schema or permission, a setting that cannot change."""
 _NO_LOGIN: Final = ("28", "3D")
 _TOO_MUCH: Final = ("57014", "25P03", "25P04", "53200", "53400")
 """Timeouts of a statement or a transaction, and limits of memory and temporary files."""
@@ -55,12 +56,12 @@ _WOULD_ROUND: Final[Mapping[str, set[type]]] = {
 }
 """Arguments that asyncpg would convert to a parameter's type without an error, but not exactly."""
 
-_END_PREDECESSOR: Final = r"""
-SELECT pg_terminate_backend(pid) FROM pg_stat_activity
-WHERE datname = current_database() AND substring(application_name FROM '^sequencer (\d+) ')::numeric <= $2::bigint
+_PREDECESSOR: Final = """
+FROM pg_stat_activity
+WHERE datname = current_database() AND substring(application_name FROM '^sequencer ([0-9]+) ')::numeric <= {token:d}
 AND pid <> pg_backend_pid()
 AND pid IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND granted AND objsubid = 1
-            AND (classid::bigint << 32 | objid::bigint) = $1)
+            AND (classid::bigint << 32 | objid::bigint) = {lock:d})
 """
 _BOOKKEEPING_TABLES: Final = """
 SELECT FROM pg_tables
@@ -112,6 +113,8 @@ class Postgres:
         except (EffectRefused, StopReading) as error:
             if not (name := _parameter_in(error.__cause__)):
                 raise
+            if name.lower() in unquote_plus(self._url).lower().partition("password=")[2]:
+                name = "one behind `password`. In a password, write & as %26"
             raise self._invalid(name) from None
         if schema is None:
             raise self._no_login("the user may use no schema of its search_path")
@@ -136,7 +139,7 @@ class Postgres:
         )
         is_stored = status == "UPDATE 1"
         if not is_stored:
-            await self._answer(self._connection.fetch(_END_PREDECESSOR, self._lock, token))
+            await self._end_predecessor(token)
             await self._script(f"SELECT pg_advisory_xact_lock({self._lock})")
             is_stored = await swap_checkpoint(self, self._reader, old, new)
         yield is_stored
@@ -163,13 +166,13 @@ class Postgres:
         joined = regroup(runs)
         if len(joined) < len(runs) - 1 and not (await self.fetch(_ARE_CONNECTED, self._reader))[0][0]:
             runs = joined
-        # In dialect the parameters take their types from the columns, which may change between transactions.
-        passing: dict[str, Any] = {}
+        # Untyped parameters take their types from the columns, which may change between transactions.
+        known = self._described if self._binder.is_portable else {}
         for run in runs:
             for plan, rows in self._binder.bind(run, Rules.POSTGRES):
                 sql = run[0].sql
-                described = await self._describe(plan.text, sql, passing if plan.dialect else self._described)
-                await self._answer(self._execute(described, rows, sql, is_typed=not plan.dialect), sql)
+                described = await self._describe(plan.text, sql, known)
+                await self._answer(self._execute(described, rows, sql), sql)
 
     async def close(self) -> None:
         """See `Database`."""
@@ -177,8 +180,16 @@ class Postgres:
             self._connection.terminate()
         self._described.clear()
 
-    async def _execute(self, described: Any, rows: Sequence[Any], sql: str, *, is_typed: bool) -> None:  # noqa: ANN401  # asyncpg has no types
-        for index, parameter in enumerate(() if is_typed else described.get_parameters()):
+    async def _end_predecessor(self, token: int) -> None:
+        """A user may end its own sessions, but a role that it has taken may not. The rollback restores the role."""
+        holder = _PREDECESSOR.format(token=token, lock=self._lock)
+        await self._script(
+            f"SAVEPOINT own; SELECT set_config('role', 'none', true) {holder} AND usename = session_user;"
+            f"SELECT pg_terminate_backend(pid) {holder}; ROLLBACK TO own; RELEASE own"
+        )
+
+    async def _execute(self, described: Any, rows: Sequence[Any], sql: str) -> None:  # noqa: ANN401  # asyncpg has no types
+        for index, parameter in enumerate(() if self._binder.is_portable else described.get_parameters()):
             inexact = _WOULD_ROUND.get(parameter.name)
             if inexact and (found := inexact.intersection(map(type, map(itemgetter(index), rows)))):
                 raise EffectRefused(
@@ -268,7 +279,7 @@ def _beginning(wanted: dict[str, str], timeout_s: float) -> str:
 
 def _parameter_in(error: BaseException | None) -> str:
     """Return the parameter that an error of the server or of asyncpg names. The rest may quote a part of the URL."""
-    named = re.search(r'parameter "([\w.]+)"|^`?(ssl\w+|gsslib|target_\w+|role)', str(error))
+    named = re.search(r'parameter (?:name )?"(.+?)"|^`?(ssl\w+|gsslib|target_\w+|role)', str(error))
     return named[1] or named[2] if named else ""
 
 

@@ -14,7 +14,8 @@ _FILES: Final = ("sslrootcert", "sslcert", "sslkey", "sslcrl")
 _AT_LOGIN: Final = re.compile(
     "host|port|dbname|database|user|password|passfile|service|options|target_session_attrs|krbsrvname|gsslib"
     f"|{'|'.join(_FILES)}|sslmode|sslpassword|sslnegotiation|ssl_m.._protocol_version"
-    "|application_name|client_encoding|idle_session_timeout|default_transaction_.*|tcp_keepalives_.*|log_.*connections"
+    "|replication|(?i:application_name|client_encoding|idle_session_timeout|default_transaction_.*|tcp_keepalives_.*"
+    "|log_.*connections|post_auth_delay|ignore_system_indexes|jit_.*_support|.*_preload_libraries)"
 )
 """Parameters of asyncpg, and settings that would have no effect within a transaction."""
 _WITHOUT_EFFECT: Final = re.compile(
@@ -68,8 +69,10 @@ def read_url(url: str) -> Login:
     if not timeout.removeprefix("-").isdecimal():
         raise UrlError("connect_timeout must be a whole number of seconds")
     options = given.pop("options", "")
-    for name, value in dict(_OPTION.findall(options)).items():
-        given.setdefault(name.replace("-", "_"), re.sub(r"\\(.)", r"\1", value))
+    # Names of settings ignore case. A parameter overrides `options`, in which the last value counts.
+    for written, value in reversed(_OPTION.findall(options)):
+        if (name := written.replace("-", "_").lower()) not in map(str.lower, given):
+            given[name] = re.sub(r"\\(.)", r"\1", value)
     # The proxy of a managed service may route by the rest.
     if rest := _OPTION.sub("", options).strip():
         given["options"] = rest
@@ -91,10 +94,10 @@ def read_url(url: str) -> Login:
 
 def _choose_trust(given: dict[str, str]) -> None:
     """Set `sslmode` and `sslrootcert` where the CAs of the system apply."""
-    for name, value in (("ssl", "true"), ("requiressl", "1")):
-        if given.get(name) == value:
-            del given[name]
-            given.setdefault("sslmode", "require")
+    for name in filter(given.__contains__, ("ssl", "requiressl")):
+        value = given.pop(name).lower()
+        if value not in ("false", "0"):
+            given.setdefault("sslmode", "require" if value in ("true", "1", "") else value)
     mode, root = (
         given.get(name, os.environ.get(f"PG{name.upper()}", "")) for name in ("sslmode", "sslrootcert")
     )

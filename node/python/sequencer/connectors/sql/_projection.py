@@ -37,8 +37,8 @@ class Projection(Sink[Effect]):
     Attributes:
         tables: The tables that it creates and owns. After a change, it stops until `sequencer reader rebuild`. It
             also stops if it gains or loses a handler.
-        portable: Whether both databases refuse a statement outside the SQL that they share. Set it if you test on
-            SQLite and run on PostgreSQL.
+        portable: Whether SQLite gives the rows of PostgreSQL, and both refuse a statement outside the SQL that they
+            share. Otherwise each database follows its own rules. On SQLite, a change needs a rebuild.
     """
 
     tables: ClassVar[Sequence[Table]] = ()
@@ -78,7 +78,7 @@ class Projection(Sink[Effect]):
         Args:
             sql: One statement on the declared tables, with `$1`, `$2` and so on for the arguments.
             arguments: Values of the types that a `Table` accepts, or None. A datetime needs a time zone. In a text,
-                U+0000 becomes U+FFFD.
+                U+0000 becomes U+FFFD, except on SQLite without `portable`.
 
         Raises:
             TypeError, ValueError: The statement or an argument is invalid.
@@ -212,11 +212,14 @@ class Projection(Sink[Effect]):
             for sql in create_statements(table, database.column_types):
                 await database.fetch(sql)
             await database.fetch(
-                "INSERT INTO sequencer_tables VALUES ($1, $2, $3)", table.name, self.name, declaration(table)
+                "INSERT INTO sequencer_tables VALUES ($1, $2, $3)",
+                table.name,
+                self.name,
+                self._declaration(table),
             )
 
     async def _check_tables(self, database: Database) -> None:
-        stored, declared = {}, {table.name: f"({declaration(table)})" for table in self.tables}
+        stored, declared = {}, {table.name: f"({self._declaration(table)})" for table in self.tables}
         for name, owner, form in await database.fetch(
             "SELECT name, reader, declaration FROM sequencer_tables"
         ):
@@ -234,6 +237,12 @@ class Projection(Sink[Effect]):
                     "To create the tables again and fill them from the log", "reader rebuild", (self.name,)
                 )
                 raise Problem("table_differs", text, {"table": name}, (step,)).error(StopReading)
+
+    def _declaration(self, table: Table) -> str:
+        """In SQLite, `portable` belongs to the form of a table, because it changes the rows."""
+        return declaration(table) + (
+            ", portable" if self.portable and isinstance(self._database, Sqlite) else ""
+        )
 
     def _foreign(self, database: Database, table: str, owner: str, *, is_new: bool) -> StopReading:
         text = f"Table {table} in {database.place} belongs to the reader {owner}."

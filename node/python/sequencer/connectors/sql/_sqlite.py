@@ -15,7 +15,7 @@ from uuid import UUID
 from sequencer._system import _paths
 from sequencer.connectors.sql._binding import Binder
 from sequencer.connectors.sql._database import BOOKKEEPING, needs_person, swap_checkpoint
-from sequencer.connectors.sql._sqlite_functions import add_functions
+from sequencer.connectors.sql._sqlite_functions import Sum, add_functions
 from sequencer.connectors.sql._statements import Run
 from sequencer.connectors.sql._tables import Column, Table, quoted
 from sequencer.connectors.sql._translation import Rules, with_question_marks
@@ -23,26 +23,11 @@ from sequencer.reader import EffectRefused, Retry
 
 T = TypeVar("T")
 
-_TRANSLATED: Final = "sequencer_translated"
-"""An empty view that marks a file whose rows follow PostgreSQL's rules. Files of release 0.3.0 lack it."""
 _BAD_DATA: Final = (sqlite3.IntegrityError, sqlite3.DataError, OverflowError, UnicodeError, ArithmeticError)
 _NEEDS_PERSON: Final = {
     *(sqlite3.SQLITE_ERROR, sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB),
     *(sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_PERM),
 }
-
-
-def connect(path: str | Path) -> sqlite3.Connection:
-    """Open a projection's SQLite file for reading, also while the projection runs.
-
-    Decimal columns come as text. They sort and compare by value, and `sum` adds them exactly.
-
-    Raises:
-        sqlite3.OperationalError: The file cannot be opened.
-    """
-    connection = sqlite3.connect(f"{Path(path).absolute().as_uri()}?mode=ro", uri=True)
-    add_functions(connection, [])
-    return connection
 
 
 class Sqlite:
@@ -64,7 +49,7 @@ class Sqlite:
     def __init__(self, path: Path | None, binder: Binder, *, reader: str, timeout_s: float) -> None:
         self.place = "SQLite in memory" if path is None else str(path.absolute())
         self._path, self._reader, self._timeout_s = path, reader, timeout_s
-        self._binder, self._rules = binder, Rules.SQLITE
+        self._binder, self._rules = binder, Rules.SQLITE if binder.is_portable else Rules.NATIVE
         self._failures: list[Exception] = []
         self._connection: Any = None
         self._inode = 0
@@ -129,6 +114,7 @@ class Sqlite:
             check_same_thread=False,
         )
         add_functions(connection, self._failures)
+        connection.create_aggregate("sum", 1, Sum)
         return connection
 
     def _connect(self) -> None:
@@ -141,12 +127,7 @@ class Sqlite:
                 weakref.finalize(self, self._connection.close)
             # With a write-ahead log, queries of other programs do not block commits. Only macOS needs `fullfsync`.
             script = "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON;"
-            names = {name for (name,) in self._connection.execute("SELECT name FROM sqlite_master")}
-            is_translated = _TRANSLATED in names or "sequencer_checkpoints" not in names
-            if is_translated:
-                script += f"CREATE VIEW IF NOT EXISTS {_TRANSLATED} AS SELECT 1 WHERE false;"
             self._connection.executescript(script + BOOKKEEPING)
-            self._rules = Rules.SQLITE if is_translated or self._binder.is_portable else Rules.NATIVE
             self._inode = 0 if self._path is None else self._path.stat().st_ino
 
     def _begin(self) -> None:

@@ -17,7 +17,7 @@ from functools import partial
 from typing import Any, Final
 
 from sequencer.connectors.sql._tables import KINDS
-from sequencer.connectors.sql._values import SCALE_MAX, convert, stored, to_text
+from sequencer.connectors.sql._values import INFINITE_DAYS, SCALE_MAX, convert, stored, to_text
 
 _EXACT: Final = decimal.Context(prec=decimal.MAX_PREC, rounding=decimal.ROUND_HALF_UP)
 _KINDS: Final = {kind.__name__: kind for kind in KINDS}
@@ -115,6 +115,7 @@ def _float_text(value: float | str) -> str:
 _PRINTED: Final[Mapping[str, Callable[[Any], str]]] = {
     "bool": lambda value: "true" if value else "false",
     "float": _float_text,
+    "date": lambda value: INFINITE_DAYS.get(value, value),
     "bytes": lambda value: f"\\x{value.hex()}",
     "datetime": lambda value: f"{value[:26].rstrip('0').rstrip('.')}+00",
 }
@@ -132,7 +133,7 @@ def _cast(source: str, kind: str, value: Any) -> Any:
         return _PRINTED.get(source, str)(value)
     if source == "datetime":
         value = value[:10]
-    return stored(convert(f"{value:.15g}" if isinstance(value, float) else value, _KINDS[kind]))
+    return stored(convert(float(f"{value:.15g}") if isinstance(value, float) else value, _KINDS[kind]))
 
 
 def _unary(name: str, kind: str, value: Any, scale: int = 0) -> Any:
@@ -171,13 +172,16 @@ def _single(count: int, value: Any) -> Any:
     return value
 
 
-class _Sum:
+class Sum:
     """Replaces SQLite's `sum`, which adds texts as floats."""
 
     def __init__(self) -> None:
         self._total: Any = None
+        self._count = 0
 
     def step(self, value: Any) -> None:
+        """Add a value."""
+        self._count += value is not None
         if value is None or self._total is None:
             self._total = self._total if value is None else value
         elif isinstance(value, str) or isinstance(self._total, str):
@@ -185,8 +189,17 @@ class _Sum:
         else:
             self._total += value
 
-    def finalize(self) -> Any:
+    def inverse(self, value: Any) -> None:
+        """Take out a decimal that leaves the frame of a window."""
+        if value is not None:
+            self._count -= 1
+            self._total = _numeric(_EXACT.subtract, self._total, value) if self._count else None
+
+    def value(self) -> Any:
+        """Return the sum so far."""
         return stored(self._total)
+
+    finalize = value
 
 
 def add_functions(connection: sqlite3.Connection, failures: list[Exception]) -> None:
@@ -203,7 +216,7 @@ def add_functions(connection: sqlite3.Connection, failures: list[Exception]) -> 
         connection.create_function(name, 2 if name in NUMERIC else -1, call, deterministic=True)
 
     connection.create_collation("decimal", lambda left, right: int(Decimal(left).compare(Decimal(right))))
-    connection.create_aggregate("sum", 1, _Sum)
+    connection.create_window_function("sequencer_sum", 1, Sum)
     for name, operation in NUMERIC.items():
         add(name, partial(_numeric, operation))
     add("sequencer_compute", _compute)

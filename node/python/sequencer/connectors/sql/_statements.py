@@ -45,13 +45,18 @@ class Statement(NamedTuple):
     table: str | None
 
 
+def words_of(sql: str) -> tuple[str, ...]:
+    """Return the `words` of a `Statement`."""
+    return tuple(one.lower().strip('"') for one in TOKEN.findall(sql) if not one.startswith(("--", "/*")))
+
+
 def parse(sql: str, tables: Collection[str]) -> Statement:
     """Check that a statement changes only rows of the declared tables.
 
     Raises:
         ValueError: It would end the transaction, or leave rows behind that a rebuild cannot remove.
     """
-    words = tuple(one.lower().strip('"') for one in TOKEN.findall(sql) if not one.startswith(("--", "/*")))
+    words = words_of(sql)
     if not words or words[0] not in _VERBS or ";" in words[:-1]:
         raise ValueError(f"execute() takes one INSERT, UPDATE, DELETE or MERGE statement, not: {sql}")
     targets = [

@@ -95,6 +95,12 @@ def declaration(table: Table) -> str:
     return ", ".join(parts)
 
 
+def declared_columns(text: str) -> dict[str, type]:
+    """Return the kind of each column in a `declaration`."""
+    kinds = {kind.__name__: kind for kind in KINDS}
+    return {name: kinds[kind] for name, kind in re.findall(r"(\w+) (\w+)", text)}
+
+
 def create_statements(table: Table, column_types: Mapping[type, str]) -> list[str]:
     """Return the SQL that creates a table and its indexes. In `column_types`, `{0}` stands for the column."""
     parts = [

@@ -11,6 +11,8 @@ from sequencer.connectors.sql._statements import argument
 
 SCALE_MAX: Final = 16383
 """Digits that PostgreSQL keeps behind the point."""
+INFINITE_DAYS: Final = {str(date.min): "-infinity", str(date.max): "infinity"}
+"""What asyncpg sends for these arguments. As literals they are ordinary days."""
 
 
 class Int32:
@@ -52,9 +54,16 @@ def _whole(value: float | str | Decimal) -> int:
     return int(number)
 
 
+def _small(value: float | str | Decimal) -> int:
+    if not -(2**31) <= (number := _whole(value)) < 2**31:
+        raise OverflowError("more than 32 bits")
+    return number
+
+
 _NUMBERS: Final = (bool, int, float, Decimal, str)
 _CONVERSIONS: Final[Mapping[tuple[type, type], Callable[[Any], object]]] = {
-    **{(one, kind): _whole for one in _NUMBERS for kind in (int, Int32)},
+    **{(one, int): _whole for one in _NUMBERS},
+    **{(one, Int32): _small for one in _NUMBERS},
     **{(one, float): float for one in _NUMBERS},
     **{(one, Decimal): _decimal for one in _NUMBERS},
     **{(one, bool): lambda value: {0: False, 1: True}[_whole(value)] for one in _NUMBERS},

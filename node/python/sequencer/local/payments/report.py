@@ -26,6 +26,7 @@ class Report(Projection):
             indexes=["payer"],
         ),
     )
+    portable = True
 
     @handles(Authorized)
     def authorized(self, event: Authorized, delivery: Delivery) -> None:

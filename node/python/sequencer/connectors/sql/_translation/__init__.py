@@ -5,11 +5,12 @@
 2. Write it for SQLite, with the functions of `_sqlite_functions` wherever SQLite would compute something else.
 3. PostgreSQL gets the handler's own text, with those types on the parameters.
 
-A statement with a word outside the shared SQL is *dialect*. PostgreSQL gets it unchanged. In SQLite that word keeps its
-own meaning, and is refused if it could round a decimal.
+That holds for a portable projection, which refuses *dialect*: any word outside the shared SQL. For any other
+projection, PostgreSQL gets the statement unchanged, and SQLite keeps its own rules for everything but decimals.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
+from datetime import date, datetime
 from decimal import Decimal
 from enum import Enum, auto
 from functools import lru_cache
@@ -17,12 +18,18 @@ from typing import NamedTuple
 
 from sequencer.connectors.sql._statements import Statement
 from sequencer.connectors.sql._tables import Table
+from sequencer.connectors.sql._translation._expressions import select_from
 from sequencer.connectors.sql._translation._functions import TYPE_NAMES
 from sequencer.connectors.sql._translation._queries import Translator
-from sequencer.connectors.sql._translation._tokens import UnreadableError, nest, replace_parameters
+from sequencer.connectors.sql._translation._tokens import (
+    UnreadableError,
+    fused_operator,
+    nest,
+    replace_parameters,
+)
 from sequencer.connectors.sql._translation._typing import InexactError, Kind, Typing
 
-__all__ = ["TYPE_NAMES", "Plan", "Rules", "plan", "with_question_marks"]
+__all__ = ["TYPE_NAMES", "Plan", "Rules", "plan", "select_from", "untyped", "with_question_marks"]
 
 
 class Rules(Enum):
@@ -31,7 +38,7 @@ class Rules(Enum):
     POSTGRES = auto()
     SQLITE = auto()
     NATIVE = auto()
-    """A file of SQLite from release 0.3.0. Its rows follow SQLite's own rules, so only decimals are translated."""
+    """SQLite with its own rules, so only decimals are translated."""
 
 
 class Plan(NamedTuple):
@@ -49,47 +56,39 @@ class Plan(NamedTuple):
 
 
 @lru_cache(maxsize=4096)
-def plan(
-    statement: Statement,
-    values: tuple[type, ...],
-    tables: tuple[Table, ...],
-    rules: Rules,
-    *,
-    is_portable: bool,
-) -> Plan:
+def plan(statement: Statement, values: tuple[type, ...], tables: tuple[Table, ...], rules: Rules) -> Plan:
     """Translate a statement for arguments of the types `values`."""
-    sql, unchanged = statement.sql, tuple((index, None) for index in range(len(values)))
-
-    def translate(whole: Collection[int]) -> tuple[str, list[int], Typing]:
-        items, uses = nest(sql)
-        types = Typing(uses, values, is_native=rules is Rules.NATIVE, is_portable=is_portable, whole=whole)
-        return Translator(types, tables).statement(items), uses, types
-
+    sql = statement.sql
     try:
-        text, uses, types = translate(())
-        if types.rounded:
-            text, uses, types = translate(types.rounded)
+        items, uses = nest(sql)
+        types = Typing(uses, values, is_native=rules is Rules.NATIVE)
+        types.note_dialect(fused_operator(sql))
+        text = Translator(types, tables).statement(items)
     except (UnreadableError, InexactError, RecursionError) as error:
-        if rules is not Rules.POSTGRES:
-            is_wrong = (
-                isinstance(error, InexactError) or Decimal in values or _names_decimal(statement, tables)
-            )
-            sql = "" if is_wrong else with_question_marks(sql)
-        return Plan(sql, unchanged, str(error))
+        is_wrong = isinstance(error, InexactError) or Decimal in values or _names_decimal(statement, tables)
+        is_refused = is_wrong or rules is not Rules.NATIVE
+        return untyped("" if is_refused else with_question_marks(sql), len(values), str(error))
     wanted = list(zip(uses, types.kinds, strict=True))
     slots = tuple(sorted(dict.fromkeys(wanted), key=lambda slot: slot[0]))
+    for index, kind in slots:
+        if kind is date and (index, datetime) in slots:
+            # PostgreSQL would convert one into the other in the time zone of the server.
+            types.note_dialect(f"${index + 1}")
     numbers = {slot: number for number, slot in enumerate(slots, 1)}
     if rules is not Rules.POSTGRES:
         return Plan(replace_parameters(text, lambda _, use: f"?{numbers[wanted[use]]}"), slots, types.dialect)
-    if types.dialect:
-        return Plan(sql, unchanged, types.dialect)
 
     def typed(use: int, _: int) -> str:
         kind, name = types.kinds[use] or str, f"${numbers[wanted[use]]}"
         # A text stays open where it can: somebody may have changed its column to `jsonb` or an enum.
         return name if kind is str and use in types.inferred else f"({name}::{TYPE_NAMES[kind]})"
 
-    return Plan(replace_parameters(sql, typed), slots, "")
+    return Plan(replace_parameters(sql, typed), slots, types.dialect)
+
+
+def untyped(text: str, arity: int, dialect: str = "") -> Plan:
+    """Return the plan that leaves the types of the arguments to the database."""
+    return Plan(text, tuple((index, None) for index in range(arity)), dialect)
 
 
 @lru_cache(maxsize=256)

@@ -289,7 +289,15 @@ class Expressions(ABC):
             del items[:2]
             suffix = f" filter ({self.condition(parts(clause, 'where'), 'where')})"
         if take(items, "over"):
-            suffix += self._window(pop(items))
+            window = pop(items)
+            # Python's sqlite3 can crash if a frame is empty before its first row.
+            has_own_row = not suffix and (
+                "rows" not in window or ("current" in window and "exclude" not in window)
+            )
+            suffix += self._window(window)
+            if has_own_row and name in _functions.AGGREGATES and len(terms) == 1:
+                types.note_dialect("over")
+                return _functions.aggregate(types, name, terms[0], distinct, suffix)
         elif name in _functions.AGGREGATES and len(terms) == 1:
             depth = len(self.scopes)
             self.reads[reads:] = [one for one in self.reads[reads:] if one[0] != depth]

@@ -119,7 +119,7 @@ def aggregate(types: Typing, name: str, term: Term, distinct: str, condition: st
         types.note_dialect(name)
     is_small = (name, term.kind) == ("sum", Int32)
     term = types.cast(term, int if is_small else float if term.kind is float else Decimal, name)
-    total = Term(over("sum"), term.kind)
+    total = Term(over("sequencer_sum"), term.kind)
     return total if name == "sum" else arithmetic(types, total, "/", Term(over("count"), int))
 
 

@@ -6,6 +6,7 @@ The clauses are read in the order of PostgreSQL, because the first place of a pa
 import contextlib
 from collections.abc import Iterator, Mapping, Sequence
 from decimal import Decimal
+from itertools import permutations
 from typing import Final
 
 from sequencer.connectors.sql._statements import TOKEN
@@ -57,15 +58,18 @@ class Translator(Expressions):
         self._tables: dict[str, Columns | None] = {
             table.name: [(one.name, types.known(one.kind)) for one in table.columns] for table in tables
         }
+        self._keys = {table.name: table.key for table in tables}
         self._undeclared: set[str] = set()
         self._queries = 0
 
     def statement(self, items: Items) -> str:
-        """Translate an INSERT, UPDATE or DELETE."""
+        """Translate an INSERT, UPDATE, DELETE or SELECT."""
         for word in filter(_RESERVED.__contains__, TOKEN.findall(written(items))):
             self.types.note_dialect(word)
         declared = dict(self._tables)
         text = self._with(items)
+        if is_query(items):
+            return text + self.query(items)[0]
         found = parts(items, "returning")
         items = found[""]
         verb = str(pop(items, "insert", "update", "delete"))
@@ -84,7 +88,7 @@ class Translator(Expressions):
             text += self._insert(items, alias, columns)
         else:
             self.scopes.append({alias: columns})
-            text += self._change(items, columns, is_upsert=False)
+            text += self._change(items, columns, table, alias)
         if "returning" in found:
             self.types.note_dialect("returning")
             text += f" RETURNING {written(found['returning'])}"
@@ -147,6 +151,9 @@ class Translator(Expressions):
             hint, body = take(items, "materialized", "not materialized"), pop(items)
             if isinstance(body, str):
                 raise UnreadableError(body)
+            if name in self._tables:
+                # In SQLite it also hides the other table from the queries in front of it.
+                self.types.note_dialect(name)
             self._tables[name] = None
             text, columns = self.query(body)
             if name in self._undeclared and any(kind is Decimal for _, kind in columns):
@@ -294,7 +301,7 @@ class Translator(Expressions):
             if conflicts[1:] or found[""][1:] or ("do update" in found and not (found[""] and is_one)):
                 self.types.note_dialect("on conflict")
             if "do update" in found:
-                change = self._change(found["do update"], columns, is_upsert=True)
+                change = self._change(found["do update"], columns)
                 text += f" ON CONFLICT {written(found[''])} DO UPDATE{change}"
             else:
                 text += f" ON CONFLICT {written(conflict)}"
@@ -307,35 +314,58 @@ class Translator(Expressions):
             self.types.assign(term, kind, name) for term, (name, kind) in zip(terms, targets, strict=False)
         ]
 
-    def _change(self, items: Items, columns: Columns, *, is_upsert: bool) -> str:
-        """Translate the clauses of UPDATE, DO UPDATE or DELETE."""
+    def _change(self, items: Items, columns: Columns, table: str = "", alias: str = "") -> str:
+        """Translate the clauses of UPDATE or DELETE; without a table, those of DO UPDATE."""
         found = parts(items, "set", "from", "where", "order by", "limit", "offset")
         finish(found[""])
-        sources, where = self._sources(found), "" if is_upsert else self.condition(found, "where")
+        if "from" in found and not self._matches_once(found["from"], found.get("where", []), alias):
+            self.types.note_dialect("from")
         queries = self._queries
+        sources, where = self._sources(found), self.condition(found, "where") if table else ""
         terms: list[Term] = []
         names: list[str] = []
         for assignment in listed(found.get("set", [])):
             target = pop(assignment)
             pop(assignment, "=")
-            if isinstance(target, str):
-                names.append(name_of(target))
-                terms.append(self.whole(assignment))
-            else:
-                names += _names(target)
-                terms += self._row_values(pop(assignment))
-                finish(assignment)
+            with self._reading() as read:
+                row = (
+                    [self.whole(assignment)] if isinstance(target, str) else self._row_values(pop(assignment))
+                )
+            finish(assignment)
+            targets = [name_of(target)] if isinstance(target, str) else _names(target)
+            for name, term in zip(targets, row, strict=False):
+                if read and name in self._keys.get(table, ()) and term.text not in (name, f"{alias}.{name}"):
+                    # Whether a new key meets an old one depends on the order in which the rows change.
+                    self.types.note_dialect(name)
+            names += targets
+            terms += row
         values = self._assigned(terms, [(name, dict(columns).get(name)) for name in names])
-        if is_upsert:
+        if not table:
             where = self.condition(found, "where")
         elif self._queries > queries and not sources and not self.types.is_native:
-            # Without FROM, a subquery would see the rows that the statement has already changed.
-            sources = " FROM (SELECT 1)"
+            # Unless SQLite finds all rows first, a subquery sees those that the statement has already changed.
+            if names:
+                sources = " FROM (SELECT 1)"
+            else:
+                where = f" WHERE _rowid_ IN (SELECT _rowid_ FROM {quoted(table)} AS {quoted(alias)}{where})"  # noqa: S608
         end = self.ordering(found.get("order by", []), []) + self._limits(found)
         if end or len({*names}) < len(names):
             self.types.note_dialect("limit" if end else "set")
         pairs = ", ".join(f"{quoted(name)} = {value}" for name, value in zip(names, values, strict=True))
         return f"{' SET ' if 'set' in found else ''}{pairs}{sources}{where}{end}"
+
+    def _matches_once(self, source: Items, where: Items, target: str) -> bool:
+        """Return whether WHERE fixes the key of the one table in FROM. Of several matches, a database takes any."""
+        if any(word in source + where for word in (*_JOINS, "or", "case", "between")):
+            return False
+        fixed = []
+        for _, test in clauses(where, "and"):
+            for (_, column), (_, value) in permutations(clauses(test, "="), 2):
+                is_constant = len(value) == 1 and written(value)[0] in "$'0123456789"
+                if column[:-1] == [*source[-1:], "."] and (is_constant or value[:-1] == [target, "."]):
+                    fixed.append(name_of(column[-1]))
+        key = self._keys.get(written(source[:1]).strip('"'), ())
+        return bool(key) and all(one in fixed for one in key)
 
     def _row_values(self, item: Item) -> list[Term]:
         if isinstance(item, str) or not is_query(item):

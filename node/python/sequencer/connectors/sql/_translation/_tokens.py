@@ -59,6 +59,12 @@ def nest(sql: str) -> tuple[Items, list[int]]:
     return levels[0], uses
 
 
+def fused_operator(sql: str) -> str:
+    """Return an operator and a sign that PostgreSQL reads as one unknown operator, or else an empty text."""
+    signs = TOKEN.sub(lambda one: " " if one[0][1:] else one[0], sql)
+    return next(iter(re.findall(r"(?:%|!=|\|\|)[-+]", signs)), "")
+
+
 def is_parameter(word: str) -> bool:
     """Return whether a token is `$` with a number."""
     return word[:1] == "$" and word[1:].isdecimal()

@@ -5,6 +5,7 @@ unknown kind follows SQLite's own rules, and never stands for a decimal.
 """
 
 import contextlib
+import re
 from collections.abc import Collection, Sequence
 from datetime import date, datetime
 from decimal import Decimal
@@ -13,12 +14,17 @@ from typing import Final, NamedTuple, TypeAlias
 from uuid import UUID
 
 from sequencer.connectors.sql._statements import TOKEN
-from sequencer.connectors.sql._values import Int32, convert, stored
+from sequencer.connectors.sql._values import INFINITE_DAYS, Int32, convert, stored
 
 Kind: TypeAlias = type | None
 INTEGERS: Final = (Int32, int)
 NUMBERS: Final = (*INTEGERS, Decimal, float)
 """Two numbers meet in the later one of their kinds."""
+_SPELLINGS: Final[dict[type, str]] = {
+    datetime: r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d(\.\d{1,6})?)?(Z|[-+](0\d|1[0-5])(:?[0-5]\d)?)",
+    bytes: r"\\x\w*|[^\\]*",
+}
+"""Literals that Python and PostgreSQL read alike. Those of other kinds must be written as they are stored."""
 _PRINTED_ALIKE: Final = (*INTEGERS, Decimal, bool, date, UUID)
 """The text of the other kinds depends on settings of the server."""
 
@@ -61,33 +67,21 @@ class Typing:
         arguments: Index of the argument for each use of a parameter.
         values: Type of each argument.
         is_native: Whether everything but decimals follows SQLite's own rules.
-        is_portable: Whether SQLite also refuses what exceeds PostgreSQL's integers of 32 bits.
-        whole: Uses that stay integers beside an integer, whatever their value.
 
     Attributes:
         kinds: Kind of each use.
         inferred: Uses that have the kind of their place.
         widened: Uses that have a wider kind than the integer beside them.
-        rounded: Those of them that an integer column would round.
         dialect: The first word outside the SQL that both databases share.
     """
 
-    def __init__(
-        self,
-        arguments: Sequence[int],
-        values: Sequence[type],
-        *,
-        is_native: bool,
-        is_portable: bool,
-        whole: Collection[int],
-    ) -> None:
-        self._arguments, self._is_portable, self._whole = arguments, is_portable, whole
+    def __init__(self, arguments: Sequence[int], values: Sequence[type], *, is_native: bool) -> None:
+        self._arguments = arguments
         self.values = [values[index] for index in arguments]
         self.is_native = is_native
         self.kinds: list[Kind] = [None] * len(arguments)
         self.inferred: set[int] = set()
         self.widened: set[int] = set()
-        self.rounded: set[int] = set()
         self.dialect = ""
         self._first: dict[int, int] = {}
         """For each argument, the use from which PostgreSQL takes its type."""
@@ -102,7 +96,7 @@ class Typing:
 
     def label(self, kind: Kind) -> str:
         """Return a kind as an argument of the functions in SQLite."""
-        return repr((int if kind is Int32 and not self._is_portable else kind or object).__name__)
+        return repr((int if kind is Int32 and self.is_native else kind or object).__name__)
 
     def own(self, term: Term) -> Kind:
         """Return the kind that a term has without a place."""
@@ -158,12 +152,6 @@ class Typing:
     def assign(self, term: Term, kind: Kind, column: str) -> str:
         """Return the text of a value for a column."""
         term = self.placed(term, kind)
-        if (
-            kind is int
-            and term.kind in (Decimal, float)
-            and term.name not in ("round", "floor", "ceil", "trunc")
-        ):
-            self.rounded |= self.widened_in(term)
         if kind is not str and _common({term.kind, kind}) is None:
             self.note_dialect(column)
         return self.cast(term, kind, column).text
@@ -189,16 +177,16 @@ class Typing:
         return {use for use in self.widened if f"${use}" in TOKEN.findall(term.text)}
 
     def earlier(self, term: Term) -> Kind:
-        """Return the kind that an open parameter has at an earlier place."""
+        """Return the kind that an open parameter has at an earlier place, unless that would truncate a quotient."""
         first = self._first.get(self._arguments[term.uses[0]]) if term.uses else None
-        return None if first is None else self.kinds[first]
+        if first is None or (self.kinds[first] in INTEGERS and self.values[first] in (Decimal, float)):
+            return None
+        return self.kinds[first]
 
     def _beside(self, term: Term, kind: Kind) -> Term:
         """Give an open term the kind of the other operands, unless it needs a wider number."""
         if term.uses and kind in NUMBERS:
             use, earlier = term.uses[0], self.earlier(term)
-            if use in self._whole:
-                return self._fixed(term, int)
             if earlier in NUMBERS:
                 self.widened.update(term.uses if self._first[self._arguments[use]] in self.widened else ())
                 return self._fixed(term, earlier)
@@ -222,7 +210,8 @@ class Typing:
         except ValueError:
             value = None
         # PostgreSQL reads the literal itself, and knows other spellings than Python.
-        if value is None or (str(value) != term.literal and kind is not datetime) or kind is float:
+        is_plain = re.fullmatch(_SPELLINGS.get(kind) or re.escape(str(value)), term.literal)
+        if value is None or not is_plain or kind is float or str(value)[:10] in INFINITE_DAYS:
             self.note_dialect(term.text)
         if value is None:
             return Term(term.text, None)
