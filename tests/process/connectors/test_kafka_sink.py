@@ -326,6 +326,31 @@ class TestSinkInItsHost:
             scene.follow(problem, "rebuild", "--yes", *re.search(r"`(--from) (\d+)`", problem).groups())
             wait_for_all(lambda: numbers_in(broker, topic), [1])
 
+    @pytest.mark.parametrize("is_mirrored", [True, False])
+    def test_a_sink_that_returns_to_an_earlier_target_stops(self, broker, scene, name, is_mirrored):
+        def running(topic):
+            """To a sink, another checkpoint topic is the same as another cluster."""
+            return scene.reader(
+                Forwarder, name, brokers=broker.address, topic=topic, checkpoint_topic=f"{topic}.own"
+            )
+
+        first, second, reader = broker.create_topic(), broker.create_topic(), scene.cluster.admin.reader(name)
+        with running(first):
+            scene.publish([Sent(0)])
+            wait_for_all(lambda: numbers_in(broker, first), [0])
+        reader.rebuild(scene.publish([Sent(1)])[0], wait_s=0)
+        with running(second):
+            wait_for_all(lambda: numbers_in(broker, second), [1])
+        broker.send(first, [b"1"] * is_mirrored)
+        scene.publish([Sent(2)])
+        with running(first):
+            problem = scene.problem(name, "target_behind")
+            if is_mirrored:
+                scene.follow(problem, "rebuild", "--yes")
+            else:
+                reader.rebuild(int(re.search(r"use --from (\d+)", problem)[1]))
+            wait_for_all(lambda: numbers_in(broker, first), [0, 1, 2])
+
     def test_a_renamed_sink_continues_with_its_transactional_id(self, broker, scene, name):
         config = {"brokers": broker.address, "topic": (topic := broker.create_topic())}
         with scene.reader(Forwarder, name, **config):

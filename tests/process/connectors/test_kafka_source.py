@@ -364,11 +364,12 @@ def test_a_source_moves_twice_with_kept_and_with_given_offsets(broker, scene, na
         assert refusal(reader, topic, "kept") == "move_not_offered"
     copy([1, 2, 3, 4])
     with running([1]):
-        scene.problem(name, "The given offsets are 1.")
+        assert "--offsets given" not in scene.problem(name, "is from an earlier start or move")
+        assert refusal(reader, topic, "given") == "offsets_reused"
     shown = sequencer("reader", "offsets", name, "-o", "json", "--dir", scene.cluster.directory)
     assert json.loads(shown.stdout) == {"offsets": {topic: [4]}}
     # An order counts only for the offsets that were shown.
-    move(reader, topic, "given", wait_s=0)
+    move(reader, topic, "given", wait_s=0, reuse=True)
     with running([2]):
         scene.problem(name, "The given offsets are 2.")
     # A successor obeys the newest order.

@@ -6,6 +6,7 @@ from decimal import Decimal
 
 import msgspec
 import pytest
+from sequencer._problems import problem_of
 from sequencer.connectors.kafka import KafkaSink, KafkaSource, SinkSettings, SourceSettings
 from sequencer.connectors.kafka._backlog import Backlog, End, Partition
 from sequencer.connectors.kafka._marks import Summary, TopicOffsets, apply_mark
@@ -107,8 +108,9 @@ def test_the_settings_of_a_subclass_show_no_secret():
 @pytest.mark.parametrize("cls", [Forwarder, Receiver])
 def test_a_missing_library_names_the_extra(cls, monkeypatch):
     monkeypatch.setitem(sys.modules, "confluent_kafka", None)
-    with pytest.raises(ConfigError, match="extra `kafka`"):
+    with pytest.raises(ConfigError, match="extra `kafka`") as caught:
         cls()
+    assert problem_of(caught.value).code == "package_missing"
     assert produced().topic == "payments"
 
 

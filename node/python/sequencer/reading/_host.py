@@ -161,6 +161,10 @@ class ReaderHost:
     async def _give_up(self, method: str) -> None:
         turn, self.turn, self.state = self.turn, None, "hung"
         work = Work() if turn is None else turn._work
+        if turn is not None and isinstance(self.reader, Source):
+            with contextlib.suppress(TimeoutError, TurnOver, SequencerError):
+                async with asyncio.timeout(self.settings.timeout_s):
+                    work = await self.reader._hung_work(turn)
         problem = hung(self.settings.name, method, self.reader.timeout_s, work)
         _LOG.error("a method hangs", extra={"facts": {"why": problem.render(), "code": problem.code}})
         if turn is not None:

@@ -66,6 +66,8 @@ def resume(
         raise Problem("checkpoint_foreign", text, {"cluster": stored.cluster}, steps).error(StopReading)
     if stored.token > token or stored.position > facts.end:
         raise lost_history(reader, facts, stored.position)
+    if facts.data and max(stored.token, stored.rewind) < facts.rewind and not _can_clear(reader):
+        raise _left_behind(reader, stored, facts)
     continued = msgspec.structs.replace(
         stored, cluster=cluster, token=token, rewind=facts.rewind, restores=restores
     )
@@ -75,6 +77,20 @@ def resume(
         continued = _over_gaps(back, facts)
         _check_effects(reader, stored, facts, shared=shared, go_on_at=continued.position)
     return Resumption(continued, clears=False)
+
+
+def _left_behind(reader: Reader, stored: Checkpoint, facts: ReaderFacts) -> StopReading:
+    """Return the error for a target that has missed a rebuild. A mirror may have brought it the later effects."""
+    text = (
+        f"The checkpoint in the target, at position {stored.position}, is older than the last rebuild. Since then the "
+        f"reader has come to position {facts.cursor}, in another target or in a later state of this one."
+    )
+    steps = (
+        _rebuild("If this target has those effects too, as from a mirror,", reader, facts, facts.cursor),
+        Step(f"If it lacks them, use --from {stored.position} instead."),
+    )
+    found = {"cursor": facts.cursor, "checkpoint": stored.position}
+    return Problem("target_behind", text, found, steps).error(StopReading)
 
 
 def _shared_end(one: Sequence[tuple[int, int]], other: Sequence[tuple[int, int]]) -> int | None:

@@ -42,6 +42,10 @@ def move(
             "--offsets", help="`kept`: those of the old topic. `given`: the source's `first_offsets`."
         ),
     ],
+    reuse: Annotated[
+        bool,
+        typer.Option("--reuse", help="Accept `first_offsets` that equal those of an earlier start or move."),
+    ] = False,
     wait: WaitOption = REACTION_WAIT_S,
     output: RefusableOption = Output.TEXT,
 ) -> None:
@@ -53,5 +57,5 @@ def move(
     """
     from sequencer.connectors.kafka import _orders
 
-    reaction = _orders.move(_reader(name, options), topic, way, wait_s=wait)
+    reaction = _orders.move(_reader(name, options), topic, way, wait_s=wait, reuse=reuse)
     _print(reaction, f"continues topic {topic} at the {way} offsets.", options, wait, output)

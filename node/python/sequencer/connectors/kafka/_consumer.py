@@ -1,10 +1,11 @@
 """Reads the committed records of a source's topics, and maps them to commands. Calls to Kafka block."""
 
-import logging
+import asyncio
 import operator
 import time
-from collections.abc import Sequence
-from concurrent.futures import Future
+from collections import deque
+from collections.abc import Callable, Collection, Sequence
+from concurrent.futures import Future, wait
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
@@ -13,15 +14,15 @@ from confluent_kafka.admin import OffsetSpec
 
 from sequencer.connectors.kafka import _obstacles
 from sequencer.connectors.kafka._backlog import End, Partition
-from sequencer.connectors.kafka._connection import SLICE_S, Connection, Topic, unfit_topic, wrong_setting
-from sequencer.connectors.kafka._marks import Mark, Offsets, Run, TopicOffsets
+from sequencer.connectors.kafka._connection import SLICE_S, Connection, T, Topic, unfit_topic, wrong_setting
+from sequencer.connectors.kafka._mapping import Mapper
+from sequencer.connectors.kafka._marks import Mark, Offsets, TopicOffsets
 from sequencer.reader import Retry, StopReading
-from sequencer.reading._turn import describe, is_outage
+from sequencer.reader.calling import Caller
 
 if TYPE_CHECKING:
     from sequencer.connectors.kafka._source import KafkaSource
 
-_LOG = logging.getLogger(__name__)
 _SUMMARY_BYTES_MAX: Final = 15_000
 """Room for the offsets in a cursor record. A partition takes up to 9 bytes, and a topic about 40 and its name."""
 _LINGER_S: Final = 0.01
@@ -53,19 +54,39 @@ class TopicsChanged(Exception):
 
 
 class Records(Connection):
-    """The consumer of a source, until its topics change or something fails."""
+    """The consumer of a source, until its topics change or something fails.
 
-    def __init__(self, source: "KafkaSource") -> None:
+    Attributes:
+        given: The fingerprint of the `first_offsets` of each new topic that has some.
+    """
+
+    def __init__(self, source: "KafkaSource", caller: Caller | None = None) -> None:
         settings = source.config
         permissions = f"Read on the topics {', '.join(settings.topics)}"
-        super().__init__(settings, f"sequencer.{source.name}", permissions, source.client_properties)
+        super().__init__(
+            settings, f"sequencer.{source.name}", permissions, lambda: self._ask(source.client_properties)
+        )
+        self._caller, self._loop = caller, asyncio.get_running_loop()
+        self.given: dict[str, int] = {}
         self._names, self._begin = sorted(set(settings.topics)), settings.begin
-        self._command, self._batch_size = source.command, source.batch_size
+        self._batch_size = source.batch_size
         self._first_offsets = source.first_offsets
         self._topics: dict[str, Topic] = {}
         self._check_due = self._ends_due = 0.0
         self._asked: dict[Partition, list[Future[Any]]] = {}
         """Unanswered requests for the stable end and the high end of each partition."""
+
+    def _ask(self, method: Callable[..., T], *arguments: object) -> T:
+        """Call the user's code through the host's caller, where a hang is noticed and does not block `close`."""
+        if self._caller is None:
+            return method(*arguments)
+        future: Future[T] = asyncio.run_coroutine_threadsafe(self._caller(method, *arguments), self._loop)
+        while not self._is_closed:
+            if wait([future], SLICE_S).done:
+                self._extend()
+                return future.result()
+        future.cancel()
+        raise Retry("The connection is closed.")
 
     def _look_up_topics(self) -> None:
         self._topics = self._describe(self._names)
@@ -73,7 +94,7 @@ class Records(Connection):
             if name not in self._topics:
                 raise unfit_topic(name, f"Kafka has no topic {name}.", "Create it, or correct `topics`.")
 
-    def assign(self, offsets: Offsets) -> Offsets:
+    def assign(self, offsets: Offsets, used: Collection[int]) -> Offsets:
         """Begin to read at these offsets. If topics are new, only return their first offsets.
 
         Raises:
@@ -88,7 +109,7 @@ class Records(Connection):
                 f"The offsets of {sum(counts.values())} partitions in {len(counts)} topics do not fit into one cursor "
                 "record. Give the topics that this source has not read yet to another source."
             )
-        beginnings, places = {}, []
+        beginnings, places, self.given = {}, [], {}
         for name, topic in topics.items():
             earliest = self._offsets(name, OffsetSpec.earliest())
             latest = self._offsets(name, OffsetSpec.latest(), IsolationLevel.READ_UNCOMMITTED)
@@ -97,7 +118,7 @@ class Records(Connection):
                 continue
             if known.id != topic.id:
                 raise _obstacles.recreated(
-                    name, topic.id, earliest, latest, known=known, given=self._given_offsets(name)
+                    name, topic.id, earliest, latest, known=known, given=self._given_offsets(name), used=used
                 )
             if obstacle := _obstacles.missing_offsets(name, known, earliest, latest):
                 raise obstacle
@@ -108,8 +129,7 @@ class Records(Connection):
         return beginnings
 
     def _given_offsets(self, name: str) -> list[int] | None:
-        given = self._first_offsets(name)
-        self._extend()
+        given = self._ask(self._first_offsets, name)
         if given is not None and not isinstance(given, Sequence):
             raise wrong_setting(f"The first offsets of topic {name} are no list.", "`first_offsets`")
         return None if given is None else [operator.index(offset) for offset in given]
@@ -119,13 +139,14 @@ class Records(Connection):
             return earliest if self._begin == "earliest" else self._offsets(name, OffsetSpec.latest())
         if why := _obstacles.why_unfit(given, earliest, latest):
             raise wrong_setting(f"The first offsets of topic {name} do not fit: {why}.", "`first_offsets`")
+        self.given[name] = _obstacles.fingerprint(name, given)
         return given
 
     def partitions(self) -> set[tuple[str, int]]:
         """Return the topic and number of each assigned partition."""
         return {(name, number) for name, topic in self._topics.items() for number in range(topic.partitions)}
 
-    def fetch(self) -> Batch:
+    def fetch(self, mapper: Mapper, skipped: Collection[str]) -> Batch:
         """Return the next batch, which is empty after a short time without records.
 
         Raises:
@@ -144,7 +165,11 @@ class Records(Connection):
             self._check_due = time.monotonic() + _CHECK_EVERY_S
         mark = Mark([(name, self._topics[name].id) for name in self._names], [])
         commands: list[msgspec.Struct] = []
-        failure = self._map(records, mark, commands)
+        sound, broken = self._until_error(records)
+        fill, failure = mapper.filler(sound, mark, commands, skipped), None
+        while sound and failure is None:
+            failure = self._ask(fill)
+        failure = failure or broken
         ends = {(self._names[run.topic], run.partition): run.end for run in mark.runs}
         waiting = sum(
             consumer.get_watermark_offsets(TopicPartition(*place), cached=True)[1] - end
@@ -176,49 +201,15 @@ class Records(Connection):
         }
         return {partition: end if min(end) >= 0 else None for partition, end in ends.items()}
 
-    def _map(self, records: list[Message], mark: Mark, commands: list[msgspec.Struct]) -> Exception | None:
-        """Fill a mark and its commands, up to the first failure."""
-        command_of, topic, run = self._command, None, Run(0, -1, [], 0)
+    def _until_error(self, records: list[Message]) -> tuple[deque[Message], Exception | None]:
+        """Return the records and the ends of partitions in front of the first error, and that error."""
+        sound = deque[Message]()
         for record in records:
-            error = record.error()
-            if error is not None and error.code() != KafkaError._PARTITION_EOF:
-                if error.code() == KafkaError.GROUP_AUTHORIZATION_FAILED:
-                    continue
-                return self._failure_of(error)
-            offset: int = record.offset()  # type: ignore[assignment]  # only other errors have none
-            if record.partition() != run.partition or record.topic() != topic:
-                topic = record.topic()
-                run = Run(self._names.index(topic or ""), record.partition() or 0, [], offset)
-                mark.runs.append(run)
-            if error is not None:
-                # The end of a partition lies behind its aborted records and the markers of transactions. Retention may
-                # delete those, and no record would be missing.
-                run.end = offset
-                continue
-            try:
-                command = command_of(record)
-                if command is not None:
-                    if not isinstance(command, msgspec.Struct):
-                        raise StopReading(
-                            f"it has returned a {type(command).__name__}, not a message or None"
-                        )
-                    commands.append(command)
-                    run.offsets.append(offset)
-            except Exception as failure:  # noqa: BLE001  # the mapping is the user's
-                run.end = offset
-                if is_outage(failure):
-                    return failure
-                _LOG.error("a record has failed", extra={"facts": {"offset": offset}}, exc_info=failure)
-                why = str(failure) if isinstance(failure, StopReading) else describe(failure)
-                return _obstacles.bad_record(
-                    mark.topics[run.topic],
-                    run.partition,
-                    offset,
-                    f"has failed in `command`: {why}",
-                    may_pass=not isinstance(failure, StopReading),
-                )
-            run.end = offset + 1
-        return None
+            if (error := record.error()) is None or error.code() == KafkaError._PARTITION_EOF:
+                sound.append(record)
+            elif error.code() != KafkaError.GROUP_AUTHORIZATION_FAILED:
+                return sound, self._failure_of(error)
+        return sound, None
 
     def _failure_of(self, error: KafkaError) -> Exception:
         if error.code() == KafkaError._AUTO_OFFSET_RESET:

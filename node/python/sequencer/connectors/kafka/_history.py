@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from sequencer._native import decode_record
 from sequencer._records._reader_records import OrderKind, reader_group
-from sequencer.connectors.kafka._marks import Fold, Offsets, Summary, TopicOffsets
+from sequencer.connectors.kafka._marks import SUMMARY, Fold, Offsets, Summary, TopicOffsets
 from sequencer.errors import SubscriptionEndedError
 from sequencer.reader import StopReading
 from sequencer.reading import Turn
@@ -17,10 +17,15 @@ from sequencer.types import FrameKind, Position
 
 
 class OtherSource(NamedTuple):
-    """A source that has read or claimed `topic`, with its newest cursor record. `deleted_at` is 0 while it exists."""
+    """A source with its newest cursor record. `deleted_at` is 0 while it exists.
+
+    Attributes:
+        topics: For each sought topic, whether the source has ever read or claimed this very one. Otherwise it has only
+            read one of the same name.
+    """
 
     name: str
-    topic: str
+    topics: dict[str, bool]
     cursor: int
     summary: Summary
     deleted_at: int = 0
@@ -59,17 +64,21 @@ async def read_offsets(
 async def find_sources(turn: Turn, topics: Offsets, end: int) -> list[OtherSource]:
     """Search the nodes' log up to a committed frame for the other sources of these topics.
 
+    A topic that no source has read may be a mirror. Then the sources of other topics with its name count.
+
     Returns:
         Those that exist, and then the deleted ones in the order of their deletion.
     """
-    names = {topic.id: name for name, topic in topics.items()}
+    words = [word.encode() for name, topic in topics.items() for word in (name, topic.id)]
     existing: dict[str, OtherSource] = {}
     deleted: list[OtherSource] = []
     # The stores are left out, because their log has no bound.
     async with contextlib.aclosing(turn.client._read_kept(end, uses_stores=False)) as batches:
         async for batch in batches:
             # Most batches need no decoding.
-            if not any(word.encode() in batch.bytes for word in (*names, *existing)):
+            data = batch.bytes
+            has_topic = SUMMARY in data and any(word in data for word in words)
+            if not has_topic and not any(name.encode() in data for name in existing):
                 continue
             for frame in batch.frames():
                 if frame.kind != FrameKind.CLUSTER_VERSION:
@@ -77,11 +86,26 @@ async def find_sources(turn: Turn, topics: Offsets, end: int) -> list[OtherSourc
                 match decode_record(frame.kind, frame.payload, epoch=frame.epoch, sequence=0):
                     case "reader_cursor", record:
                         name, summary = record["name"], Summary.decode(record["data"]) or Summary()
-                        existing.pop(name, None)
-                        ids = (*summary.claims, *(topic.id for topic in summary.offsets.values()))
-                        if topic := next((names[one] for one in ids if one in names), None):
-                            existing[name] = OtherSource(name, topic, record["cursor"], summary)
+                        before = existing.pop(name).topics if name in existing else {}
+                        if shared := _shared_topics(summary, topics, before):
+                            existing[name] = OtherSource(name, shared, record["cursor"], summary)
                     case "reader_order", {"kind": OrderKind.DELETE, "name": name} if name in existing:
                         deleted.append(existing.pop(name)._replace(deleted_at=frame.at))
     existing.pop(turn.settings.name, None)
-    return [*existing.values(), *deleted]
+    found = [*existing.values(), *deleted]
+    read = {topic for one in found for topic, is_same in one.topics.items() if is_same}
+    for one in found:
+        for topic in read & one.topics.keys():
+            if not one.topics[topic]:
+                del one.topics[topic]
+    return [one for one in found if one.topics]
+
+
+def _shared_topics(summary: Summary, topics: Offsets, before: dict[str, bool]) -> dict[str, bool]:
+    """Return `OtherSource.topics` behind another cursor record."""
+    ids = {*summary.claims, *(topic.id for topic in summary.offsets.values())}
+    return {
+        name: topic.id in ids or before.get(name, False)
+        for name, topic in topics.items()
+        if topic.id in ids or name in summary.offsets
+    }

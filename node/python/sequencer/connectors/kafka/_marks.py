@@ -17,7 +17,7 @@ from sequencer._native import Frame, decode_record
 from sequencer.types import FrameKind
 
 _MARK: Final = b"kafka-mark:1:"
-_SUMMARY: Final = b"source:kafka:1:"
+SUMMARY: Final = b"source:kafka:1:"
 """Administration recognises a source by the first word."""
 
 
@@ -65,23 +65,25 @@ class Summary(msgspec.Struct, frozen=True):
         offsets: They include all marks in front of the cursor, and nothing that is not committed.
         tickets: For recent obstacles, the position that `sequencer reader skip` takes.
         claims: Ids of the topics that the source is about to read for the first time.
+        used: Fingerprints of the `first_offsets` with which it has entered topics, oldest first.
     """
 
     writer: tuple[int, int] = (0, 0)
     offsets: dict[str, TopicOffsets] = {}
     tickets: dict[str, int] = {}
     claims: list[str] = []
+    used: list[int] = []
 
     def encode(self) -> bytes:
         """Return the data."""
-        return _SUMMARY + msgspec.msgpack.encode(self)
+        return SUMMARY + msgspec.msgpack.encode(self)
 
     @classmethod
     def decode(cls, data: bytes) -> "Summary | None":
         """Decode the data; None if it is not that of a Kafka source. A new source has empty data."""
         if not data:
             return cls()
-        return msgspec.msgpack.decode(data[len(_SUMMARY) :], type=cls) if data.startswith(_SUMMARY) else None
+        return msgspec.msgpack.decode(data[len(SUMMARY) :], type=cls) if data.startswith(SUMMARY) else None
 
 
 def apply_mark(offsets: Offsets, mark: Mark, commands: int) -> dict[str, TopicOffsets]:

@@ -1,7 +1,8 @@
 """The reasons for which a source stops until a person decides. Nothing here does I/O."""
 
 import hashlib
-from collections.abc import Mapping, Sequence
+import zlib
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from sequencer._problems import Problem, Step
@@ -13,12 +14,38 @@ MOVE: Final = "move "
 _SHOWN_MAX: Final = 4
 
 
+class Place(NamedTuple):
+    """Where a record is. `topic` is a name and an id."""
+
+    topic: tuple[str, str]
+    partition: int
+    offset: int
+
+    @property
+    def subject(self) -> str:
+        """The subject of its ticket."""
+        return f"record {self.topic[1]} {self.partition} {self.offset}"
+
+    def __str__(self) -> str:
+        return f"record at offset {self.offset} of topic {self.topic[0]}, partition {self.partition},"
+
+
+def is_passed(subject: str, offsets: Offsets) -> bool:
+    """Return whether a subject is that of a record in front of these offsets."""
+    match subject.split():
+        case "record", topic_id, partition, offset:
+            ends = next((one.next for one in offsets.values() if one.id == topic_id), [])
+            return int(partition) < len(ends) and int(offset) < ends[int(partition)]
+    return False
+
+
 class Move(NamedTuple):
     """A way into another topic of the same name, for `sequencer reader move`."""
 
     topic: str
     way: Way
     remedy: Mark
+    is_advised: bool
 
 
 class Obstacle(Exception):
@@ -32,6 +59,7 @@ class Obstacle(Exception):
         remedy: The mark that does so.
         first: Steps that a retry needs, which continue its sentence.
         moves: Further remedies, by subjects of their own.
+        given: Fingerprints of the `first_offsets` that are out of date after any remedy.
         may_pass: Whether another attempt may succeed without a change.
     """
 
@@ -44,12 +72,13 @@ class Obstacle(Exception):
         skip: str,
         remedy: Mark,
         moves: Mapping[str, Move] | None = None,
+        given: Sequence[int] = (),
         may_pass: bool = False,
     ) -> None:
         super().__init__(sentence)
         self.subject, self.sentence, self.first = subject, sentence, first
         self.retry, self.skip, self.remedy = retry, skip, remedy
-        self.moves, self.may_pass = moves or {}, may_pass
+        self.moves, self.given, self.may_pass = moves or {}, given, may_pass
 
     def as_problem(self, name: str, ticket: int) -> Problem:
         """Return the problem of the reader `name`."""
@@ -62,22 +91,21 @@ class Obstacle(Exception):
             if one.way is Way.KEPT
             else Step("To go on at `first_offsets`", "reader move", (name, one.topic, "--offsets", "given"))
             for one in self.moves.values()
+            if one.is_advised
         ]
         return Problem(
             "source_blocked", self.sentence, {"subject": self.subject}, (*moves, retry, *self.first, skip)
         )
 
 
-def bad_record(
-    topic: tuple[str, str], partition: int, offset: int, why: str, *, may_pass: bool = False
-) -> Obstacle:
-    """Return the obstacle for a record without a valid command. `topic` is a name and an id."""
+def bad_record(place: Place, why: str, *, may_pass: bool = False) -> Obstacle:
+    """Return the obstacle for a record without a valid command."""
     return Obstacle(
-        f"record {topic[1]} {partition} {offset}",
-        f"The record at offset {offset} of topic {topic[0]}, partition {partition}, {why[:400].rstrip('.')}.",
+        place.subject,
+        f"The {place} {why[:400].rstrip('.')}.",
         retry="once the cause is gone",
         skip="leave out this record",
-        remedy=Mark([topic], [Run(0, partition, [], offset + 1)]),
+        remedy=Mark([place.topic], [Run(0, place.partition, [], place.offset + 1)]),
         may_pass=may_pass,
     )
 
@@ -85,6 +113,17 @@ def bad_record(
 def move_subject(topic: str, way: Way) -> str:
     """Return the beginning of the subject of a move."""
     return f"{MOVE}{topic} {way} "
+
+
+def fingerprint(topic: str, given: list[int]) -> int:
+    """Return the number by which a source recognises the `first_offsets` of a topic."""
+    return zlib.crc32(repr((topic, given)).encode())
+
+
+def reuses_offsets(subject: str, used: Collection[int]) -> bool:
+    """Return whether the move with this subject goes to `first_offsets` that were meant for an earlier one."""
+    _, _, way, *_, last = subject.split()
+    return way == Way.GIVEN and last in map(str, used)
 
 
 def why_unfit(offsets: Sequence[int], earliest: Sequence[int], latest: Sequence[int]) -> str:
@@ -105,6 +144,7 @@ def recreated(
     *,
     known: TopicOffsets,
     given: list[int] | None,
+    used: Collection[int] = (),
 ) -> Obstacle:
     """Return the obstacle for a topic with another id than the known one.
 
@@ -122,17 +162,20 @@ def recreated(
             notes.append(f"The {way} offsets do not fit: {why}.")
         else:
             shown = ", ".join(map(str, offsets[:_SHOWN_MAX])) + " and more" * (len(offsets) > _SHOWN_MAX)
-            notes.append(f"The {way} offsets are {shown}.")
             digest = hashlib.sha256(repr((known.id, known.next, topic_id, offsets)).encode()).hexdigest()[:16]
-            moves[move_subject(name, way) + digest] = Move(
-                name, way, begin_at({name: TopicOffsets(topic_id, offsets)})
-            )
+            subject = f"{move_subject(name, way)}{digest} {fingerprint(name, offsets)}"
+            if is_old := reuses_offsets(subject, used):
+                notes.append("`first_offsets` is from an earlier start or move: set it anew for this one.")
+            else:
+                notes.append(f"The {way} offsets are {shown}.")
+            moves[subject] = Move(name, way, begin_at({name: TopicOffsets(topic_id, offsets)}), not is_old)
     return Obstacle(
         f"topic {topic_id}",
         f"Topic {name} is not the one that this source has read: it was deleted and created again, or `brokers` names "
         "another Kafka cluster. Unread records of the old topic may be lost, and the new one may repeat old records. "
         + " ".join(notes),
         moves=moves,
+        given=() if given is None else (fingerprint(name, given),),
         retry="to look again",
         skip="read the new topic from its beginning",
         remedy=begin_at({name: TopicOffsets(topic_id, list(earliest))}),
@@ -164,7 +207,7 @@ def missing_offsets(
     )
 
 
-def shared(beginnings: Mark, why: str, *first: Step, retry: str) -> Obstacle:
+def shared(beginnings: Mark, given: Mapping[str, int], why: str, *first: Step, retry: str) -> Obstacle:
     """Return the obstacle for new topics of a source, if another source has read one of them."""
     return Obstacle(
         shared_subject(beginnings),
@@ -173,6 +216,7 @@ def shared(beginnings: Mark, why: str, *first: Step, retry: str) -> Obstacle:
         retry=retry,
         skip="begin where `begin` says, which repeats (earliest) or leaves out (latest) records",
         remedy=beginnings,
+        given=list(given.values()),
     )
 
 

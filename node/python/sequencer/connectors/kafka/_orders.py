@@ -4,7 +4,7 @@ from sequencer._problems import Problem, Step
 from sequencer._records._reader_records import Way
 from sequencer.admin import Reaction, ReaderAdmin
 from sequencer.connectors.kafka._marks import Summary
-from sequencer.connectors.kafka._obstacles import move_subject
+from sequencer.connectors.kafka._obstacles import move_subject, reuses_offsets
 from sequencer.errors import FailedError
 
 
@@ -24,15 +24,15 @@ def read_summary(reader: ReaderAdmin) -> Summary:
     return summary
 
 
-def move(reader: ReaderAdmin, topic: str, way: Way, *, wait_s: float) -> Reaction:
-    """Order a move that the source offers.
+def move(reader: ReaderAdmin, topic: str, way: Way, *, wait_s: float, reuse: bool = False) -> Reaction:
+    """Order a move that the source offers. `reuse` accepts `first_offsets` that it has used before.
 
     Raises:
         FailedError: It does not offer this one. Nothing was changed.
     """
-    tickets, subject = read_summary(reader).tickets, move_subject(topic, way)
-    ticket = next((one for key, one in tickets.items() if key.startswith(subject)), None)
-    if ticket is None or not reader.status().status.problem_at:
+    summary = read_summary(reader)
+    subject = next((key for key in summary.tickets if key.startswith(move_subject(topic, way))), None)
+    if subject is None or not reader.status().status.problem_at:
         text = f"Source {reader.name} offers no move of topic {topic} with {way} offsets, so nothing was changed."
         step = Step(
             "Start it with the new `brokers`; then {command} shows the choices.",
@@ -42,4 +42,17 @@ def move(reader: ReaderAdmin, topic: str, way: Way, *, wait_s: float) -> Reactio
         raise reader._error(
             Problem("move_not_offered", text, {"reader": reader.name, "topic": topic}, (step,))
         )
-    return reader.skip(ticket, force=True, wait_s=wait_s)
+    if not reuse and reuses_offsets(subject, summary.used):
+        text = (
+            f"The `first_offsets` of topic {topic} are from an earlier start or move, so nothing was changed."
+        )
+        steps = (
+            Step(
+                "Translate what {command} prints, and restart the source with the result.",
+                "reader offsets",
+                (reader.name,),
+            ),
+            Step("If that gives the same numbers, add --reuse."),
+        )
+        raise reader._error(Problem("offsets_reused", text, {"reader": reader.name, "topic": topic}, steps))
+    return reader.skip(summary.tickets[subject], force=True, wait_s=wait_s)

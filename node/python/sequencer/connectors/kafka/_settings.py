@@ -7,6 +7,7 @@ from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
+from sequencer._problems import Problem
 from sequencer.errors import ConfigError
 from sequencer.reader import Reader
 
@@ -135,11 +136,12 @@ def require_library() -> None:
         for module in ("confluent_kafka", "confluent_kafka.admin"):
             importlib.import_module(module)
     except ImportError as error:
-        raise ConfigError(
+        text = (
             "The Kafka connectors need confluent-kafka, which is in the extra `kafka` of this package. Install it: "
-            "`pip install confluent-kafka`.",
-            path="confluent_kafka",
-        ) from error
+            "`pip install confluent-kafka`."
+        )
+        problem = Problem("package_missing", text, {"module": "confluent_kafka"})
+        raise problem.error(ConfigError, path="confluent_kafka") from error
 
 
 def _flatten(table: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:

@@ -11,6 +11,7 @@ import msgspec
 
 from sequencer.connectors.kafka._backlog import Backlog
 from sequencer.connectors.kafka._connector import KafkaConnector
+from sequencer.connectors.kafka._mapping import Mapper, Outage
 from sequencer.connectors.kafka._marks import Mark
 from sequencer.connectors.kafka._obstacles import Obstacle
 from sequencer.connectors.kafka._publisher import Publisher, Unregistered
@@ -18,6 +19,8 @@ from sequencer.connectors.kafka._settings import SourceSettings, check_config_ty
 from sequencer.errors import ConfigError
 from sequencer.reader import Retry
 from sequencer.reading import Source, Turn
+from sequencer.reading._remedies import Work
+from sequencer.reading._turn import POLL_S
 
 if TYPE_CHECKING:
     from confluent_kafka import Message
@@ -37,6 +40,7 @@ class KafkaSource(Source, KafkaConnector):
 
     Class attributes:
         batch_size: Largest number of records behind one mark.
+        timeout_s: Longest time for one call of `command`. Then the instance names the record, and gives up its role.
     """
 
     config_type: ClassVar[type[msgspec.Struct] | None] = SourceSettings
@@ -46,6 +50,7 @@ class KafkaSource(Source, KafkaConnector):
     _publisher: Publisher | None = None
     _unregistered: Unregistered | None = None
     _backlog: Backlog | None = None
+    _mapper: Mapper | None = None
 
     def __init__(self, config: Any = None) -> None:  # noqa: ANN401  # a subclass may have its own type
         check_config_type(type(self), SourceSettings)
@@ -89,8 +94,10 @@ class KafkaSource(Source, KafkaConnector):
 
         stopped, self._stopped = self._stopped, None
         backlog = self._backlog = self._backlog or Backlog()
+        mapper = self._mapper = self._mapper or Mapper(self.command)
         failures = Counter[str]()
-        while True:
+        outage: Outage | None = None
+        while outage is None:
             # A recovery appends a record, so attempts during an outage share a publisher.
             if (publisher := self._publisher) is None or not publisher.can_continue(turn):
                 publisher = self._publisher = await Publisher.recover(turn)
@@ -102,13 +109,15 @@ class KafkaSource(Source, KafkaConnector):
             # The records of another partition may come first this time, so do not wait to meet the obstacle again.
             if stopped is not None and stopped[0] is turn:
                 await publisher.skip_if_ordered(stopped[1])
-            stopped, records = None, Records(self)
+            stopped, records = None, Records(self, turn._call)
             try:
                 with contextlib.suppress(TopicsChanged):
-                    await _pump(turn, records, publisher, backlog, self.config.timeout_s)
+                    await _pump(turn, records, mapper, publisher, backlog, self.config.timeout_s)
             except Unregistered as error:
                 self._unregistered = error
                 raise
+            except Outage as error:
+                outage = error
             except Obstacle as obstacle:
                 if len(failures) > _FAILING_MAX:
                     failures.clear()
@@ -122,23 +131,36 @@ class KafkaSource(Source, KafkaConnector):
                     raise publisher.stop_at(obstacle) from None
             finally:
                 await records.close()
+        assert self._publisher is not None  # noqa: S101  # each attempt has one
+        ticket = await self._publisher.ticket_for(outage.place)
+        await turn._back_off(outage.error, ticket, 0, Work(1, ticket, f"The {outage.place}"))
+
+    async def _hung_work(self, turn: Turn) -> Work:
+        if self._mapper is None or (place := self._mapper.current) is None:
+            return Work()
+        if (publisher := self._publisher) is None or not publisher.can_continue(turn):
+            publisher = await Publisher.recover(turn)
+        return Work(1, await publisher.ticket_for(place), f"the {place}")
 
 
 async def _pump(
-    turn: Turn, records: "Records", publisher: Publisher, backlog: Backlog, timeout_s: float
+    turn: Turn, records: "Records", mapper: Mapper, publisher: Publisher, backlog: Backlog, timeout_s: float
 ) -> None:
-    while beginnings := await records.call(records.assign, publisher.offsets):
-        await publisher.begin(beginnings)
-    caught_up_ns, upcoming = 0, records.call(records.fetch)
+    while beginnings := await records.call(records.assign, publisher.offsets, publisher.used):
+        await publisher.begin(beginnings, records.given)
+    caught_up_ns, upcoming = 0, records.call(records.fetch, mapper, publisher.skipped())
     # A record that has failed is the first one of its partition. Each partition yields a record or its end.
     unseen = records.partitions()
     ordered, behind_ns = turn.facts.ordered, 0
     report: asyncio.Task[None] | None = None
     try:
         while True:
-            batch = await upcoming
+            while not (await asyncio.wait([upcoming], timeout=POLL_S))[0]:
+                if mapper.current is not None:
+                    turn.waiting_ns = turn.waiting_ns or turn.facts.now_ns
+            batch = upcoming.result()
             if batch.failure is None:
-                upcoming = records.call(records.fetch)
+                upcoming = records.call(records.fetch, mapper, publisher.skipped())
             # A producer may give its records any time. None has waited since before the source last caught up.
             oldest_ns = batch.oldest_ns and min(max(batch.oldest_ns, caught_up_ns), turn.facts.now_ns)
             turn.waiting_ns = _earliest(oldest_ns, behind_ns)
