@@ -189,3 +189,14 @@ def test_an_invalid_header_is_refused_without_printing_it(headers):
     with pytest.raises(ConfigError) as raised:
         Hooks(WebhookConfig(url="http://127.0.0.1/", secret=OLD, headers=headers))
     assert raised.value.path == "headers" and "hidden" not in str(raised.value)
+
+
+@pytest.mark.parametrize("bases", [(), (WebhookConfig,)])
+@pytest.mark.parametrize("own", [{}, {"headers": ["column"]}, {"headers": {"column": "a"}}])
+def test_a_class_keeps_the_fields_of_its_own_configuration(server, bases, own):
+    values = {"url": server.hooks.config.url, "secret": OLD, "timeout_s": 5, **own}
+    config = msgspec.defstruct("Own", list(values), bases=bases, kw_only=True)(**values)
+    log = MemoryLog()
+    log.read(Hooks(config))
+    log.publish(Paid("ann"))
+    assert server.requests and not any("column" in one for *_, one in server.requests)
