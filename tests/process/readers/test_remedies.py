@@ -157,6 +157,14 @@ def test_a_pause_of_the_receiver_outlasts_the_instance_and_an_order_ends_it(scen
         follow(scene, problem(scene, "target_busy"), "reader retry")
 
 
+def test_a_message_that_always_gets_a_pause_is_named(scene, receiver):
+    receiver.answers[1] = 503, "0.01"
+    with scene.reader(Hooks, NAME, **receiver.config):
+        publish(scene, 1)
+        scene.problem(NAME, "Numbered at position", "retrying")
+        follow(scene, problem(scene, "target_busy"), "reader skip")
+
+
 def test_a_receiver_that_fails_at_one_message_or_is_gone_gets_steps_that_work(scene, receiver):
     receiver.answers |= {1: (500, ""), 2: (410, ""), 3: (410, "")}
     with scene.reader(Hooks, NAME, **receiver.config):

@@ -5,6 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from sequencer._problems import Problem, Step
 from sequencer._records._reader_problems import decode_problem, encode_problem
+from sequencer.object_store._bucket_errors import ColdObjectError
 from sequencer.reader import Retry
 from sequencer.reading._batch_limit import BatchLimit
 from sequencer.reading._remedies import Work, asked_wait_s, repeated
@@ -33,6 +34,7 @@ def test_mere_sentences_get_the_code_of_their_state(text):
     [
         (OSError("secret"), Work(), "target_unavailable", []),
         (KeyError("secret"), Work(), "attempt_failed", []),
+        (Problem("cold_object", "Cold.").error(ColdObjectError), Work(), "cold_object", []),
         (Retry(retry_after_s=5), Work(), "target_busy", ["reader retry r"]),
         (TimeoutError("secret"), Work(8, 96, "Paid"), "batch_halved", []),
         (TimeoutError("secret"), Work(1, 96, "Paid"), "delivery_stuck", ["reader skip r 96"]),

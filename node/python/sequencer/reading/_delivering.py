@@ -215,7 +215,8 @@ class Deliverer:
         keeps_failing = count >= self._reader.attempts
         if failure.is_outage:
             # Between two such failures, the target of a sink has committed a claim. So it is not simply down.
-            is_explained = asked_wait_s(error) or isinstance(error, CheckpointMoved)
+            # A target that asks for a pause gets no smaller batches, which would be more requests.
+            is_explained = (asked_wait_s(error) and work.size > 1) or isinstance(error, CheckpointMoved)
             blamed = work if asks_for_less(error) or (keeps_failing and not is_explained) else Work()
             if blamed.size:
                 self._batch.shrink(blamed.size // 2)

@@ -21,7 +21,7 @@ from sequencer._problems import Problem, Step, class_code, problem_of
 from sequencer._records._reader_problems import decode_problem
 from sequencer._text._units import span_text
 from sequencer.client.refusals import PartialLogError
-from sequencer.errors import SequencerError, UndecodableError
+from sequencer.errors import NotAuthorizedError, SequencerError, UndecodableError
 from sequencer.reader import CheckpointMoved, EffectRefused, Retry, StopReading
 
 WAIT_S_MAX: Final = 86_400.0
@@ -67,8 +67,8 @@ def describe(error: BaseException) -> str:
 
 
 def own_problem(error: BaseException) -> Problem | None:
-    """Return the problem that a connector or the host has given to an exception; None if it has only a text."""
-    if not isinstance(error, (Retry, StopReading)):
+    """Return the problem that a connector, the host or a store has given to an exception; None for a mere text."""
+    if not isinstance(error, (Retry, StopReading, NotAuthorizedError)):
         return None
     problem = problem_of(error)
     return None if problem.code == class_code(type(error)) else problem
@@ -83,6 +83,8 @@ def repeated(name: str, error: Exception, suspects: Work) -> Problem:
     why, facts = _sentence(error), _facts(suspects)
     if (own := own_problem(error)) is not None:
         return replace(own, facts={**own.facts, **facts}, steps=(*own.steps, *_skip(name, suspects)))
+    if suspects.size == 1:
+        why = f"{suspects.message} at position {suspects.at} does not get through: {why}"
     if wait_s := asked_wait_s(error):
         text = f"{why} The target has asked for a pause of {span_text(wait_s)}."
         now = Step("To try again before its end", "reader retry", (name,))
@@ -92,9 +94,8 @@ def repeated(name: str, error: Exception, suspects: Work) -> Problem:
         step = Step("If this recurs, make the target faster, or lower `batch_size`.")
         return Problem("batch_halved", text, facts, (step,))
     if suspects.size:
-        text = f"{suspects.message} at position {suspects.at} does not get through: {why}"
         step = Step("Check the target, the handler and its `timeout_s`.")
-        return Problem("delivery_stuck", text, facts, (step, *_skip(name, suspects)))
+        return Problem("delivery_stuck", why, facts, (step, *_skip(name, suspects)))
     if is_outage(error):
         step = Step("Check that the target runs, and that the configuration names the right one.")
         return Problem("target_unavailable", why, facts, (step,))
