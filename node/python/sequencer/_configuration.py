@@ -7,6 +7,7 @@ Invariant: an error of loading quotes no value of a variable, which may be a sec
 import logging
 import os
 import re
+import traceback
 from collections.abc import Callable, Mapping
 from datetime import date, datetime, time
 from functools import partial
@@ -70,17 +71,31 @@ class Configuration:
         """Return what `make` creates from the struct.
 
         Raises:
-            ConfigError: As `check_variables` and `convert`, or from `make`.
+            ConfigError: As `check_variables` and `convert`, or from `make`. It also replaces any other error that
+                quotes a value, and has its traceback as text.
         """
         self.check_variables()
         try:
             return make(self.convert(config_type))
-        except ConfigError as error:
-            if (text := hide_values(str(error), self.values)) == str(error):
+        except Exception as error:
+            if not self._is_quoted_by(error):
                 raise
-            path, code = error.path, problem_of(error).code
+            if isinstance(error, ConfigError):
+                path, code, text = error.path, problem_of(error).code, str(error)
+            else:
+                trace = "".join(traceback.format_exception(error)).rstrip()
+                path, code, text = (
+                    "config",
+                    "wrong_config",
+                    f"{self._place}: the class has failed with it.\n{trace}",
+                )
         # Outside the handler, the new error has no link to the one with the value.
-        raise Problem(code, text).error(ConfigError, path=path)
+        raise Problem(code, hide_values(text, self.values)).error(ConfigError, path=path)
+
+    def _is_quoted_by(self, error: Exception) -> bool:
+        """Return whether a value is in the text or the notes of an error, of its causes, or of its group."""
+        said = "".join(traceback.format_exception(error, limit=0))
+        return hide_values(said, self.values) != said
 
     def check_variables(self, *, may_be_missing: bool = False) -> None:
         """Raise a `ConfigError` for a variable without a value, or in an unsupported form."""

@@ -119,3 +119,21 @@ def test_an_error_names_a_variable_instead_of_its_value(load, cls, field):
 def test_deep_json_is_refused(depth):
     with pytest.raises(ConfigError, match="nested"):
         load_reader(f"{__name__}:Mail", '{"word":' + "[" * depth + "]" * depth + "}")
+
+
+@both
+@pytest.mark.parametrize("outer", [None, RuntimeError("No."), ConfigError("No.", path="word")])
+def test_the_traceback_of_a_constructor_has_no_value(load, cls, outer, monkeypatch):
+    def construct(_self, config):
+        try:
+            int(config.word)
+        except ValueError as error:
+            raise outer or error  # noqa: B904  # the context has the value
+
+    monkeypatch.setattr(Checking, "__init__", construct)
+    with pytest.raises(ConfigError) as raised:
+        load(cls, "word = '${SET}'")
+    assert "sword" not in "".join(traceback.format_exception(raised.value))
+    assert isinstance(outer, ConfigError) or "int(config.word)" in str(raised.value)
+    with pytest.raises(type(outer or ValueError())):
+        load(cls, "word = 'plain'")
