@@ -5,8 +5,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from sequencer._native import CoreState, encode_body
+from sequencer._native import CoreState, encode_body, encode_record
 from sequencer.backup import CoreStates, LogArchive, SnapshotFacts, SnapshotStore
+from sequencer.gateway._settings import group_id
 from sequencer.types import FrameKind, Position, Term, service_id
 from support.fakes.memory_store import MemoryStore
 from support.logs.builder import START_NS, LogBuilder
@@ -66,6 +67,13 @@ class AgedArchive:
         what = "unpin" if position is None else "pin"
         body = encode_body(FrameKind.RETENTION, what=what, position=position or 0, bytes_max=2**40, id=number)
         self.log.add(FrameKind.RETENTION, body)
+
+    def report(self, cursor):
+        """Append a report of the named reader `mail`."""
+        rest = ("session", "role_epoch", "rewind", "obeyed", "waiting_ns", "problem_at")
+        fields = {"name": "mail", "state": "running", "problem": "", "reads_archive": 1, "data": b""}
+        kind, _, body = encode_record("reader_cursor", cursor=cursor, **fields, **dict.fromkeys(rest, 0))
+        self.log.add(kind, body, source=group_id("mail"))
 
     def snapshots(self, name, *, is_gateway=False):
         """Return the snapshots of a service or gateway group."""

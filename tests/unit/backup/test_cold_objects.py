@@ -6,13 +6,14 @@ import pytest
 from sequencer._problems import problem_of
 from sequencer.admin import Connection
 from sequencer.archiving._restore_check import RestoreCheck
-from sequencer.backup import LogPoint, StoredCluster, summarize
+from sequencer.backup import LogPoint, StoredCluster, restore_cluster, summarize
 from sequencer.errors import NotAuthorizedError, StorageError
 from sequencer.monitoring.doctor._probes import _probe_store
 from sequencer.object_store._bucket_errors import Answer, ColdObjectError, _cold
+from sequencer.types import FrameKind, service_id
 from support.environment import immediate
 from support.logs.aged import AgedArchive
-from support.logs.stored import OLD
+from support.logs.stored import NEW, OLD
 
 LARGE = 128 << 10
 
@@ -45,6 +46,11 @@ def refusal(*archives, position=None):
     return None
 
 
+def doctor(aged):
+    connection = Connection(cluster=OLD, addresses=("127.0.0.1:9",))
+    return _probe_store(connection, aged.store.environment, "s3://memory", None, 1)
+
+
 def obstacle(aged):
     check = RestoreCheck(aged.archive, lambda: aged.state, immediate(aged.clock))
     check.check()
@@ -69,10 +75,6 @@ def test_the_checks_agree_with_a_restore_under_a_lifecycle_rule(tmp_path, seed):
 @pytest.mark.parametrize("remedy", ["retrieve", "snapshot"])
 @pytest.mark.parametrize("kind", ["log", "snapshot"])
 def test_a_cold_object_is_named_until_its_advice_is_followed(tmp_path, kind, remedy):
-    def doctor():
-        connection = Connection(cluster=OLD, addresses=("127.0.0.1:9",))
-        return _probe_store(connection, aged.store.environment, "s3://memory", None, 1)
-
     aged = grown(tmp_path, [8, LARGE, 8, 8], [2] if kind == "snapshot" else [])
     if kind == "snapshot":
         aged.archive.delete(aged.parts[:1])
@@ -80,11 +82,11 @@ def test_a_cold_object_is_named_until_its_advice_is_followed(tmp_path, kind, rem
     problem = refusal(aged)
     assert (problem.code, problem.facts) == ("cold_object", {"storage_class": "GLACIER", "names": ["bank"]})
     assert problem.text in obstacle(aged) == summarize(aged.archive).obstacle
-    assert not doctor().is_restorable
+    assert not doctor(aged).is_restorable
     StoredCluster([aged.store], OLD, is_ignored="bank".__eq__).state_at(LogPoint())
     cold.clear() if remedy == "retrieve" else aged.store_snapshot("bank")
     assert (refusal(aged), obstacle(aged), summarize(aged.archive).end) == (None, "", aged.position)
-    assert doctor().is_restorable and not doctor().error
+    assert doctor(aged).is_restorable and not doctor(aged).error
 
 
 @pytest.mark.parametrize("snapshots", [[], [0]])
@@ -116,3 +118,63 @@ def test_a_missing_permission_to_read_is_an_obstacle(tmp_path, ending):
     aged = grown(tmp_path, [8] * 3, [1])
     aged.memory.before_request = refuse
     assert "is disabled" in obstacle(aged)
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_old_cold_objects_of_any_kind_leave_the_newest_point_and_all_that_are_offered(tmp_path, seed):
+    dice = random.Random(seed)  # noqa: S311  # a test must be repeatable
+    aged = grown(tmp_path, [8] * 8, [*dice.sample(range(6), 2), 6])
+    names = aged.names("log")[:6] + aged.names("core")[:6] + aged.names("services")[:4]
+    kinds = [[one for one in names if one.endswith(end)] for end in (".frames", ".state", ".json", ".data")]
+    freeze(aged, {one for kind in dice.sample(kinds, 2) for one in kind[: dice.randint(1, len(kind))]})
+    found = summarize(aged.archive)
+    assert (found.end, found.obstacle, obstacle(aged), refusal(aged)) == (aged.position, "", "", None)
+    for part in aged.parts:
+        if any(one.start <= part.end <= one.end for one in found.ranges):
+            state = StoredCluster([aged.store], OLD).state_at(LogPoint(position=part.end))
+            assert (
+                StoredCluster([aged.store], OLD).state_at(LogPoint(time_ns=state.time_ns)).position
+                == part.end
+            )
+
+
+def test_a_cold_state_that_no_log_replaces_is_named(tmp_path):
+    aged = grown(tmp_path, [8] * 3, [2])
+    aged.archive.delete(aged.parts[:1])
+    freeze(aged, aged.names("core"))
+    assert refusal(aged).code == "cold_object"
+
+
+def test_a_cold_manifest_hides_no_gateway_group(tmp_path):
+    aged, name = grown(tmp_path, [8] * 3, [2]), str(service_id("desk"))
+    aged.store_snapshot("desk", is_gateway=True)
+    aged.archive.delete(aged.parts[:1])
+    freeze(aged, aged.names(f"services/{name}"))
+    assert refusal(aged).facts == {"storage_class": "GLACIER", "names": [name]}
+    restore_cluster([aged.store], cluster=NEW, ignored=[name])
+
+
+def test_the_doctor_has_the_steps_for_a_gateway_that_needs_cold_log(tmp_path):
+    aged = grown(tmp_path, [8])
+    aged.store_snapshot("desk", is_gateway=True)
+    aged.live(3, "bank")
+    freeze(aged, aged.names("log")[:2])
+    lack = doctor(aged).lack
+    assert (lack.facts["names"], lack.steps) == (["desk"], refusal(aged).steps)
+    aged.store_snapshot("desk", is_gateway=True)
+    assert doctor(aged).is_restorable
+
+
+def test_a_reader_that_needs_cold_log_is_a_warning_until_it_has_moved_on(tmp_path, caplog):
+    aged = grown(tmp_path, [8])
+    aged.log.add(FrameKind.CLUSTER_VERSION, b"4", epoch=4)
+    aged.report(cursor := aged.position)
+    aged.live(3, "bank")
+    freeze(aged, aged.names("log")[:2])
+    found = summarize(aged.archive)
+    assert not found.obstacle and f"cursor {cursor} " in found.warning == doctor(aged).lack.render()
+    restore_cluster([aged.store], cluster=NEW, is_drill=True)
+    assert {"why": found.warning} in [getattr(one, "facts", None) for one in caplog.records]
+    aged.report(aged.position)
+    aged.live(1)
+    assert (summarize(aged.archive).warning, doctor(aged).lack) == ("", None)

@@ -4,7 +4,7 @@ Input: archives in memory with a clock that jumps.
 """
 
 import pytest
-from sequencer._native import encode_body, encode_record
+from sequencer._native import encode_body
 from sequencer.backup import (
     LogPoint,
     Retention,
@@ -83,14 +83,6 @@ def test_a_service_without_a_snapshot_keeps_the_log(aged):
     assert len(aged.names("log")) == 100
 
 
-def report(aged, cursor):
-    """Append a report of the named reader `mail`."""
-    rest = ("session", "role_epoch", "rewind", "obeyed", "waiting_ns", "problem_at")
-    fields = {"name": "mail", "state": "running", "problem": "", "reads_archive": 1, "data": b""}
-    kind, _, body = encode_record("reader_cursor", cursor=cursor, **fields, **dict.fromkeys(rest, 0))
-    aged.log.add(kind, body, source=group_id("mail"))
-
-
 @pytest.mark.parametrize(("stops_after_hours", "parts"), [(100, 49), (10, 90)])
 def test_a_reader_keeps_the_log_from_its_cursor_and_needs_no_snapshot(aged, stops_after_hours, parts):
     aged.log.add(FrameKind.CLUSTER_VERSION, b"4", epoch=4)
@@ -98,7 +90,7 @@ def test_a_reader_keeps_the_log_from_its_cursor_and_needs_no_snapshot(aged, stop
     aged.log.add(FrameKind.SESSION_OPEN, encode_body(FrameKind.SESSION_OPEN, **opening), source=1, epoch=1)
     for hour in range(100):
         if hour <= stops_after_hours:
-            report(aged, aged.position)
+            aged.report(aged.position)
         aged.live(1, "bank")
     for _ in range(2):
         cut(aged)

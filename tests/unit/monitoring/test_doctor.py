@@ -8,6 +8,7 @@ from uuid import UUID
 
 import msgspec
 import pytest
+from sequencer import _problems
 from sequencer._system._certificate_dates import Validity, read_validities
 from sequencer.monitoring import Check, Verdict
 from sequencer.monitoring.doctor import judge
@@ -212,3 +213,12 @@ def test_the_dates_are_those_of_the_certificate_and_of_its_own_ca(year):
     found = read_validities(chain, (retired.chain + authority.chain).encode())
     assert [(one.of, one.end - now) for one in found] == [("identity", timedelta(2)), ("ca", timedelta(100))]
     assert read_validities(chain[:200] + chain[-26:], b"") == read_validities(b"", b"") == ()
+
+
+@pytest.mark.parametrize(
+    ("works", "code"), [(False, "store_not_restorable"), (True, "store_cold_for_reader")]
+)
+def test_a_store_gets_the_steps_for_what_it_lacks(works, code):
+    lack = _problems.Problem("cold_object", "It is cold.", {}, (_problems.Step("Retrieve it."),))
+    found = judge(observed(store={"is_restorable": works, "lack": lack})).findings
+    assert [(one.code, one.advice) for one in found if not one.verdict.holds] == [(code, "Retrieve it.")]

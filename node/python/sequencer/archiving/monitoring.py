@@ -10,6 +10,7 @@
 
 import logging
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from datetime import datetime
 from functools import partial
 from typing import Final
@@ -29,6 +30,7 @@ from sequencer.errors import SequencerError
 from sequencer.hosting._probes import ProbeAnswer, serve_probes
 from sequencer.hosting.recurring import RecurringTask
 from sequencer.object_store import ObjectStore
+from sequencer.object_store._bucket_errors import ColdObjectError
 
 _LOG = logging.getLogger(__name__)
 LATE_S: Final = 60.0
@@ -187,11 +189,12 @@ class BackupMonitor(Collector):
             newest: dict[str, ServiceBackup] = {}
             for snapshots in snapshot_stores(store, cluster=self._cluster):
                 first = None
-                for one in snapshots.newest():
-                    if isinstance(one, StoredSnapshot) and (first is None or not one.is_gateway):
-                        first = one
-                        if not one.is_gateway:
-                            break
+                with suppress(ColdObjectError):
+                    for one in snapshots.newest():
+                        if isinstance(one, StoredSnapshot) and (first is None or not one.is_gateway):
+                            first = one
+                            if not one.is_gateway:
+                                break
                 if first is not None:
                     newest[first.name] = ServiceBackup(
                         name=first.name,

@@ -13,6 +13,7 @@ from sequencer.backup._origin import read_origin
 from sequencer.backup._points import LogPoint
 from sequencer.errors import ConfigError, CorruptionError, StorageError
 from sequencer.object_store import ObjectStore
+from sequencer.object_store._bucket_errors import ColdObjectError
 from sequencer.types import Position
 
 OnProgress: TypeAlias = Callable[[int, int], None]
@@ -125,15 +126,21 @@ def _states_in(
         yield from _states_in(store, origin.cluster, Position(end))
 
 
-def newest_state(stores: Sequence[ObjectStore], cluster: str, point: LogPoint) -> CoreState:
+def newest_state(
+    stores: Sequence[ObjectStore], cluster: str, point: LogPoint, *, skips_cold: bool = True
+) -> CoreState:
     """Return the newest intact snapshot up to a point; the state of an empty log if there is none.
 
     A time is found by a binary search in ever larger batches, because the names show only positions.
+
+    Args:
+        skips_cold: Let an older snapshot and the log behind it stand in for one in a cold storage class.
 
     Raises:
         CorruptionError, UnsupportedError, UnavailableError, NotAuthorizedError: As for `stored_states`.
     """
     listed, count, best = stored_states(stores, cluster, point.position), 1, None
+    cold: dict[Position, ColdObjectError] = {}
     while best is None and (batch := list(islice(listed, count))):
         count, locked = min(2 * count, _BATCH_MAX), None
         while batch:
@@ -145,6 +152,10 @@ def newest_state(stores: Sequence[ObjectStore], cluster: str, point: LogPoint) -
                 # The search may have gone too far back, to a key that the point does not need.
                 locked, batch = error, batch[:index]
                 continue
+            except ColdObjectError as error:
+                if not skips_cold:
+                    raise
+                state, cold[stored.position] = None, error
             if state is None:
                 del batch[index]
             elif point.time_ns is None or state.time_ns <= point.time_ns:
@@ -153,4 +164,10 @@ def newest_state(stores: Sequence[ObjectStore], cluster: str, point: LogPoint) -
                 batch = batch[index + 1 :]
         if best is None and locked is not None:
             raise locked
-    return best or CoreState()
+    found, skipped = best or CoreState(), max(cold, default=Position(0))
+    # A cold snapshot does not tell its time, so it may lie behind the point.
+    if skipped > found.position and (point.time_ns is None or best is None):
+        reach = max(LogArchive(one, cluster=cluster).reach(found.position, skipped) for one in stores)
+        if reach < (skipped if point.time_ns is None else 1):
+            raise cold[skipped]
+    return found

@@ -62,7 +62,7 @@ class Readers:
 
     Attributes:
         lost: Bases whose export was needed so far, and not found.
-        cold: For each name, why its newest snapshot in a cold storage class was skipped, as replicas would skip it.
+        cold: For each id, why its newest snapshot in a cold storage class was skipped, as replicas would skip it.
     """
 
     def __init__(
@@ -74,7 +74,7 @@ class Readers:
         self._exports: dict[tuple[int, Base], BaseExport] = {}
         self._is_whole: dict[tuple[ObjectStore, StoredSnapshot], bool] = {}
         self.lost: dict[tuple[int, Base], LostBase] = {}
-        self.cold: dict[str, ColdObjectError] = {}
+        self.cold: dict[int, ColdObjectError] = {}
 
     def only(self, reader: Reader) -> "Readers":
         """Return the service and the gateway group with the name of a reader, with what is known about them so far."""
@@ -99,11 +99,23 @@ class Readers:
     ) -> Iterator[tuple[StoredSnapshot, SnapshotStore]]:
         """Yield the snapshots in the folders of one name whose manifests can be read, newest first."""
         each = [
-            _readable(place, min((one for one in (at_most, end) if one is not None), default=None))
+            self._readable(place, min((one for one in (at_most, end) if one is not None), default=None))
             for place, end in self._folders
             if place.service == service
         ]
         return heapq.merge(*each, key=lambda one: one[0].position, reverse=True)
+
+    def _readable(
+        self, place: SnapshotStore, at_most: Position | None
+    ) -> Iterator[tuple[StoredSnapshot, SnapshotStore]]:
+        # Replicas, too, look no further than the first manifest that is cold, or whose key is missing.
+        try:
+            with suppress(ConfigError):
+                yield from (
+                    (one, place) for one in place.newest(at_most=at_most) if isinstance(one, StoredSnapshot)
+                )
+        except ColdObjectError as error:
+            self.cold.setdefault(place.service, error)
 
     def snapshot_at(self, reader: Reader, position: Position) -> StoredSnapshot | None:
         """Return the snapshot of a reader at a position; None if it has none there."""
@@ -150,6 +162,15 @@ class Readers:
             found = (one.name for one, _ in newest if one.is_gateway)
             if (name := running.get(service) or next(found, None)) is not None:
                 yield Reader(name, is_gateway=True, id=service)
+            elif self._is_hidden(service, state, position):
+                yield Reader(str(service), is_gateway=True, id=service)
+
+    def _is_hidden(self, service: int, state: CoreState, position: Position) -> bool:
+        """Return whether only cold manifests could tell if a folder is that of a gateway group."""
+        if service not in self.cold or any(service == one for one, _, _ in state.services()):
+            return False
+        oldest = self.next_snapshot(Reader("", is_gateway=True, id=service), Position(0))
+        return oldest is not None and oldest <= position and not any(self._snapshots(service, position))
 
     def check_keys(self, state: CoreState, *, of_all: bool = False) -> None:
         """Refuse if the key of a service's newest snapshot is missing: its replicas then use no older one.
@@ -172,7 +193,8 @@ class Readers:
         try:
             for store in self._stores:
                 found = SnapshotStore(store, cluster=self._cluster, service=service).usable(at_most=position)
-                next((one for one in found if isinstance(one, StoredSnapshot)), None)
+                with suppress(ColdObjectError):
+                    next((one for one in found if isinstance(one, StoredSnapshot)), None)
         except ConfigError as error:
             return error
         return None
@@ -234,7 +256,7 @@ class Readers:
             if reads and self._is_whole[key]:
                 place.verify(snapshot)
         except ColdObjectError as error:
-            self.cold.setdefault(snapshot.name, error)
+            self.cold.setdefault(snapshot.service, error)
             self._is_whole[key] = False
         except (CorruptionError, StorageError) as error:
             _LOG.error("a stored snapshot is skipped", extra={"facts": {"why": str(error)}})
@@ -267,11 +289,3 @@ class Readers:
         if problem:
             self.lost[key] = LostBase(name, base, since, problem)
         return not problem
-
-
-def _readable(
-    place: SnapshotStore, at_most: Position | None
-) -> Iterator[tuple[StoredSnapshot, SnapshotStore]]:
-    # Replicas, too, look no further than the first manifest whose key is missing.
-    with suppress(ConfigError):
-        yield from ((one, place) for one in place.newest(at_most=at_most) if isinstance(one, StoredSnapshot))

@@ -145,6 +145,9 @@ class StoredCluster:
         starts = self._starts(state, position, reads_all=reads_all)
         if (lack := self._stranded(state, starts)) is not None:
             raise lack.error(StorageError)
+        if self._readers.cold:
+            # A cold manifest may hide a gateway group.
+            raise next(iter(self._readers.cold.values()))
         if reads_all:
             self._read_behind(starts, read_from, no_progress)
         cursors = state.cursors().values()
@@ -161,15 +164,26 @@ class StoredCluster:
         It reads the state of the core, and the first bytes of each snapshot, of each export, and of a few parts. So it
         finds objects that the store refuses, but no damage inside them.
         """
+        return "" if (lack := self._obstacle(state)) is None else lack.render()
+
+    def _obstacle(self, state: CoreState) -> Problem | None:
         newest = newest_state(self._stores, self._cluster, LogPoint(position=state.position))
         if (
             reach := self._reach(newest.position, state.position)
         ) < state.position or state.position > self.end:
-            return self._gap(min(reach, self.end))
+            return Problem("store_gap", self._gap(min(reach, self.end)))
         self._readers.check_keys(state)
         starts = self._starts(state, state.position)
-        lack = self._stranded(state, starts) or self._refused(starts, newest.position, state.position)
-        return "" if lack is None else lack.render()
+        return self._stranded(state, starts) or self._refused(starts, newest.position, state.position)
+
+    def _stalled_reader(self, state: CoreState) -> Problem | None:
+        """Return the problem if a named reader needs cold log. That is no obstacle: it waits, and loses nothing."""
+        for cursor in sorted({one for one in state.cursors().values() if one < state.position}):
+            if (found := self._refused({}, cursor, state.position)) is not None:
+                return found.within(
+                    f"After a restore, the reader with the cursor {cursor} waits for old log. "
+                )
+        return None
 
     def missing_end(self) -> str:
         """Return what shows that the cluster has committed more log than is stored; empty if nothing does.
@@ -224,7 +238,10 @@ class StoredCluster:
         for reader, start in sorted(self._starts(state, state.position).items()):
             ranges = self._window.ranges(self._readers.only(reader), upto, registered.get(reader, 0))
             services.append(msgspec.structs.replace(self._replay(reader, start, {}), window=tuple(ranges)))
-        return Window(ranges=tuple(self.ranges(upto)), services=tuple(services), obstacle=obstacle)
+        warning = "" if (stalled := self._stalled_reader(state)) is None else stalled.render()
+        return Window(
+            ranges=tuple(self.ranges(upto)), services=tuple(services), obstacle=obstacle, warning=warning
+        )
 
     def replays(self, state: CoreState, times: dict[Position, datetime]) -> list[ServiceWindow]:
         """Return from where each service and gateway group would compute its state; their windows are left empty.
@@ -348,8 +365,8 @@ class StoredCluster:
             one.name: one for (service, base), one in self._readers.lost.items() if bases.get(service) == base
         }
         for reader in stranded:
-            if reader.name in self._readers.cold:
-                return _cold(self._readers.cold[reader.name], [reader])
+            if reader.id in self._readers.cold:
+                return _cold(self._readers.cold[reader.id], [reader])
             if not reader.is_gateway and reader.name in lost:
                 return _lacking([reader]).within(
                     f"{lost[reader.name].problem} Copy it from another store if one has it. "

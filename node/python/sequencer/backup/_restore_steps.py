@@ -75,6 +75,8 @@ class Restore:
             _warn_of_empty_parts(store, names.result())
         if self.point == LogPoint() and (why := stored.missing_end()):
             _LOG.warning("the end of the log is missing", extra={"facts": {"why": why}})
+        if (stalled := stored._stalled_reader(found.state)) is not None:
+            _LOG.warning("a reader cannot continue", extra={"facts": {"why": stalled.render()}})
         return found._replace(folders=folders)
 
     def close(

@@ -75,7 +75,7 @@ class Retention:
                 f"The stored log has a gap at {newest.position}, so the pins of readers are unknown."
             )
         begins_ns = _now_ns(now_s, newest) - round(self._window_s * 1e9)
-        point = newest_state(stores, self._cluster, LogPoint(time_ns=begins_ns)).position
+        point = newest_state(stores, self._cluster, LogPoint(time_ns=begins_ns), skips_cold=False).position
         origin = read_origin(self._store, self._cluster)
         own = 0 if origin is None else origin.start
         if point <= own:

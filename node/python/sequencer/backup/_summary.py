@@ -44,6 +44,8 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
     """Cluster that replaces this one, whether its restore has finished or not."""
     has_check_crashed: bool = False
     """Whether the archiver's last check of this store has ended with an unexpected error."""
+    warning: str = ""
+    """Why a named reader could not continue after a restore of `latest`; otherwise empty."""
 
 
 def summarize(archive: LogArchive) -> Summary:
@@ -75,6 +77,7 @@ def summarize(archive: LogArchive) -> Summary:
         log_end=stored.end,
         stored=tuple(stored.runs()),
         obstacle=window.obstacle,
+        warning=window.warning,
         services=window.services,
         mode=None if origin is None else origin.mode,
         replaced_by=replaced_by,

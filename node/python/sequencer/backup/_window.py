@@ -64,6 +64,8 @@ class Window(msgspec.Struct, frozen=True, kw_only=True):
     services: tuple[ServiceWindow, ...]
     obstacle: str
     """Why the newest point is not among them; otherwise empty."""
+    warning: str = ""
+    """Why a named reader could not continue after a restore to the newest point; otherwise empty."""
 
 
 class _Run(NamedTuple):
@@ -141,11 +143,7 @@ class WindowFinder:
         for state in self._states_in(run, end):
             start: Position | None = max(state.position, since)
             while start is not None and start <= end:
-                try:
-                    starts = readers.starts(state, self._readable_begin(start).__le__, start)
-                except ColdObjectError:
-                    # A later state has newer manifests.
-                    break
+                starts = readers.starts(state, self._readable_begin(start).__le__, start)
                 stranded = [one for one, at in starts.items() if at is None]
                 if not stranded:
                     try:

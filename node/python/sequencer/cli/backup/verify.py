@@ -80,6 +80,8 @@ def _print_summaries(found: "list[Summary]") -> None:
             why = one.obstacle or as_advice(Step("{command} says why", "backup verify"))
             print_text(f"  cannot be restored to its end at {one.log_end}: {why}")
         _print_window("  ", one.ranges)
+        if one.warning:
+            print_text(f"  warning: {one.warning}")
         for service in one.services:
             print_text(
                 f"  {'gateway group' if service.is_gateway else 'service'} {service.name}: {_replay(service)}"

@@ -6,6 +6,7 @@ from enum import Enum, auto
 
 from msgspec import Struct
 
+from sequencer import _problems
 from sequencer._system._certificate_dates import Validity
 from sequencer.admin import ClusterStatus, NodeReport
 from sequencer.monitoring.doctor._findings import Finding, Verdict, nodes_text
@@ -98,7 +99,7 @@ class StoreProbe(Struct, frozen=True, kw_only=True):
         runs: First and end position of each range of this cluster's log without a gap, oldest first.
         other_clusters: Clusters whose log it has, if it has none of this one.
         is_restorable: Whether it lists all that a restore to the end of its log needs.
-        cold: The error for old log whose storage class permits no read; empty if there is none.
+        lack: What a restore lacks, if that is known; or else what a named reader would lack after it.
         has_check_crashed: Whether the archiver's last check of it has ended with an unexpected error.
         waiting_since_s: Log time of the first frame that it lacks, in seconds since 1970; None if that is unknown.
         waiting_error: Why that frame could not be read from the nodes.
@@ -112,7 +113,7 @@ class StoreProbe(Struct, frozen=True, kw_only=True):
     runs: tuple[tuple[int, int], ...] = ()
     other_clusters: tuple[str, ...] = ()
     is_restorable: bool = True
-    cold: str = ""
+    lack: _problems.Problem | None = None
     has_check_crashed: bool = False
     waiting_since_s: float | None = None
     waiting_error: str = ""

@@ -20,6 +20,7 @@ from typing import Generic, TypeVar
 import msgspec
 
 from sequencer import _native
+from sequencer._problems import problem_of
 from sequencer._system._certificate_dates import read_validities
 from sequencer._system._wrong_protocol import speaks_no_http, speaks_no_tls
 from sequencer.admin import Admin, Connection
@@ -295,10 +296,12 @@ def _probe_store(
     connection: Connection, environment: Environment, url: str, leader: NodeStatus | None, timeout_s: float
 ) -> StoreProbe:
     # The libraries for stores load slowly.
-    from sequencer.backup import LogArchive, StoredCluster, log_archives, store_name
+    from sequencer.backup import LogArchive, LogPoint, StoredCluster, log_archives, store_name
+    from sequencer.backup._core_log import core_state_at
     from sequencer.backup._log_samples import LogSamples
     from sequencer.backup._notes import CrashNote
     from sequencer.object_store import ObjectStore
+    from sequencer.object_store._bucket_errors import ColdObjectError
 
     directory = connection.directory
     is_default = directory is not None and url == (directory / "store").absolute().as_uri()
@@ -316,9 +319,16 @@ def _probe_store(
             archive.fetch(last)
         # The whole log is enough for a restore, if it can be read. Otherwise it depends on the snapshots.
         if (refusal := LogSamples(archive).refusal(*runs[-1])) or runs[-1][0] > 0:
-            ranges = StoredCluster([store], connection.cluster).ranges()
-            is_restorable = any(one.end >= runs[-1][1] for one in ranges)
-            found = msgspec.structs.replace(found, is_restorable=is_restorable, cold=str(refusal or ""))
+            stored, lack = StoredCluster([store], connection.cluster), None
+            is_restorable = any(one.end >= runs[-1][1] for one in stored.ranges())
+            if refusal or not is_restorable:
+                try:
+                    state = core_state_at([store], connection.cluster, LogPoint(position=stored.end))
+                    if state.position == stored.end:
+                        lack = stored._stalled_reader(state) if is_restorable else stored._obstacle(state)
+                except ColdObjectError as error:
+                    lack = problem_of(error)
+            found = msgspec.structs.replace(found, is_restorable=is_restorable, lack=lack)
         has_check_crashed = CrashNote(store, connection.cluster).read()
     except SequencerError as error:
         return msgspec.structs.replace(found, error=str(error))

@@ -79,13 +79,18 @@ def _judge_store(seen: Observations, store: StoreProbe) -> Iterator[Finding]:
                 ],
                 options=seen.options,
             )
-        if not store.is_restorable:
+        if (lack := store.lack) is not None and store.is_restorable:
+            yield advised(
+                Verdict.WARNING, "store_cold_for_reader", lack.text, lack.steps, options=seen.options
+            )
+        if lack is not None and lack.steps and not store.is_restorable:
+            text = f"The present cluster cannot be restored from {where}. {lack.text}"
+            yield advised(Verdict.FAILED, "store_not_restorable", text, lack.steps, options=seen.options)
+        elif not store.is_restorable:
             yield advised(
                 Verdict.FAILED,
                 "store_not_restorable",
-                f"{store.cold} Until then, or until newer snapshots are stored, the present cluster cannot be restored."
-                if store.cold
-                else f"{where} has the log without a gap only from {store.runs[-1][0]} on, and lacks a snapshot from "
+                f"{where} has the log without a gap only from {store.runs[-1][0]} on, and lacks a snapshot from "
                 "there on, so the present cluster cannot be restored from it.",
                 [
                     Step(
