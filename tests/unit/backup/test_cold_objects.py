@@ -8,6 +8,8 @@ from sequencer.admin import Connection
 from sequencer.archiving._restore_check import RestoreCheck
 from sequencer.backup import LogPoint, StoredCluster, restore_cluster, summarize
 from sequencer.errors import NotAuthorizedError, StorageError
+from sequencer.hosting.downloads import Downloads
+from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.monitoring.doctor._probes import _probe_store
 from sequencer.object_store._bucket_errors import Answer, ColdObjectError, _cold
 from sequencer.types import FrameKind, service_id
@@ -178,3 +180,12 @@ def test_a_reader_that_needs_cold_log_is_a_warning_until_it_has_moved_on(tmp_pat
     aged.report(aged.position)
     aged.live(1)
     assert (summarize(aged.archive).warning, doctor(aged).lack) == ("", None)
+
+
+def test_a_replica_waits_only_for_a_cold_snapshot_that_is_new_enough(tmp_path):
+    aged = grown(tmp_path, [8] * 2, [0])
+    freeze(aged, aged.names("services"))
+    with SnapshotDirectory(tmp_path / "state") as directory:
+        downloads = Downloads(directory, [aged.snapshots("bank")], cluster=OLD, version=1)
+        assert not list(downloads.fetch(at_least=aged.parts[0].end)) and downloads.trouble
+        assert not list(downloads.fetch(at_least=aged.position)) and not downloads.trouble

@@ -11,6 +11,7 @@ from sequencer.backup import SnapshotStore, StoredSnapshot
 from sequencer.errors import CorruptionError, SequencerError, StorageError, UnsupportedError
 from sequencer.hosting.snapshots import SnapshotDirectory, change_cluster
 from sequencer.hosting.store_race import answering
+from sequencer.object_store._bucket_errors import ColdObjectError
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
@@ -87,7 +88,8 @@ class Downloads:
                 stores, lambda one: one.store, lambda one: next(one.usable(at_most=at_most), None)
             )
         candidates = heapq.merge(
-            *(self._list(store, at_most) for store in stores), key=lambda one: -one.snapshot.position
+            *(self._list(store, at_least, at_most) for store in stores),
+            key=lambda one: -one.snapshot.position,
         )
         done: set[int] = set()
         for store, snapshot in candidates:
@@ -118,14 +120,21 @@ class Downloads:
             done.add(snapshot.position)
             yield Position(snapshot.position)
 
-    def _list(self, store: SnapshotStore, at_most: Position | None) -> Iterator[_Found]:
+    def _list(
+        self, store: SnapshotStore, at_least: Position | None, at_most: Position | None
+    ) -> Iterator[_Found]:
         facts = {"store": str(store.store.location)}
         try:
-            for found in store.usable(at_most=at_most):
-                if isinstance(found, StoredSnapshot):
-                    yield _Found(store, found)
-                else:
-                    self._note(found, facts)
+            try:
+                for found in store.usable(at_most=at_most):
+                    if isinstance(found, StoredSnapshot):
+                        yield _Found(store, found)
+                    else:
+                        self._note(found, facts)
+            except ColdObjectError:
+                # Nobody waits for a snapshot that is too old to be used.
+                if at_least is None or any(store.places(at_least)):
+                    raise
         except SequencerError as error:
             self._note(error, facts)
 
