@@ -144,7 +144,8 @@ def receiver():
         server.shutdown()
 
 
-def test_a_pause_of_the_receiver_outlasts_the_instance_and_an_order_ends_it(scene, receiver):
+def test_a_pause_of_the_receiver_outlasts_the_instance_and_an_order_ends_it(scene, receiver, monkeypatch):
+    monkeypatch.setattr(Hooks, "attempts", 100)
     receiver.answers[1] = 429, "2"
     with scene.reader(Hooks, NAME, **receiver.config):
         publish(scene, 1)
@@ -162,7 +163,7 @@ def test_a_message_that_always_gets_a_pause_is_named(scene, receiver):
     with scene.reader(Hooks, NAME, **receiver.config):
         publish(scene, 1)
         scene.problem(NAME, "Numbered at position", "retrying")
-        follow(scene, problem(scene, "target_busy"), "reader skip")
+        follow(scene, problem(scene, "delivery_stuck"), "reader skip")
 
 
 def test_a_receiver_that_fails_at_one_message_or_is_gone_gets_steps_that_work(scene, receiver):

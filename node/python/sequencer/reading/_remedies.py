@@ -88,7 +88,8 @@ def repeated(name: str, error: Exception, suspects: Work) -> Problem:
     if wait_s := asked_wait_s(error):
         text = f"{why} The target has asked for a pause of {span_text(wait_s)}."
         now = Step("To try again before its end", "reader retry", (name,))
-        return Problem("target_busy", text, facts, (now, *_skip(name, suspects)))
+        code = "delivery_stuck" if suspects.size == 1 else "target_busy"
+        return Problem(code, text, facts, (now, *_skip(name, suspects)))
     if suspects.size > 1:
         text = f"{why} The transaction had {suspects.size} messages, and the next one has half as many."
         step = Step("If this recurs, make the target faster, or lower `batch_size`.")
