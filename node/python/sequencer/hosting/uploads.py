@@ -27,6 +27,7 @@ from sequencer.backup import SnapshotFacts, SnapshotStore, StoredSnapshot
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import RetryableError, SequencerError
 from sequencer.hosting.snapshots import read_head
+from sequencer.object_store._bucket_errors import ColdObjectError
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
@@ -233,9 +234,11 @@ class Uploads:
         """Make one attempt, on the executor; return the position of the snapshot that the store has for it."""
         facts = upload.facts
         if self._spacing_bytes is not None and not upload.is_required:
-            newest = next((one for one in store.newest() if isinstance(one, StoredSnapshot)), None)
-            if newest is not None and facts.position - newest.position < self._spacing_bytes:
-                return Position(newest.position)
+            # A cold snapshot cannot stand in for this one.
+            with contextlib.suppress(ColdObjectError):
+                newest = next((one for one in store.newest() if isinstance(one, StoredSnapshot)), None)
+                if newest is not None and facts.position - newest.position < self._spacing_bytes:
+                    return Position(newest.position)
         # A gateway's digest is not in the link's name, where an earlier release would take it for that of a service.
         head = read_head(upload.path)
         gateway_digest = None if self._spacing_bytes is None or head is None else head.digest
