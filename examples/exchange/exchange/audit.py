@@ -1,7 +1,7 @@
 """Audits the log of an exchange: `python -m exchange.audit --log .sequencer/node-1`.
 
 1. `sequencer.replay` runs the recorded messages through the code of risk and matching again. Every output in the log
-   must equal the computed output, byte for byte.
+   must equal the computed output, byte for byte. If a later version answers at the end, the code stands for all.
 2. `ledger` keeps independent accounts from the recorded outputs. The outputs must be numbered without gaps, each report
    must follow from earlier ones, and no money or lots may appear or disappear.
 3. At the end, state machines and ledger must agree on balances, held amounts and open orders. No book may be crossed.
@@ -17,9 +17,10 @@ The exit code is 0 if all checks pass, and 1 otherwise.
 import argparse
 import sys
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 from sequencer.cli import protect_streams
@@ -129,8 +130,13 @@ def audit(
     outputs: dict[str, int] = {}
     frames = 0
     for name, classes in machines.items():
-        replayer = Replayer(classes, service=service_id(name), guard=guard)
-        report = replayer.run(log, on_end=lambda kernel, name=name: kernels.update({name: kernel}))  # type: ignore[misc]
+        replayer = partial(Replayer, classes, service=service_id(name), guard=guard)
+        keep: Callable[[Any], None] = partial(kernels.__setitem__, name)
+        report = replayer().run(log, on_end=keep)
+        if report.epochs and (last := report.epochs[-1].version) != 1:
+            # That replay has ended with version 1, but step 3 needs the state at the end of the log.
+            previous = {one.version: classes for one in report.epochs if one.version != last}
+            report = replayer(version=last, previous=previous).run(log, on_end=keep)
         outputs[name], frames = report.outputs, report.frames
         _judge(name, report, ledger)
     fix = FixLedger(ledger)

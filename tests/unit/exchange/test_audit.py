@@ -304,3 +304,16 @@ def test_round_trips_and_gaps_are_those_of_the_answers() -> None:
     assert [length for _, length in answers.gaps] == pytest.approx([0.2, 0.8])
     assert percentiles_us(answers.trips_s)["max"] == pytest.approx(500_000)
     assert percentiles_us([]) == {}
+
+
+def test_the_books_are_compared_with_the_state_of_the_last_version(tmp_path):
+    log, flow = MemoryLog(), Flow(7, accounts=ACCOUNTS)
+    risk = log.start(Risk, service=service_id(RISK))
+    log.start(Matching, MarketData, service=service_id(MATCHING))
+    for command in opening(ACCOUNTS):
+        log.publish(command)
+    for _ in range(2):
+        risk = log.upgrade(risk, Risk)
+        for _ in range(50):
+            log.publish(flow.next())
+    assert audit(write(log.frames, tmp_path)).faults == []
