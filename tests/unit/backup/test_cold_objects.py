@@ -10,6 +10,7 @@ from sequencer.backup import LogPoint, StoredCluster, restore_cluster, summarize
 from sequencer.errors import NotAuthorizedError, StorageError
 from sequencer.hosting.downloads import Downloads
 from sequencer.hosting.snapshots import SnapshotDirectory
+from sequencer.hosting.uploads import Uploads
 from sequencer.monitoring.doctor._probes import _probe_store
 from sequencer.object_store._bucket_errors import Answer, ColdObjectError, _cold
 from sequencer.types import FrameKind, service_id
@@ -189,3 +190,14 @@ def test_a_replica_waits_only_for_a_cold_snapshot_that_is_new_enough(tmp_path):
         downloads = Downloads(directory, [aged.snapshots("bank")], cluster=OLD, version=1)
         assert not list(downloads.fetch(at_least=aged.parts[0].end)) and downloads.trouble
         assert not list(downloads.fetch(at_least=aged.position)) and not downloads.trouble
+
+
+def test_a_cold_snapshot_keeps_no_newer_one_out_of_the_store(tmp_path):
+    aged = grown(tmp_path, [8] * 2, [0])
+    freeze(aged, aged.names("services"))
+    (tmp_path / "snapshot").write_bytes(b"state")
+    uploads = Uploads(tmp_path, [aged.snapshots("bank")], name="bank", replica=0, spacing_bytes=1 << 30)
+    uploads.add(tmp_path / "snapshot", aged.position, version=1)
+    uploads.turn()
+    uploads.finish()
+    assert list(uploads.positions.values()) == [aged.position]

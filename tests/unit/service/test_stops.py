@@ -200,7 +200,10 @@ def test_a_version_answers_queries_only_in_its_own_epoch(tmp_path, version, expe
     assert [position > 0 for position, _ in answers] == expected
 
 
-def test_a_replica_reports_an_error_that_is_not_unicode(tmp_path):
+def test_a_replica_reports_an_error_that_is_not_unicode(tmp_path, caplog):
+    # A parallel run cannot pass on such a line of the log.
+    caplog.set_level("CRITICAL")
+
     class Garbling(Till, name="Till"):
         @handles(Deposit)
         def deposit(self, deposit, ctx):
