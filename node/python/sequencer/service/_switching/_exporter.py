@@ -123,9 +123,9 @@ class Exporter:
         """Whether a request waits for `begin`, and neither a copy nor a link of a chain is under way."""
         is_chaining = bool(self._threads) or any(one.is_chained for one in self._deliveries.values())
         is_free = not (self._running or is_chaining or self._lowered.is_running)
-        return bool(self._wanted and is_free and self._due())
+        return bool(self._wanted and is_free and self.due())
 
-    def _due(self) -> list[tuple[Position, ExportWanted]]:
+    def due(self) -> list[tuple[Position, ExportWanted]]:
         """Return the requests that wait for no rollback, the oldest first."""
         return [
             one for one in self._wanted.items() if not self._lowered.delays(one[1].version, self._clock())
@@ -165,7 +165,7 @@ class Exporter:
 
     def send_samples(self, kernel: Kernel | NativeKernel, queries: Sequence[Query]) -> bool:
         """Answer the oldest request if it asks only for queries; return whether it does."""
-        at, request = self._due()[0]
+        at, request = self.due()[0]
         if request.purpose is not ExportPurpose.SAMPLES:
             return False
         del self._wanted[at]
@@ -193,7 +193,7 @@ class Exporter:
         self, kernel: Kernel | NativeKernel, source: Source, queries: Sequence[Query], amend: Amend | None
     ) -> None:
         """Begin the export for the oldest request, with the answers to these queries."""
-        at, request = self._due()[0]
+        at, request = self.due()[0]
         if self._export_aside(at, request, kernel, source, queries, amend):
             self._wanted.pop(at, None)
 
@@ -281,7 +281,7 @@ class Exporter:
     def finish(self, logged: Exported) -> bool:
         """End the work for a request that the log has answered; return whether this replica has another state there."""
         delivery = self._deliveries.get(logged.request)
-        self._drop(logged.request)
+        self.drop(logged.request)
         if delivery is None or logged.problem or (own := delivery.exported).problem:
             return False
         return own.position == logged.position and own.digest != logged.digest
@@ -291,9 +291,9 @@ class Exporter:
         self._copies.kill()
         self._chain.interrupt()
         for request in [*self._wanted, *self._running, *self._threads, *self._deliveries]:
-            self._drop(request)
+            self.drop(request)
 
-    def _drop(self, request: int) -> None:
+    def drop(self, request: int) -> None:
         self._wanted.pop(Position(request), None)
         if request in self._running:
             self._cancelled.add(request)
@@ -313,7 +313,7 @@ class Exporter:
             )
         for request, delivery in list(self._deliveries.items()):
             if delivery.is_refused or (request != self._switch and delivery.votes > _VOTES_MAX):
-                self._drop(request)
+                self.drop(request)
             else:
                 delivery.turn(now_s, wait_s=_UPLOAD_WAIT_S if request == self._switch else 0.0)
 
@@ -481,7 +481,7 @@ class Exporter:
         if (replaced := self._deliveries.pop(exported.request, None)) is not None:
             replaced.delete_file(self._snapshots.chores)
         if len(self._deliveries) >= _KEPT_MAX:
-            self._drop(min(self._deliveries))
+            self.drop(min(self._deliveries))
         self._deliveries[exported.request] = ExportDelivery(
             self._leader,
             self._settings,

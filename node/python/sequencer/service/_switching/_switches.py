@@ -16,6 +16,7 @@ Invariants:
 
 import logging
 import math
+from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
@@ -54,6 +55,8 @@ from sequencer.state_machine.versions import LogVersion
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
+_FRESH_REQUESTS: Final = 6
+"""The leader takes exports only for its last 8 requests, and more may come during an export."""
 _LINK_WAIT_S: Final = 0.5
 """Time that a replica which would export all rows leaves to another one, which may need only a link."""
 
@@ -96,6 +99,7 @@ class Switches:
         )
         self._queries = queries
         self._on_export = on_export
+        self._newest_requests = deque([0] * _FRESH_REQUESTS, _FRESH_REQUESTS)
         self._exports = ExportReader(exporter.stores)
         self._bases = BaseSchedule()
         self._pending: Pending | None = None
@@ -203,6 +207,8 @@ class Switches:
         is_current = follower.mode is Mode.RUNNING and at >= max(
             self._start.end, self._reader.commit - LAG_BYTES_MAX
         )
+        if is_current:
+            self._newest_requests.append(at)
         if request.purpose is not ExportPurpose.BASE:
             self._exporter.want(at, request)
             # The canary then compares all messages behind its request.
@@ -371,6 +377,10 @@ class Switches:
             self._exporter.clear()
         elif self._exporter.send_samples(kernel, self._queries()):
             pass
+        elif (oldest := self._exporter.due()[0])[0] < self._newest_requests[0]:
+            # It has waited for a rollback, while others were answered.
+            self._exporter.drop(oldest[0])
+            self._records.send(oldest[1])
         elif self._may_export(mode, now_s) and (source := follower.source()) is not None:
             self._exporter.begin(kernel, source, self._queries(), self._amend(mode))
 
