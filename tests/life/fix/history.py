@@ -265,7 +265,10 @@ class History(PeerSteps):
             if self._resets_at[kept[-1].at].get(name, 0) != peer.resets - peer.periods + peer.upsets:
                 self.tell(f"a person resets both sides of {name}")
                 await self._reset_both(peer)
-        await self.request(lambda _: ReleaseSessions(None))
+        # A gateway that has not read all terms back refuses their names, and is asked again.
+        await self.request(
+            lambda seen: ReleaseSessions(None if len(seen) == len(self.peers) else tuple(self.peers))
+        )
 
     async def _reset_both(self, peer):
         peer.away_until_s, name = float("inf"), peer.name

@@ -119,6 +119,7 @@ class Ledger:
             for book in self.books.values():
                 book.held_at = frame.at
                 book.days[-1].next_out += self._skipped
+            self._skipped += 1_000_000 * sum(0 < one.start <= restore.ancestor_end for one in self._family)
         elif frame.payload.startswith(_NOTE):
             self._record_ns = frame.timestamp_ns
             self._on_record(decode_record(Note(frame.payload[len(_NOTE) + 4 :]), frame.at), frame)

@@ -136,6 +136,8 @@ class System:
         """Let all counterparties leave. Then check the cancels, the files, and that nothing is left over."""
         for peer in self.peers.values():
             peer.away_until_s = float("inf")
+            if peer.pipe is not None:
+                peer.pipe.garbles = False
             peer.log_out()
         for name in (one for one, terms in self.terms.items() if terms["cancels"]):
             await self.until(

@@ -86,7 +86,7 @@ class Duties:
             remainder = (
                 Remainder(exists=True) if 0 < session.ends_ns <= now_ns else Remainder(sent_below=2**63)
             )
-        self._acceptor.publisher.publish(NewDay(session.name, ends_ns, remainder))
+        self._acceptor.publisher.publish(NewDay(session.name, ends_ns, remainder, self._earlier_skip))
 
     def agree(self) -> None:
         """Publish the terms that differ from the log's, unless these come from a newer file."""
@@ -126,7 +126,13 @@ class Duties:
             sent.add(terms.dictionary)
             ends_ns = terms.reset_after(wall_ns)
             dictionary = b"" if is_known else party.dictionary.data
-            acceptor.publisher.publish(Agreed(name, terms, party.written_ns, ends_ns, dictionary))
+            acceptor.publisher.publish(
+                Agreed(name, terms, party.written_ns, ends_ns, dictionary, self._earlier_skip)
+            )
+
+    @property
+    def _earlier_skip(self) -> int:
+        return self._acceptor.state.facts.earlier_skip or 0
 
     def _risk_of_dictionary(self, party: Party, session: SessionState) -> str:
         """The log keeps a dictionary for its positions, so no later one can save a report that it cannot encode."""

@@ -123,6 +123,13 @@ class Facts(msgspec.Struct, kw_only=True):
     restore: LastRestore = msgspec.field(default_factory=LastRestore)
     notices: list[Unsettled] | msgspec.UnsetType = msgspec.UNSET
     """The notices that no step has settled, oldest first. Without any, a snapshot equals that of release 0.3.0."""
+    earlier_skip: int | msgspec.UnsetType = msgspec.UNSET
+    """See the function of that name. Records repeat it, because release 0.3.0 has numbered its log without."""
+
+
+def earlier_skip(restore: Restore) -> int:
+    """Return the numbers for the restores that this one keeps. A session or day that begins again skips them too."""
+    return _SKIP_PER_RESTORE * (restore.ancestor_end // _RESTORE_BYTES)
 
 
 def last_restore(restore: Restore, record_ns: int) -> LastRestore:

@@ -46,7 +46,7 @@ class FixGateway(Gateway):
     needs_history = False
     config_type = FixConfig
     request_kind = KIND
-    _uncompared = ("notices",)
+    _uncompared = ("notices", "earlier_skip")
     _translators: ClassVar[dict[int, Translator]] = {}
 
     def __init_subclass__(cls) -> None:

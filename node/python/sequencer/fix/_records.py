@@ -40,6 +40,8 @@ class Agreed(_Record, frozen=True, tag=1):
     """Time of the next scheduled reset; 0 for none."""
     dictionary: bytes
     """The packed dictionary, unless the log has it."""
+    earlier_skip: int = 0
+    """Further numbers to skip if a restore has lost this beginning."""
 
 
 class Removed(_Record, frozen=True, tag=2):
@@ -93,6 +95,8 @@ class NewDay(_Record, frozen=True, tag=6):
     name: str
     ends_ns: int
     remainder: Remainder | None = None
+    earlier_skip: int = 0
+    """As in `Agreed`."""
 
 
 class Hold(_Record, frozen=True, tag=7):

@@ -17,7 +17,7 @@ from sequencer._native import FixDictionary
 from sequencer.client import Restore
 from sequencer.fix._dictionary import unpack
 from sequencer.fix._entries import SESSION_CODES, Entry, encode_entry
-from sequencer.fix._facts import Change, Facts, SessionState, Unsettled, last_restore
+from sequencer.fix._facts import Change, Facts, SessionState, Unsettled, earlier_skip, last_restore
 from sequencer.fix._mapping import Sender, Translator, encode
 from sequencer.fix._message import Counterparty
 from sequencer.fix._records import (
@@ -233,7 +233,7 @@ class FixState:
                 unsent = self._begin_day(session, position, record.remainder)
                 session.reset_ns, session.ends_ns = min(time_ns, session.ends_ns or time_ns), record.ends_ns
                 if has_begun_before:
-                    self._skip_lost_history(session, position, time_ns)
+                    self._skip_lost_history(session, position, time_ns, record.earlier_skip)
                 self._carry(session, unsent, position, time_ns)
             case Hold():
                 is_reconciling = bool(session.held_for) and not record.reason
@@ -292,7 +292,7 @@ class FixState:
             self._listener.on_day(session)
             if time_ns < restore.holds_until_ns:
                 session.is_held = session.is_held_by_restore = True
-                self._skip_lost_history(session, position, time_ns)
+                self._skip_lost_history(session, position, time_ns, record.earlier_skip)
         else:
             self.change(session, change)
         session.written_ns, session.ends_ns = record.written_ns, record.ends_ns
@@ -339,14 +339,19 @@ class FixState:
     def on_restore(self, restore: Restore) -> None:
         """Hold all sessions, and skip the outgoing numbers that the lost history may have used."""
         self.facts.announced, self.facts.restore = None, last_restore(restore, self.facts.time_ns)
+        self.facts.earlier_skip = earlier_skip(restore) or msgspec.UNSET
         for session in self.sessions.values():
             session.is_held = session.is_held_by_restore = True
             self._skip_lost_history(session, restore.position, restore.timestamp_ns)
 
-    def _skip_lost_history(self, session: SessionState, position: Position, time_ns: int) -> None:
+    def _skip_lost_history(
+        self, session: SessionState, position: Position, time_ns: int, more: int = 0
+    ) -> None:
         restore = self.facts.restore
         session.restored_ns, session.restored_below = restore.time_ns, 0
-        self.change(session, Change(position, session.terms, restore.position, restore.skipped, time_ns))
+        self.change(
+            session, Change(position, session.terms, restore.position, restore.skipped + more, time_ns)
+        )
 
     def _begin_day(self, session: SessionState, position: Position, remainder: Remainder | None) -> Unsent:
         """Reset the numbers, and return the messages that must get new ones."""
