@@ -103,7 +103,10 @@ def test_the_notice_for_another_client_leaves_no_reject_and_no_trace_in_the_stat
         assert acme.take() == []
         state = fix._gateway.snapshot()
         # A canary compares these fields with those of release 0.3.0.
-        assert msgspec.msgpack.decode(state).keys() == set(Facts.__struct_fields__) - {"notices"}
+        assert msgspec.msgpack.decode(state).keys() == set(Facts.__struct_fields__) - {
+            "notices",
+            "earlier_skip",
+        }
 
 
 def test_a_halted_service_gets_no_orders_until_it_continues():
