@@ -10,6 +10,7 @@ import itertools
 import json
 import runpy
 import sys
+import threading
 import time
 import tomllib
 import types
@@ -464,6 +465,28 @@ def test_a_source_outlives_its_tokens(broker, scene, name, commands):
         wait_for(lambda: time.time() > until_s, "the end of all tokens so far")
         broker.send(topic, texts([1]))
         wait_for_all(commands, [0, 1])
+
+
+def test_a_token_service_that_hangs_is_named_and_asked_again(broker, scene, name, commands):
+    def fetch(_):
+        if is_down:
+            ended.wait()
+        return token(600)
+
+    class WithTokens(Receiver):
+        def client_properties(self):
+            return {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "OAUTHBEARER", "oauth_cb": fetch}
+
+    is_down, ended, topic = True, threading.Event(), broker.create_topic()
+    broker.grant("TOPIC", topic, "READ")
+    broker.send(topic, texts([0]))
+    with scene.reader(WithTokens, name, brokers=broker.sasl_address, topics=[topic], timeout_s=3):
+        try:
+            scene.problem(name, "`oauth_cb` has failed: no answer within the timeout", "retrying")
+            is_down = False
+            wait_for_all(commands, [0])
+        finally:
+            ended.set()
 
 
 def test_a_warm_source_proves_that_it_finds_its_topics(broker, name):

@@ -197,3 +197,12 @@ def test_a_move_is_offered_only_to_offsets_that_the_new_topic_has(kept, given, o
     moves = recreated("t", "new", [2, 0], [9, 9], known=known, given=given).moves.values()
     found = {one.way: apply_mark({"t": known}, one.remedy, 0)["t"] for one in moves}
     assert found == {way: TopicOffsets("new", offsets) for way, offsets in offered.items()}
+
+
+def test_settings_of_an_earlier_release_keep_their_own_first_offsets():
+    class Own(SourceSettings, frozen=True, kw_only=True):
+        first_offsets: list[int]
+
+    assert Receiver(Own(brokers="k:1", topics=("a",), first_offsets=[7])).first_offsets("a") is None
+    plain = SourceSettings(brokers="k:1", topics=("a",), first_offsets={"a": [7]})
+    assert Receiver(plain).first_offsets("a") == [7]

@@ -9,7 +9,6 @@ import binascii
 import hashlib
 import hmac
 import http.client
-import inspect
 import re
 import time
 import zlib
@@ -23,6 +22,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from sequencer._problems import Problem, Step
+from sequencer.connectors._added_fields import inherits_field
 from sequencer.errors import ConfigError
 from sequencer.reader import Delivery, EffectRefused, Reader, Retry, StopReading
 
@@ -87,7 +87,7 @@ class Webhook(Reader):
         self._common_headers = {
             "content-type": "application/json",
             "user-agent": _USER_AGENT,
-            **_checked(_configured_headers(config)),
+            **_checked(config.headers if inherits_field(config, WebhookConfig, "headers") else {}),
         }
         self._connection: http.client.HTTPConnection | None = None
         self._posted: tuple[Delivery | None, dict[str, bytes]] = None, {}
@@ -214,14 +214,6 @@ def _time_s(date: str) -> float:
         return 0.0 if parts is None else float(mktime_tz(parts))
     except (ValueError, OverflowError):
         return 0.0
-
-
-def _configured_headers(config: object) -> Mapping[str, str]:
-    """Return `WebhookConfig.headers`. A field that another class declares has its own meaning, and is not sent."""
-    if not isinstance(config, WebhookConfig):
-        return {}
-    owner = next(one for one in type(config).__mro__ if "headers" in inspect.get_annotations(one))
-    return config.headers if owner is WebhookConfig else {}
 
 
 def _checked(headers: Mapping[str, str]) -> dict[str, str]:

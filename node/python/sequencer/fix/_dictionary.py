@@ -20,7 +20,7 @@ _PACKED_BYTES_MAX: Final = PAYLOAD_BYTES_MAX - (64 << 10)
 """The rest of a frame is for the other terms of a counterparty."""
 _DECLARED_ENCODING: Final = re.compile(rb"<\?xml[^>]*encoding=[\"']([\w-]+)")
 _DOCTYPE: Final = re.compile(r"(?:\s|<\?.*?\?>|<!--.*?-->)*+(<!DOCTYPE[^>\[]*[>\[])", re.DOTALL)
-"""Up to its end, or up to its own declarations."""
+"""Matches a DOCTYPE up to its closing `>`, or up to the `[` of its internal subset."""
 
 
 class Packed(NamedTuple):

@@ -72,12 +72,13 @@ def _ordinary(error: BaseException) -> Exception:
 
 def _work(calls: _Calls) -> None:
     while (task := calls.get()) is not None:
-        _run(*task)
+        run_into(*task)
         # The reader may refer to its caller, whose end this thread waits for.
         del task
 
 
-def _run(future: Future[Any], call: Callable[[], object]) -> None:
+def run_into(future: Future[Any], call: Callable[[], object]) -> None:
+    """Call the user's code in this thread, and give the future its result or its exception."""
     if future.set_running_or_notify_cancel():
         try:
             future.set_result(_as_executor(call))

@@ -26,9 +26,7 @@ from sequencer.client._facts import ReaderFacts
 from sequencer.errors import NotActiveError, RejectedError
 from sequencer.reader import Reader, StopReading
 from sequencer.reader.calling import Caller
-from sequencer.reading._remedies import WAIT_S_MAX, Work, asked_wait_s, own_problem, repeated
-from sequencer.reading._remedies import describe as describe
-from sequencer.reading._remedies import is_outage as is_outage
+from sequencer.reading._remedies import WAIT_S_MAX, Work, asked_wait_s, is_outage, own_problem, repeated
 from sequencer.reading._settings import ReaderSettings
 from sequencer.types import Position
 

@@ -3,6 +3,7 @@
 import asyncio
 import concurrent.futures
 import logging
+import threading
 import time
 import traceback
 from collections.abc import Callable, Collection, Mapping
@@ -15,7 +16,8 @@ from confluent_kafka.admin import AdminClient
 from sequencer._problems import Problem, Step
 from sequencer.connectors.kafka._settings import KafkaSettings, why_reserved, without_secrets
 from sequencer.reader import Retry, StopReading
-from sequencer.reading._turn import describe
+from sequencer.reader.calling import run_into
+from sequencer.reading._remedies import describe
 
 _LOG = logging.getLogger(__name__)
 T = TypeVar("T")
@@ -69,10 +71,12 @@ class _Trouble:
         if error.code() != KafkaError._ALL_BROKERS_DOWN:
             self.error = error
 
-    def fetch_token(self, fetch: Callable[[str], object], config: str) -> object:
-        """Call the user's `oauth_cb`, whose exception confluent-kafka would hide."""
+    def fetch_token(self, fetch: Callable[[str], object], timeout_s: float, config: str) -> object:
+        """Call the user's `oauth_cb`. confluent-kafka would hide its exception, and wait for ever if it hangs."""
+        fetched: concurrent.futures.Future[object] = concurrent.futures.Future()
+        threading.Thread(target=run_into, args=[fetched, partial(fetch, config)], daemon=True).start()
         try:
-            token, self.token = fetch(config), ""
+            token, self.token = fetched.result(timeout_s), ""
         except Exception as failure:
             _LOG.warning("no token for Kafka", exc_info=failure)
             self.token = describe(failure)
@@ -196,7 +200,9 @@ class Connection:
                 if reason := why_reserved(name):
                     raise wrong_setting(f"The property `{name}` is refused: {reason}.", "`client_properties`")
             if "oauth_cb" in own:
-                own["oauth_cb"] = partial(self._trouble.fetch_token, own["oauth_cb"])
+                own["oauth_cb"] = partial(
+                    self._trouble.fetch_token, own["oauth_cb"], self._settings.timeout_s
+                )
             self._given_once = self._settings.properties() | own
         return self._given_once
 

@@ -15,7 +15,7 @@ import msgspec
 from sequencer.connectors.kafka._marks import Mark, Run
 from sequencer.connectors.kafka._obstacles import Place, bad_record
 from sequencer.reader import StopReading
-from sequencer.reading._turn import describe, is_outage
+from sequencer.reading._remedies import describe, is_outage
 
 if TYPE_CHECKING:
     from confluent_kafka import Message

@@ -8,6 +8,7 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 
 from sequencer._problems import Problem
+from sequencer.connectors._added_fields import inherits_field
 from sequencer.errors import ConfigError
 from sequencer.reader import Reader
 
@@ -94,8 +95,13 @@ class SourceSettings(KafkaSettings, frozen=True, kw_only=True):
         for topic in self.topics:
             if not TOPIC_NAME.fullmatch(topic):
                 raise ValueError(f"{topic!r} in `topics` is no name of a topic; {TOPIC_RULE}")
-        if unknown := self.first_offsets.keys() - set(self.topics):
+        if unknown := configured_offsets(self).keys() - set(self.topics):
             raise ValueError(f"`first_offsets` names {min(unknown)!r}, which is not in `topics`")
+
+
+def configured_offsets(settings: SourceSettings) -> dict[str, list[int]]:
+    """Return `first_offsets`, unless a subclass has its own field of that name."""
+    return settings.first_offsets if inherits_field(settings, SourceSettings, "first_offsets") else {}
 
 
 def why_reserved(name: str) -> str:

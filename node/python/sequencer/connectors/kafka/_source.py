@@ -15,7 +15,12 @@ from sequencer.connectors.kafka._mapping import Mapper, Outage
 from sequencer.connectors.kafka._marks import Mark
 from sequencer.connectors.kafka._obstacles import Obstacle
 from sequencer.connectors.kafka._publisher import Publisher, Unregistered
-from sequencer.connectors.kafka._settings import SourceSettings, check_config_type, require_library
+from sequencer.connectors.kafka._settings import (
+    SourceSettings,
+    check_config_type,
+    configured_offsets,
+    require_library,
+)
 from sequencer.errors import ConfigError
 from sequencer.reader import Retry
 from sequencer.reading import Source, Turn
@@ -80,7 +85,7 @@ class KafkaSource(Source, KafkaConnector):
         It runs in a thread, for a topic that is new to the source, and before a move. By default it returns the setting
         of this name. Override it to ask Kafka, for example for the offsets of a consumer group.
         """
-        return self.config.first_offsets.get(topic)
+        return configured_offsets(self.config).get(topic)
 
     async def prove_login(self) -> None:
         """Log in, and ask for the topics."""

@@ -62,7 +62,7 @@ def _columns(rows: Sequence[Arguments]) -> tuple[list[Sequence[Any]], list[set[t
 def _converted(
     statement: Statement, found: Plan, rules: Rules, columns: list[Sequence[Any]], types: list[set[type]]
 ) -> list[Arguments] | None:
-    """Return the rows for the parameters of a plan; None if they are the arguments as they are."""
+    """Return the rows for the parameters of a plan; None if the arguments need no change."""
     results = []
     for index, kind in found.slots:
         values, kinds = columns[index], types[index] - {type(None)}

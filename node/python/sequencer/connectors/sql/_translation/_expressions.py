@@ -75,7 +75,7 @@ class Expressions(ABC):
         return term
 
     def condition(self, found: Mapping[str, Items], keyword: str) -> str:
-        """Translate a clause such as WHERE, if it is there."""
+        """Translate a clause such as WHERE; empty if the statement has none."""
         if keyword not in found:
             return ""
         return f" {keyword} {self.types.expect(self.whole(found[keyword]), bool, keyword).text}"
