@@ -255,6 +255,18 @@ def get(port, path):
         return answer.status, answer.read()
 
 
+@pytest.mark.parametrize("has_open", [False, True])
+def test_a_reader_warns_if_nothing_proves_its_login(scene, caplog, has_open):
+    class Connecting(Rows):
+        def open(self):
+            pass
+
+    with scene.reader(Connecting if has_open else Rows, NAME):
+        until(lambda: scene.facts(NAME).holder, "the first turn")
+    codes = [getattr(one, "facts", {}).get("code") for one in caplog.records]
+    assert codes.count("login_unchecked") == has_open
+
+
 def test_an_instance_counts_as_started_only_once_its_login_works(scene, tmp_path):
     (tmp_path / "login").write_text("old")
     working = start(scene, "a", '--config-json={"word": "old"}')

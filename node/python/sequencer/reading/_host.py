@@ -36,7 +36,7 @@ from sequencer.reader import Reader
 from sequencer.reader.calling import Caller
 from sequencer.reading._candidate import ReaderCandidate
 from sequencer.reading._delivering import Deliverer
-from sequencer.reading._remedies import Work, asked_wait_s, code_waits, hung, login_failed
+from sequencer.reading._remedies import Work, asked_wait_s, code_waits, hung, login_failed, login_unchecked
 from sequencer.reading._restart import Restart
 from sequencer.reading._settings import ReaderSettings
 from sequencer.reading._turn import POLL_S, Source, Turn, TurnOver, close_reader
@@ -360,6 +360,10 @@ async def run_reader(
         SequencerError: As `ReaderHost.run`.
     """
     settings.check()
+    if problem := login_unchecked(type(reader)):
+        _LOG.warning(
+            "no proof of the login", extra={"facts": {"why": problem.render(), "code": problem.code}}
+        )
     read_at = await asyncio.to_thread(SYSTEM.transport.nearest, settings.read_at, settings.addresses)
     host = ReaderHost(msgspec.structs.replace(settings, read_at=read_at), reader)
     on_start(host)

@@ -22,7 +22,7 @@ from sequencer._records._reader_problems import decode_problem
 from sequencer._text._units import span_text
 from sequencer.client.refusals import PartialLogError
 from sequencer.errors import NotAuthorizedError, SequencerError, UndecodableError
-from sequencer.reader import CheckpointMoved, EffectRefused, Retry, StopReading
+from sequencer.reader import CheckpointMoved, EffectRefused, Reader, Retry, StopReading
 
 WAIT_S_MAX: Final = 86_400.0
 """Longest wait that a target can ask for, so that a wrong clock there does not end the reader."""
@@ -134,6 +134,19 @@ def login_failed(error: Exception) -> Problem:
         Step("Check the target, or correct the configuration and its secrets, and restart the instance."),
     )
     return Problem("login_unproved", text, {}, steps)
+
+
+def login_unchecked(cls: type[Reader]) -> Problem | None:
+    """Return the warning for a class with its own `open`, of which a new instance proves nothing."""
+    is_own = not getattr(cls.open, "__module__", "").startswith("sequencer.")
+    if not is_own or cls.prove_login is not Reader.prove_login:
+        return None
+    text = (
+        f"{cls.__qualname__} has `open`, but no `prove_login`. So an instance with a wrong password counts as "
+        "started, and a rollout replaces those that work."
+    )
+    step = Step("Add a method `prove_login`. It may call `open`, unless that disturbs the active instance.")
+    return Problem("login_unchecked", text, {}, (step,))
 
 
 def code_waits(trouble: str) -> Problem:
