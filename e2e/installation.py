@@ -78,7 +78,12 @@ class Installation:
 
     def kill(self) -> str:
         """Kill the active operator at once, like a crash, and return the name of its pod."""
-        until("an operator is active", lambda: self.holder() != "", limit_s=POD_WAIT_S, look=self._look())
+        until(
+            "an operator is active",
+            lambda: self.holder() in self.pods(),
+            limit_s=POD_WAIT_S,
+            look=self._look(),
+        )
         pod = self.holder()
         self.namespace.run("delete", "pod", pod, "--grace-period=0", "--force", "--wait=false")
         return pod

@@ -4,7 +4,8 @@
 2. As the holder of the Lease, it lists all resources, starts the watch of kopf, and reconciles each resource. kopf
    watches only the kinds that the API server offers when the watch starts. While a resource definition is missing, the
    process asks the API server again every `DEFINITIONS_S`, and restarts the watch when there are more kinds.
-3. When the Lease is lost, the loops end first, then the watch. The process stands by again.
+3. While a renewal is overdue, the loops do nothing. When another operator has the Lease, the loops end first, then the
+   watch. The process stands by again.
 4. SIGTERM ends the loops and the watch, and releases the Lease, so that the next operator need not wait.
 """
 
@@ -109,7 +110,8 @@ async def load_config() -> Configuration:
 
 
 async def _act(api: KubeApi, reconciler: Reconciler, lease: Lease, stopping: asyncio.Event) -> None:
-    """Reconcile all resources of the kinds that the API server offers now, while the Lease is held."""
+    """Reconcile all resources of the kinds that the API server offers now, until another operator has the Lease."""
+    epoch = lease.epoch
     served = await _served_kinds(api)
     if not served:
         if served is not None:
@@ -132,7 +134,7 @@ async def _act(api: KubeApi, reconciler: Reconciler, lease: Lease, stopping: asy
     try:
         async with background(_relist(reconciler, served)):
             asked_at = time.monotonic()
-            while lease.is_held and not stopping.is_set():
+            while lease.lasts(epoch) and not stopping.is_set():
                 if served != set(RESOURCES) and time.monotonic() - asked_at > DEFINITIONS_S:
                     asked_at = time.monotonic()
                     if (await _served_kinds(api) or served) > served:

@@ -206,7 +206,7 @@ class Reconciler:
             # While the record is missing, the status names the cluster and its members.
             cluster = facts.status.cluster_id if facts.identity is None else facts.identity.cluster
             orders = self._orders(cluster, seen.client, seen.admin, seen.token)
-            if status.leader is not None and status.leader in facts.nodes:
+            if status.leader is not None and status.leader in facts.nodes and self._lease.is_held:
                 await _fence(orders, status.leader, facts.owner.name)
         actions = plan_cluster(facts)
         await self._do(key, facts.owner, found, actions, orders)

@@ -7,6 +7,10 @@
    Clocks of other hosts do not matter.
 3. The holder renews the Lease three times within its duration. It stops acting if it could not renew the Lease for two
    thirds of the duration. So it has stopped before another operator may start.
+4. An operator whose attempts are slow writes a longer duration, which the others respect. So the Lease does not move
+   back and forth on starved hosts. The duration shrinks again with each quick attempt.
+
+Invariant: at most one operator may act, whichever of its writes have arrived.
 
 The number of transitions is the epoch of the holder. It increases with each new holder and appears in logs.
 """
@@ -23,6 +27,11 @@ from sequencer_operator.kube.api import Conflict, KubeApi, KubeError
 logger = logging.getLogger(__name__)
 
 DURATION_S = 15.0
+_ATTEMPTS_PER_DURATION = 6
+_SHRINK = 0.95
+_STRETCH_MAX = 4
+_STRETCHED_S_MAX = 60.0
+"""An uninstall waits for two thirds of the duration, and has a deadline."""
 
 
 class Lease:
@@ -44,9 +53,9 @@ class Lease:
     ) -> None:
         self._api = api
         self.namespace, self._name, self.identity = namespace, name, identity
-        self._duration_s = duration_s
+        self._shortest_s = self._duration_s = duration_s
         self._clock = clock
-        self._renewed_at: float | None = None
+        self._acts_until: float | None = None
         self._seen: tuple[str, float] = ("", 0.0)
         self.tried_at = clock()
         """Time of the last response of the API server about the Lease, on the given clock."""
@@ -56,37 +65,50 @@ class Lease:
     @property
     def is_held(self) -> bool:
         """Whether this process may act now."""
-        return self._renewed_at is not None and self._clock() - self._renewed_at < self._duration_s * 2 / 3
+        return self._acts_until is not None and self._clock() < self._acts_until
+
+    def lasts(self, epoch: int) -> bool:
+        """Return whether no other holder is known since this process acquired `epoch`. It may have lapsed."""
+        return self._acts_until is not None and self.epoch == epoch
 
     async def run(self) -> None:
         """Acquire the Lease and renew it, until cancelled."""
+        longest_s = min(self._shortest_s * _STRETCH_MAX, _STRETCHED_S_MAX)
         while True:
+            began = self._clock()
             await self.step()
-            await asyncio.sleep(self._duration_s / (4 if self._renewed_at is not None else 8))
+            pause_s = self._shortest_s / (4 if self._acts_until is not None else 8)
+            await asyncio.sleep(pause_s)
+            needed_s = min((self._clock() - began - pause_s) * _ATTEMPTS_PER_DURATION, longest_s)
+            self._duration_s = max(self._shortest_s, self._duration_s * _SHRINK, needed_s)
 
     async def step(self) -> None:
         """Try once to acquire or renew the Lease."""
-        began = self._clock()
+        until = self._clock() + self._duration_s * 2 / 3
+        if self._acts_until is not None:
+            # A shorter duration may arrive although its request fails.
+            self._acts_until = min(self._acts_until, until)
         try:
-            held = await self._take(began)
+            held = await self._take()
             self.tried_at = self._clock()
         except Conflict:
-            held = False
+            # The other write may be a late one of this process. The next read tells.
             self.tried_at = self._clock()
+            return
         except KubeError as error:
             logger.warning("cannot read or update Lease %s: %s", self._name, error)
             return
         if held:
-            self._renewed_at = began
-        elif self._renewed_at is not None:
+            self._acts_until = until
+        elif self._acts_until is not None:
             logger.error("lost Lease %s to another operator; standing by", self._name)
-            self._renewed_at = None
+            self._acts_until = None
 
     async def release(self) -> None:
         """Release the Lease, so that the next operator need not wait until it expires."""
         if not self.is_held:
             return
-        self._renewed_at = None
+        self._acts_until = None
         try:
             found = await self._api.read("Lease", self.namespace, self._name)
             if found is not None and found["spec"].get("holderIdentity") == self.identity:
@@ -118,7 +140,7 @@ class Lease:
                 continue
             return float(spec.get("leaseDurationSeconds") or 0) * 2 / 3 if spec.get("holderIdentity") else 0.0
 
-    async def _take(self, now: float) -> bool:
+    async def _take(self) -> bool:
         wait_s = self._duration_s / 3
         found = await self._api.read("Lease", self.namespace, self._name, wait_s=wait_s)
         if found is None:
@@ -126,11 +148,11 @@ class Lease:
             return await self._api.create(self._manifest({}, transitions=1))
         spec = found.get("spec", {})
         holder = spec.get("holderIdentity") or ""
-        version = found["metadata"]["resourceVersion"]
+        version, now = found["metadata"]["resourceVersion"], self._clock()
         if self._seen[0] != version:
             self._seen = (version, now)
         transitions = int(spec.get("leaseTransitions") or 0)
-        if holder == self.identity and self._renewed_at is not None:
+        if holder == self.identity and self._acts_until is not None:
             await self._api.replace(self._manifest(found, transitions=transitions), wait_s=wait_s)
             return True
         # The holder may use a longer duration than this process.

@@ -159,6 +159,21 @@ def test_two_at_once(tmp_path: Path) -> None:
     run(tmp_path, story)
 
 
+def test_an_operator_whose_lease_has_only_lapsed_goes_on_without_a_new_start(tmp_path: Path) -> None:
+    async def story(stage: Stage) -> None:
+        stage.add_cluster()
+        operator = await stage.start()
+        await until(lambda: stage.phase() == "Ready" and stage.nodes.epoch == 1, "the cluster is ready")
+        operator.process.send_signal(signal.SIGSTOP)
+        await asyncio.sleep(LEASE_S)
+        stage.kube.remove("services", "main")
+        operator.process.send_signal(signal.SIGCONT)
+        await until(lambda: ("services", "trading", "main") in stage.kube.objects, "it acts again")
+        assert stage.nodes.epoch == 1, "a new reconciler has taken the lease at the nodes"
+
+    run(tmp_path, story)
+
+
 def test_what_is_let_go_of_is_not_taken_again_by_an_operator_that_still_runs(tmp_path: Path) -> None:
     async def story(stage: Stage) -> None:
         def finalizers() -> list[str]:
