@@ -127,17 +127,24 @@ def test_an_upgrade_ends_well_whatever_happens_midway(
     cluster = exchange.members()
     killed_in: set[str] = set()
 
-    def kill_operator_in_new_state(status: dict[str, Any]) -> bool:
-        state = status.get("operation", {}).get("state")
-        if state is not None and state not in killed_in:
-            killed_in.add(state)
-            operator.wait_for_another(operator.kill())
-        return state is None and bool(killed_in)
+    def next_state() -> str:
+        """Wait for a state in which no operator was killed yet; empty at the end of the upgrade."""
+        state = ""
+
+        def is_new(status: dict[str, Any]) -> bool:
+            nonlocal state
+            state = status.get("operation", {}).get("state", "")
+            return state not in killed_in if state else bool(killed_in)
+
+        wait(cluster, "the upgrade goes on", is_new)
+        return state
 
     def disturb(trading: Trading) -> None:
         with case(exchange, trading, "operator killed"):
             cluster.resource.patch({"image": NODE.next_reference})
-            wait(cluster, "the upgrade has ended", kill_operator_in_new_state)
+            while state := next_state():
+                killed_in.add(state)
+                operator.wait_for_another(operator.kill())
             assert [past["result"] for past in ends_with(cluster, NODE.next_reference)] == ["Succeeded"]
             show(f"operator killed in {', '.join(sorted(killed_in))}", states=len(killed_in))
         with case(exchange, trading, "changed back"):
