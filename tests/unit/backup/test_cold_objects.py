@@ -92,6 +92,13 @@ def test_a_cold_object_is_named_until_its_advice_is_followed(tmp_path, kind, rem
     assert doctor(aged).is_restorable and not doctor(aged).error
 
 
+def test_the_oldest_cold_part_is_named_so_that_one_retrieval_suffices(tmp_path):
+    aged = grown(tmp_path, [8, LARGE, 8, LARGE, 8, 8])
+    freeze(aged, cold := aged.names("log")[:4])
+    for text in (obstacle(aged), summarize(aged.archive).obstacle):
+        assert cold[0] in text
+
+
 @pytest.mark.parametrize("snapshots", [[], [0]])
 def test_another_store_stands_in(tmp_path, snapshots):
     cold, warm = (grown(tmp_path, [8, LARGE, 8], snapshots) for _ in range(2))

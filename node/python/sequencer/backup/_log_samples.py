@@ -30,7 +30,8 @@ class LogSamples:
         # Where a store moves the objects that nobody reads, a fixed sample stays readable. The middle moves on.
         if self._cold_end(first, end) == first and end - first > 2 * _LARGE_BYTES:
             self._sample(Position((first + end) // 2), end)
-        return self._cold[found] if (found := self._cold_end(first, end)) > first else None
+        # The advice is to retrieve the named part and all newer ones.
+        return next((self._cold[one] for one in sorted(self._cold) if first < one <= end), None)
 
     def readable_from(self, first: Position, end: Position) -> Position:
         """Return the end of the newest cold part of a stretch, by bisection; `first` if its samples can be read."""
