@@ -14,6 +14,8 @@ from pathlib import Path
 
 import pytest
 from sequencer.cli.app import run
+from sequencer.connectors.kafka import KafkaSink
+from sequencer.connectors.sql import Projection, Table
 from sequencer.connectors.webhook import Webhook
 from sequencer.local import free_ports
 from sequencer.reader import Reader, Retry, Sink, handles
@@ -253,6 +255,36 @@ def get(port, path):
             return 0, b"{}"
         answer = connection.getresponse()
         return answer.status, answer.read()
+
+
+@pytest.mark.parametrize(
+    ("base", "hook", "setting", "target"),
+    [
+        (Projection, "database_password", "database", "postgresql://app@127.0.0.1:{}/app"),
+        (KafkaSink, "client_properties", "brokers", "127.0.0.1:{}"),
+    ],
+)
+def test_a_hook_of_a_connector_that_hangs_is_named_and_costs_the_role(scene, base, hook, setting, target):
+    class Hanging(base):
+        tables, timeout_s = (Table("numbers", {"number": int}),), 1.0
+
+        @handles(Numbered)
+        def add(self, numbered, delivery):
+            pass
+
+    def fetch_secret(_):
+        ended.wait()
+        raise Retry("The vault is back.")
+
+    ended = threading.Event()
+    setattr(Hanging, hook, fetch_secret)
+    with scene.reader(Hanging, NAME, **{setting: target.format(*free_ports(1))}):
+        try:
+            scene.problem(NAME, "fetch_secret", "retrying")
+            assert "`timeout_s`" in problem(scene, "reader_absent").advice()
+        finally:
+            ended.set()
+        scene.problem(NAME, "The vault is back", "retrying")
 
 
 @pytest.mark.parametrize("has_open", [False, True])

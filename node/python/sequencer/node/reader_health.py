@@ -142,6 +142,7 @@ def _absent(reader: ReaderStatus) -> PerformanceVerdict:
     held = "" if reader.held_from is None else f", and holds {size_text(reader.held_bytes)} of log"
     steps = (
         Step("Start it, or look at the log of its process."),
+        *(_reported(reader).steps if reader.state != "running" else ()),
         Step("If it is no longer needed", "reader delete", (reader.name,)),
     )
     last = {

@@ -6,6 +6,7 @@ import threading
 import weakref
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
+from contextvars import ContextVar
 from functools import partial
 from queue import SimpleQueue
 from typing import Any, Final, TypeAlias
@@ -63,6 +64,15 @@ class Caller:
             raise _ordinary(error) from error
         finally:
             self.unfinished.remove(call)
+
+
+HOST_CALLER: Final[ContextVar[Caller]] = ContextVar("caller")
+"""The caller that the host of the current task watches."""
+
+
+def current_caller() -> Caller:
+    """Return the caller through which a connector must call the user's methods, so that its host notices a hang."""
+    return HOST_CALLER.get(None) or Caller()
 
 
 def _ordinary(error: BaseException) -> Exception:

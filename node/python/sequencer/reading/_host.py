@@ -12,6 +12,7 @@ import logging
 import math
 from collections import Counter
 from collections.abc import Callable, Coroutine, Iterator
+from functools import partial
 from typing import Any, Final
 
 import msgspec
@@ -33,7 +34,7 @@ from sequencer.errors import (
     SequencerError,
 )
 from sequencer.reader import Reader
-from sequencer.reader.calling import Caller
+from sequencer.reader.calling import HOST_CALLER, Caller
 from sequencer.reading._candidate import ReaderCandidate
 from sequencer.reading._delivering import Deliverer
 from sequencer.reading._remedies import Work, asked_wait_s, code_waits, hung, login_failed, login_unchecked
@@ -129,6 +130,7 @@ class ReaderHost:
 
     async def _supervise(self, stopping: asyncio.Event) -> None:
         """Serve, but leave the role to others while a method hangs."""
+        HOST_CALLER.set(self._call)
         while True:
             serving, hang = asyncio.create_task(self._serve()), asyncio.create_task(self._await_hang())
             try:
@@ -149,14 +151,14 @@ class ReaderHost:
 
     async def _await_hang(self) -> str:
         """Return the name of a method once it has outlived its timeout. A pause of the process does not count."""
-        oldest, age_s = self._call.unfinished[:1], 0.0
+        ages_s: dict[partial[Any], float] = {}
         while True:
             await asyncio.sleep(POLL_S)
-            before, oldest = oldest, self._call.unfinished[:1]
-            age_s = age_s + POLL_S if oldest and oldest == before else 0.0
+            ages_s = {call: ages_s.get(call, -POLL_S) + POLL_S for call in self._call.unfinished.copy()}
             timeout_s = self.reader.timeout_s or math.inf
-            if age_s >= timeout_s + min(max(timeout_s, _UNWIND_S[0]), _UNWIND_S[1]):
-                return getattr(oldest[0].func, "__qualname__", "A method")
+            for call, age_s in ages_s.items():
+                if age_s >= timeout_s + min(max(timeout_s, _UNWIND_S[0]), _UNWIND_S[1]):
+                    return getattr(call.func, "__qualname__", "A method")
 
     async def _give_up(self, method: str) -> None:
         turn, self.turn, self.state = self.turn, None, "hung"

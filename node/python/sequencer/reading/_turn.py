@@ -107,8 +107,6 @@ class Turn:
         """Facts of the problem with which the previous turn has ended."""
         self._work = Work()
         """The delivery that has begun and not succeeded."""
-        self._call = Caller()
-        """Calls the reader's methods. During `work`, it is the one that the host watches."""
         self._has_new_remedy = False
         self._logged = ""
         """Newest problem in the output of this process."""
@@ -193,7 +191,6 @@ class Turn:
 
     async def work(self, reader: Reader, call: Caller, attempt: "Callable[[Turn], Awaitable[None]]") -> None:
         """Run attempts, until the turn is over."""
-        self._call = call
         if isinstance(until_ns := self._inherited.get("until_ns"), int):
             await self._pause(min((until_ns - self.facts.now_ns) / 1e9, WAIT_S_MAX), self._obeyed)
         while True:

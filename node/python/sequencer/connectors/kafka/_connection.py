@@ -16,7 +16,7 @@ from confluent_kafka.admin import AdminClient
 from sequencer._problems import Problem, Step
 from sequencer.connectors.kafka._settings import KafkaSettings, why_reserved, without_secrets
 from sequencer.reader import Retry, StopReading
-from sequencer.reader.calling import run_into
+from sequencer.reader.calling import current_caller, run_into
 from sequencer.reading._remedies import describe
 
 _LOG = logging.getLogger(__name__)
@@ -102,6 +102,7 @@ class Connection:
     ) -> None:
         self._settings, self._identity, self._permissions = settings, identity, permissions
         self._thread = concurrent.futures.ThreadPoolExecutor(1, "kafka")
+        self._caller, self._loop = current_caller(), asyncio.get_running_loop()
         self._is_closed = False
         self._deadline = 0.0
         self._trouble, self._own = _Trouble(), own
@@ -141,6 +142,18 @@ class Connection:
         consumer, self._consumer = self._consumer, None
         if consumer is not None:
             consumer.close()
+
+    def _ask(self, method: Callable[..., T], *arguments: object) -> T:
+        """Call the user's code through the host's caller, where a hang is noticed and does not block `close`."""
+        future: concurrent.futures.Future[T] = asyncio.run_coroutine_threadsafe(
+            self._caller(method, *arguments), self._loop
+        )
+        while not self._is_closed:
+            if concurrent.futures.wait([future], SLICE_S).done:
+                self._extend()
+                return future.result()
+        future.cancel()
+        raise Retry("The connection is closed.")
 
     def _guard(self, function: Callable[..., T], *arguments: object) -> T:
         self._extend()
@@ -195,7 +208,7 @@ class Connection:
     def _given(self) -> dict[str, Any]:
         """The user's properties, which all clients of this connection share."""
         if self._given_once is None:
-            own: dict[str, Any] = dict(self._own())
+            own: dict[str, Any] = dict(self._ask(self._own))
             for name in own:
                 if reason := why_reserved(name):
                     raise wrong_setting(f"The property `{name}` is refused: {reason}.", "`client_properties`")

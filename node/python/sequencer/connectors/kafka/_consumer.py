@@ -1,11 +1,10 @@
 """Reads the committed records of a source's topics, and maps them to commands. Calls to Kafka block."""
 
-import asyncio
 import operator
 import time
 from collections import deque
-from collections.abc import Callable, Collection, Sequence
-from concurrent.futures import Future, wait
+from collections.abc import Collection, Sequence
+from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
@@ -14,11 +13,10 @@ from confluent_kafka.admin import OffsetSpec
 
 from sequencer.connectors.kafka import _obstacles
 from sequencer.connectors.kafka._backlog import End, Partition
-from sequencer.connectors.kafka._connection import SLICE_S, Connection, T, Topic, unfit_topic, wrong_setting
+from sequencer.connectors.kafka._connection import SLICE_S, Connection, Topic, unfit_topic, wrong_setting
 from sequencer.connectors.kafka._mapping import Mapper
 from sequencer.connectors.kafka._marks import Mark, Offsets, TopicOffsets
 from sequencer.reader import Retry, StopReading
-from sequencer.reader.calling import Caller
 
 if TYPE_CHECKING:
     from sequencer.connectors.kafka._source import KafkaSource
@@ -60,13 +58,10 @@ class Records(Connection):
         given: The fingerprint of the `first_offsets` of each new topic that has some.
     """
 
-    def __init__(self, source: "KafkaSource", caller: Caller | None = None) -> None:
+    def __init__(self, source: "KafkaSource") -> None:
         settings = source.config
         permissions = f"Read on the topics {', '.join(settings.topics)}"
-        super().__init__(
-            settings, f"sequencer.{source.name}", permissions, lambda: self._ask(source.client_properties)
-        )
-        self._caller, self._loop = caller, asyncio.get_running_loop()
+        super().__init__(settings, f"sequencer.{source.name}", permissions, source.client_properties)
         self.given: dict[str, int] = {}
         self._names, self._begin = sorted(set(settings.topics)), settings.begin
         self._batch_size = source.batch_size
@@ -75,18 +70,6 @@ class Records(Connection):
         self._check_due = self._ends_due = 0.0
         self._asked: dict[Partition, list[Future[Any]]] = {}
         """Unanswered requests for the stable end and the high end of each partition."""
-
-    def _ask(self, method: Callable[..., T], *arguments: object) -> T:
-        """Call the user's code through the host's caller, where a hang is noticed and does not block `close`."""
-        if self._caller is None:
-            return method(*arguments)
-        future: Future[T] = asyncio.run_coroutine_threadsafe(self._caller(method, *arguments), self._loop)
-        while not self._is_closed:
-            if wait([future], SLICE_S).done:
-                self._extend()
-                return future.result()
-        future.cancel()
-        raise Retry("The connection is closed.")
 
     def _look_up_topics(self) -> None:
         self._topics = self._describe(self._names)

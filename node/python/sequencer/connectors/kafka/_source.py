@@ -114,7 +114,7 @@ class KafkaSource(Source, KafkaConnector):
             # The records of another partition may come first this time, so do not wait to meet the obstacle again.
             if stopped is not None and stopped[0] is turn:
                 await publisher.skip_if_ordered(stopped[1])
-            stopped, records = None, Records(self, turn._call)
+            stopped, records = None, Records(self)
             try:
                 with contextlib.suppress(TopicsChanged):
                     await _pump(turn, records, mapper, publisher, backlog, self.config.timeout_s)

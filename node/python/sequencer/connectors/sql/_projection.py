@@ -7,8 +7,6 @@
 4. Run the statements of the handlers, and commit.
 """
 
-import asyncio
-import inspect
 from collections.abc import Awaitable, Sequence
 from functools import cached_property
 from importlib import import_module
@@ -23,6 +21,7 @@ from sequencer.connectors.sql._statements import PLAIN, Effect, Statement, argum
 from sequencer.connectors.sql._tables import Table, create_statements, declaration, quoted
 from sequencer.errors import ConfigError
 from sequencer.reader import Checkpoint, CheckpointMoved, Sink, StopReading
+from sequencer.reader.calling import current_caller
 
 FILE: Final = "projection.db"
 STATEMENTS_MAX: Final = 1024
@@ -164,8 +163,8 @@ class Projection(Sink[Effect]):
         return {}
 
     async def _fetch_password(self) -> str | None:
-        found = await asyncio.to_thread(self.database_password)
-        return await found if inspect.isawaitable(found) else found
+        found: str | None = await current_caller()(self.database_password)
+        return found
 
     def _chosen(self) -> Database:
         url, binder = self.config.database, Binder(tuple(self.tables), self.portable)
