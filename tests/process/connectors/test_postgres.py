@@ -5,6 +5,7 @@ Real: the server and PgBouncer, with and without tracking of prepared statements
 
 # ruff: noqa: S608  # the SQL is the tests' own
 
+import asyncio
 import socket
 import traceback
 from decimal import Decimal
@@ -184,6 +185,19 @@ def test_each_connection_asks_for_the_password(start, postgres, is_async):
     token = "second"  # noqa: S105  # of the test's own server
     report.commit(ONE)
     assert balances(url) == {"ida": ("2", 2)}
+
+
+def test_a_password_that_does_not_come_is_named(start, postgres):
+    async def fetch(_):
+        if is_down:
+            await asyncio.Event().wait()
+
+    is_down = False
+    report = start(postgres.new_schema(), database_password=fetch)
+    report.run(report.projection.close())
+    is_down, report.projection.timeout_s = True, 0.1
+    with pytest.raises(Retry, match="database_password"):
+        report.read()
 
 
 def test_a_warm_instance_proves_its_login_and_creates_nothing(start, pooled):

@@ -7,6 +7,7 @@
 4. Run the statements of the handlers, and commit.
 """
 
+import asyncio
 from collections.abc import Awaitable, Sequence
 from functools import cached_property
 from importlib import import_module
@@ -20,7 +21,7 @@ from sequencer.connectors.sql._sqlite import Sqlite
 from sequencer.connectors.sql._statements import PLAIN, Effect, Statement, argument, parse, to_runs
 from sequencer.connectors.sql._tables import Table, create_statements, declaration, quoted
 from sequencer.errors import ConfigError
-from sequencer.reader import Checkpoint, CheckpointMoved, Sink, StopReading
+from sequencer.reader import Checkpoint, CheckpointMoved, Retry, Sink, StopReading
 from sequencer.reader.calling import current_caller
 
 FILE: Final = "projection.db"
@@ -163,7 +164,12 @@ class Projection(Sink[Effect]):
         return {}
 
     async def _fetch_password(self) -> str | None:
-        found: str | None = await current_caller()(self.database_password)
+        try:
+            # In front of the host's timeout, which would blame the database.
+            async with asyncio.timeout(self.timeout_s and self.timeout_s * 0.9):
+                found: str | None = await current_caller()(self.database_password)
+        except TimeoutError as error:
+            raise Retry(f"{type(self).__qualname__}.database_password has not answered in time") from error
         return found
 
     def _chosen(self) -> Database:
