@@ -204,6 +204,9 @@ class Rejects:
         """Read the log from the first order of some notices to the last notice, as far as it is not trimmed."""
         causes, end = {one.cause for one in notices}, Position(notices[-1].position + 1)
         begin, evidence = await self._position_before(min(causes)), _Evidence(causes, whole_from=0)
+        # The stores may hold years of log in front of the group, also in a cold storage class.
+        if not begin and (start := await self._acceptor.link._services.log_start()):
+            begin, evidence = min(start, *causes), _Evidence(causes, whole_from=end)
         while True:
             try:
                 async with contextlib.aclosing(self._read(begin, end)) as messages:
@@ -220,7 +223,7 @@ class Rejects:
         """Return the position of a frame shortly in front of a command's mark: that of a check, or of a reset.
 
         A reader can begin only at a frame, and each check names the one before it. The result is the command itself if
-        that is trimmed, or older than all sessions.
+        that is trimmed, and 0 if no such frame is known, as after two resets before the first check.
         """
         checked_at, sessions = self._facts.checked_at, self._facts.sessions.values()
         known = [checked_at, *(Position(day) for one in sessions for day in (one.day, one.previous_day))]
@@ -235,7 +238,7 @@ class Rejects:
                 if error.reason != "trimmed":
                     raise
                 return command
-        return max((one for one in known if 0 < one < command), default=command)
+        return max((one for one in known if one < command), default=Position(0))
 
     async def _read(self, begin: Position, end: Position) -> AsyncGenerator[LogMessage, None]:
         count = 0

@@ -60,6 +60,9 @@ class _MemoryServices:
         kernels = [one.kernels[0] for one in self._log._services if one.service == service]
         return any(kernel.stopped is not None for kernel in kernels)
 
+    async def log_start(self) -> Position:
+        return Position(0)
+
 
 class MemoryLink:
     """Connects one gateway with an in-memory log; `Link` documents the members.

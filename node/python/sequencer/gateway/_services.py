@@ -1,9 +1,11 @@
-"""What a gateway asks the leader about services: which of them answer a command, and whether they have halted.
+"""What a gateway asks the leader: which services answer a command, whether they have halted, and where the log starts.
 
 The answers change with time, and are no function of the log that a gateway has read. So only the active gateway may act
 on them, and it must publish what it decides.
 """
 
+import contextlib
+import sys
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
@@ -11,7 +13,7 @@ from typing import Any, NamedTuple, Protocol
 from sequencer.catalogue.values import Use
 from sequencer.client import Client
 from sequencer.client.declaring import catalogue_pages
-from sequencer.types import service_id
+from sequencer.types import Position, service_id
 
 
 class Traffic(NamedTuple):
@@ -29,6 +31,9 @@ class Services(Protocol):
 
     async def has_halted(self, service: int) -> bool:
         """Return whether a service is known to have halted."""
+
+    async def log_start(self) -> Position:
+        """Return the oldest position that can be read without the stores."""
 
 
 def traffic_of(entries: Collection[tuple[int, int]]) -> Traffic:
@@ -91,3 +96,8 @@ class LeaderServices:
     async def has_halted(self, service: int) -> bool:
         """Ask the leader."""
         return await self._client._halt_of(service) is not None
+
+    async def log_start(self) -> Position:
+        """Ask the leader for its first batch."""
+        async with contextlib.aclosing(self._client._read_kept(sys.maxsize, uses_stores=False)) as batches:
+            return (await anext(batches)).position
