@@ -153,7 +153,7 @@ def test_an_upgrade_ends_well_whatever_happens_midway(
             assert ends_with(cluster, NODE.next_reference)[1]["result"] == "Stopped"
         with case(exchange, trading, "node drained"):
             begin(cluster, NODE.reference)
-            Events(exchange).drain_active()
+            Events(exchange, images=[]).drain_active()
             ends_with(cluster, NODE.reference)
         for count, image in ((1, NODE.next_reference), (2, NODE.reference)):
             with case(exchange, trading, f"{count} of 3 nodes without power"):
