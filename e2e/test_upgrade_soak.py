@@ -169,7 +169,7 @@ def test_an_upgrade_ends_well_whatever_happens_midway(
                     wait(
                         cluster,
                         "the loss is reported",
-                        lambda status: "Kubernetes node" in str(status["members"]),
+                        lambda status: any(one["cause"] == "KubeNodeNotReady" for one in status["members"]),
                     )
                     assert count == 1 or cluster.resource.status()["phase"] == "QuorumLost"
                 finally:

@@ -14,7 +14,7 @@ import pytest
 from sequencer_operator.api.service import StateMachineServiceSpec, StateMachineServiceStatus
 from sequencer_operator.kube import KubeError
 from sequencer_operator.observe.volumes import read_lost_volumes
-from sequencer_operator.plan import plan_cluster
+from sequencer_operator.plan import judge_cluster, plan_cluster
 from sequencer_operator.plan.actions import ChangeMember
 from sequencer_operator.plan.cluster.objects import quorum
 from sequencer_operator.plan.cluster.placement import HOSTNAME_LABEL
@@ -24,7 +24,7 @@ from sequencer_operator.plan.member_addresses import addresses_outdated_at
 from sequencer_operator.plan.names import REPLACE_ANNOTATION
 from sequencer_operator.plan.service.rollout import is_outdated
 from support.operator.actions import words
-from support.operator.world import BROKEN, CRASHING, START, World, machines, owner, settle, spec
+from support.operator.world import BROKEN, CRASHING, START, World, machines, owner, settle, settled, spec
 
 ZONE = "topology.kubernetes.io/zone"
 VOLUMES = {"network": {"mode": "Pod"}, "storage": {"type": "Claim", "size": "1Gi"}}
@@ -436,3 +436,12 @@ def test_a_member_whose_volume_is_gone_leaves_first(phase, volume, is_lost):
     facts = replace(facts, spec=spec(**VOLUMES), identity=loose, lost_volumes=lost)
     changes = [words(one) for one in plan_cluster(facts) if isinstance(one, ChangeMember)]
     assert changes == ["Remove member 3"] * is_lost
+
+
+@pytest.mark.parametrize(("down", "cause"), [({"kube-2"}, "KubeNodeNotReady"), (set(), "PodDeleting")])
+def test_a_deletion_that_waits_for_a_dead_node_names_the_node(down, cause):
+    world = settled()
+    world.down |= down
+    facts = world.facts()
+    facts = replace(facts, pods={**facts.pods, 2: replace(facts.pods[2], is_deleting=True)})
+    assert judge_cluster(facts).members[1].cause == cause

@@ -122,8 +122,12 @@ def _why_unhealthy(facts: ClusterFacts, identity: Identity, member: Member) -> A
         held = facts.sets.get(member.id)
         refused = f": {held.refused}" if held is not None and held.refused else ""
         return Ailment(Cause.NO_POD, f"it has no pod{refused}")
+    dead_host = None
+    if node is None and any(one.name == pod.kube_node and not one.is_ready for one in facts.kube_nodes):
+        dead_host = Ailment(Cause.KUBE_NODE_NOT_READY, f"its Kubernetes node {pod.kube_node} is not ready")
     if pod.is_deleting:
-        return Ailment(Cause.POD_DELETING, "its pod is being deleted")
+        # On a dead host, a deletion never ends.
+        return dead_host or Ailment(Cause.POD_DELETING, "its pod is being deleted")
     if lacks_log(pod):
         return Ailment(Cause.DATA_LOST, pod.trouble)
     if pod.trouble:
@@ -132,9 +136,8 @@ def _why_unhealthy(facts: ClusterFacts, identity: Identity, member: Member) -> A
     if pod.killed and not pod.is_ready:
         return Ailment(Cause.POD_FAILS, f"Kubernetes killed its container: {pod.killed}")
     if node is None:
-        machine = next((one for one in facts.kube_nodes if one.name == pod.kube_node), None)
-        if machine is not None and not machine.is_ready:
-            return Ailment(Cause.KUBE_NODE_NOT_READY, f"its Kubernetes node {machine.name} is not ready")
+        if dead_host is not None:
+            return dead_host
         if member.id in facts.restoring:
             return Ailment(Cause.RESTORING, "it restores a backup")
         return Ailment(Cause.SILENT, "its admin endpoint does not answer")
