@@ -30,8 +30,8 @@ DURATION_S = 15.0
 _ATTEMPTS_PER_DURATION = 6
 _SHRINK = 0.95
 _STRETCH_MAX = 4
-_STRETCHED_S_MAX = 60.0
-"""An uninstall waits for two thirds of the duration, and has a deadline."""
+_STRETCHED_S_MAX = 30.0
+"""Kubernetes counts the pods of a dead node as ready for about a minute. Only a successor blocks evictions sooner."""
 
 
 class Lease:
