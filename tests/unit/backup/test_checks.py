@@ -6,7 +6,7 @@ import shutil
 
 import pytest
 from sequencer.archiving._restore_check import RestoreCheck
-from sequencer.backup import BackupStores, LogPiece, LogPoint, StoredCluster, summarize, time_of
+from sequencer.backup import BackupStores, CoreStates, LogPiece, LogPoint, StoredCluster, summarize, time_of
 from sequencer.backup._exports import hash_of
 from sequencer.backup._notes import note_cut
 from sequencer.cli.app import run
@@ -80,6 +80,27 @@ def test_a_survey_that_finds_an_obstacle_overrules_the_check_before_it(aged, har
     assert ("has a gap" if harm == "lost" else "verify --repair") in obstacle
     assert checked_at == survey.began_at
     assert all(one.end < aged.position for one in survey.window.ranges)
+
+
+@pytest.mark.parametrize("moment", ["while it reads", "while it stores"])
+def test_a_cancelled_check_stores_no_state_unless_cancel_says_so(aged, moment):
+    aged.register("bank")
+    parts = [aged.store_part() for _ in range(3)]
+    aged.archive.delete(parts[:1])
+    check = RestoreCheck(aged.archive, lambda: aged.state, immediate(aged.clock))
+    states, answers = CoreStates(aged.store, cluster=OLD), []
+
+    def cancel_once(verb, *_):
+        if not answers and (moment == "while it reads" or verb == "put"):
+            answers.append(check.cancel())
+
+    aged.memory.before_request = cancel_once
+    check.turn()
+    assert (answers, len(states.all())) == (([True], 0) if moment == "while it reads" else ([False], 1))
+    assert check.cancel()
+    aged.clock.sleep(60)
+    check.turn()
+    assert [one.position for one in states.all()] == [aged.position]
 
 
 def test_the_archiver_continues_its_window_and_surveys_again_after_a_change(aged):

@@ -316,7 +316,7 @@ class Archiver:
         elif ended is not None:
             self._first = None
             # A merge that is under way would write the lost log back, and a check its state of the core.
-            if self.check.is_idle and (self.upkeep is None or self.upkeep.is_idle):
+            if self.check.cancel() and (self.upkeep is None or self.upkeep.is_idle):
                 self._task = self._worker.submit(self._leave_lost_log)
         elif not self._is_reading:
             if self._may_read():

@@ -1,6 +1,7 @@
 """Checks again and again that a cluster could be restored from what an archiver has stored."""
 
 import logging
+import threading
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -139,6 +140,10 @@ class RestoreCheck:
         self._surveys = RecurringTask("survey", self._survey_and_choose_pause, environment)
         self._clock = environment.clock
         self._checks = RecurringTask("check", self._check_and_choose_pause, environment)
+        self._lock = threading.Lock()
+        """Guards the next two attributes; never held during a request."""
+        self._cancellations = 0
+        self._saves_running = 0
 
     @property
     def verdict(self) -> CheckResult:
@@ -198,10 +203,28 @@ class RestoreCheck:
         ranges = continued(window.ranges, not now.obstacle)
         return Survey(Window(ranges=ranges, services=services, obstacle=now.obstacle), began_at)
 
-    @property
-    def is_idle(self) -> bool:
-        """Whether no check and no survey is running or queued."""
-        return not (self._checks.is_running or self._surveys.is_running)
+    def cancel(self) -> bool:
+        """Forbid running and queued checks and surveys to store a state of the core.
+
+        Returns:
+            Whether none is storing one now. If so, none does until the next `turn`, however long it still reads.
+        """
+        with self._lock:
+            self._cancellations += 1
+            return not self._saves_running
+
+    def _save(self, state: _native.CoreState, cancellations: int) -> None:
+        """Store a state of the core, unless the number of cancellations has changed."""
+        with self._lock:
+            if cancellations != self._cancellations:
+                return
+            self._saves_running += 1
+        try:
+            states = CoreStates(self._archive.store, cluster=self._archive.cluster)
+            states.save(state.encode(), state.position)
+        finally:
+            with self._lock:
+                self._saves_running -= 1
 
     def wake(self) -> None:
         """End the pauses."""
@@ -214,11 +237,11 @@ class RestoreCheck:
 
     def turn(self) -> None:
         """Start a check and a survey on their executors if they are due."""
-        self._checks.turn()
+        self._checks.turn(self._cancellations)
         if self._result.state is not None and self._result.followed is self._state():
-            self._surveys.turn()
+            self._surveys.turn(self._cancellations)
 
-    def _survey_and_choose_pause(self) -> float:
+    def _survey_and_choose_pause(self, cancellations: int = 0) -> float:
         checked, began_s = self._result, self._clock.monotonic()
         began_at, store = datetime.fromtimestamp(self._clock.time(), UTC), self._archive.store
         try:
@@ -234,8 +257,7 @@ class RestoreCheck:
                     self._checks.wake()
                     if not window.obstacle and all(one.has_snapshot for one in window.services):
                         # With this state, nothing needs the older log.
-                        states = CoreStates(store, cluster=self._archive.cluster)
-                        states.save(checked.state.encode(), checked.state.position)
+                        self._save(checked.state, cancellations)
                     return _SURVEY_AGAIN_S
         except Exception as error:  # noqa: BLE001  # the log must be copied, whatever happens to its status
             self._surveyed = None
@@ -246,22 +268,26 @@ class RestoreCheck:
         pause_s = _SURVEY_PAUSE_FACTOR * (self._clock.monotonic() - began_s)
         return min(max(_SURVEY_PAUSE_S, pause_s), _SURVEY_PAUSE_S_MAX)
 
-    def _check_and_choose_pause(self) -> float:
+    def _check_and_choose_pause(self, cancellations: int) -> float:
         began_s = self._clock.monotonic()
-        self.check()
+        self.check(cancellations)
         is_good = not self.obstacle
         pause_s = _PAUSE_FACTOR[is_good] * (self._clock.monotonic() - began_s)
         return min(max(_PAUSE_S[is_good], pause_s), _PAUSE_S_MAX[is_good])
 
-    def check(self) -> None:
-        """Check once. A check that cannot run has failed."""
+    def check(self, cancellations: int = 0) -> None:
+        """Check once. A check that cannot run has failed.
+
+        Args:
+            cancellations: Their number when the check was started.
+        """
         if (state := self._state()) is None:
             return
         began_at = datetime.fromtimestamp(self._clock.time(), UTC)
         self._hung_at_s, has_crashed = self._clock.monotonic() + _HUNG_S, False
         try:
             # The archiver goes on changing its state.
-            result = self._judge(state, _native.CoreState(state.encode()))
+            result = self._judge(state, _native.CoreState(state.encode()), cancellations)
         except SequencerError as error:
             result = _Check(state, str(error))
         except Exception as error:  # noqa: BLE001  # the last result must not outlive this check
@@ -284,12 +310,12 @@ class RestoreCheck:
         elif obstacle != before and state.position > 0:
             _LOG.warning("no cluster can be restored", extra={"facts": {**facts, "why": obstacle}})
 
-    def _judge(self, followed: _native.CoreState, state: _native.CoreState) -> _Check:
+    def _judge(self, followed: _native.CoreState, state: _native.CoreState, cancellations: int) -> _Check:
         store, cluster = self._archive.store, self._archive.cluster
         stored = StoredCluster([store], cluster)
         if not stored.has_core(state.position):
             # Something was deleted from the store. With this state, the core needs none of it.
-            CoreStates(store, cluster=cluster).save(state.encode(), state.position)
+            self._save(state, cancellations)
             self._survey_again()
         obstacle, cut = stored.obstacle(state), read_cut(store, cluster)
         services = tuple(stored.replays(state, self._times))
