@@ -9,6 +9,8 @@ from sequencer.archiving.monitoring import BackupMonitor
 from sequencer.fix._metrics import metrics_of
 from sequencer.gateway.metrics import GatewayCollector
 from sequencer.hosting.secondary import replica_metrics
+from sequencer.http_gateway.figures import Figures
+from sequencer.http_gateway.metrics import HttpCollector
 from sequencer.monitoring.exporter import ReportCollector
 from sequencer.node.metrics import COUNTERS, NodeCollector, secondary_metrics
 from sequencer.reading._metrics import ReaderCollector
@@ -56,6 +58,8 @@ def exporters() -> dict[str, tuple[str, list[Row]]]:
     """Return for each kind of process where it serves its metrics, and the metrics."""
     anything: Any = _Anything(1)
     anything.admitted = (0, 0)  # the only value that a collector unpacks
+    figures = Figures()
+    figures.note("", 200, "", 0.0)
     top = ReportCollector()
     top.report = anything
     operator = Watching(is_holding=anything, lease_age_s=anything)
@@ -75,6 +79,10 @@ def exporters() -> dict[str, tuple[str, list[Row]]]:
         "Gateway": (
             "`sequencer gateway` serves them at the address in `--metrics`. The gateway's class may add its own.",
             GatewayCollector(anything).collect(),
+        ),
+        "HTTP gateway": (
+            "`sequencer http` serves them at the address in `--metrics`, without TLS.",
+            HttpCollector("", figures, anything).collect(),
         ),
         "FIX gateway": (
             "It adds these to the metrics of a gateway. `session` is the name of the counterparty.",

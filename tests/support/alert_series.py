@@ -88,6 +88,16 @@ def fix(metric: str, number: str = "0", session: str = "acme") -> str:
     return series(f"sequencer_fix_{metric}", sequencer_cluster="main", group="fix", name=number, **labels)
 
 
+def http(metric: str, **labels: str) -> str:
+    """Return the name of a series of the HTTP gateway `api`."""
+    return series(f"sequencer_http_{metric}", gateway="api", **labels)
+
+
+UNKNOWN_RESULTS = series(
+    "sequencer_reader_instance_unknown_results_total", sequencer_cluster="main", reader="cards"
+)
+
+
 def resource(metric: str, kind: str = "SequencerCluster", name: str = "main", **labels: str) -> str:
     """Return the name of a series about one resource."""
     return series(f"sequencer_operator_{metric}", kind=kind, name=name, **labels)
@@ -165,6 +175,7 @@ def healthy() -> dict[str, str]:
             replica("has_diverged", number): always(0),
             replica("lag_bytes", number): always(100),
             replica("save_is_failing", number): always(0),
+            replica("unanswered_request_seconds", number): always(3),
             gateway("save_is_failing", number): always(0),
             replica("bad_inputs_total", number, reason="undecodable"): always(0),
             member("replica_behind_seconds", service="risk", replica=number): always(0),
@@ -188,6 +199,12 @@ def healthy() -> dict[str, str]:
         member("secondary_is_restorable", store="s3://a"): always(1),
         member("secondary_service_version", service="fees"): always(1),
         series("sequencer_secondary_replica_is_proved", service="fees", version="1"): always(1),
+    }
+    found |= {
+        UNKNOWN_RESULTS: always(4),
+        http("requests_total", status="201"): f"0+1000x{STEPS}",
+        http("requests_total", status="503"): f"0+10x{STEPS}",
+        http("keys_are_stale"): always(0),
     }
     found[member("reader_verdict_is_unknown", reader="report")] = always(0)
     found[series("sequencer_backup_waiting_seconds", sequencer_cluster="main", store="s3://a")] = always(1)

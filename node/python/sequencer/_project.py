@@ -37,6 +37,8 @@ _FIELDS: Final[Mapping[str, Collection[str]]] = {
     "readers": SPEC_FIELDS - _OF_MACHINES - {"network"} | {"entrypoint", "needs"},
     "programs": {"command", "env", "needs", "port"},
 }
+HTTP_POD_FIELDS: Final = frozenset({"env", "envFrom", "imagePullSecrets", "replicas", "resources"})
+"""Fields of an HTTP gateway that only `sequencer manifests` uses. The gateway checks the others."""
 _NAME: Final = re.compile(r"[a-z]([-a-z0-9]{0,38}[a-z0-9])?")
 _ENTRYPOINT: Final = re.compile(r"[A-Za-z_][\w.]*:[A-Za-z_]\w*", re.ASCII)
 _NO_SERVICE: Final = (
@@ -137,6 +139,13 @@ class ProgramEntry(Entry):
 
 
 @dataclass(frozen=True, kw_only=True)
+class HttpEntry(Entry):
+    """An HTTP gateway; `http_gateway.settings` reads its table."""
+
+    table: Mapping[str, Any] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, kw_only=True)
 class Project:
     """The list of a project, in the order of its file. Each name occurs once."""
 
@@ -144,12 +153,13 @@ class Project:
     gateways: tuple[EdgeEntry, ...] = ()
     readers: tuple[EdgeEntry, ...] = ()
     programs: tuple[ProgramEntry, ...] = ()
+    http: tuple[HttpEntry, ...] = ()
     cluster: dict[str, Any] | None = None
 
     @property
     def entries(self) -> tuple[Entry, ...]:
         """All tables that name something to run."""
-        return (*self.services, *self.gateways, *self.readers, *self.programs)
+        return (*self.services, *self.gateways, *self.readers, *self.programs, *self.http)
 
     def chosen_services(self, names: Collection[str]) -> list[ServiceEntry]:
         """Return the named services, or all without names.
@@ -185,7 +195,7 @@ def read_project(directory: Path = Path()) -> Project:
         ConfigError: The file cannot be read, or a table is wrong.
     """
     top = _top(directory)
-    _check_fields(top, {*_FIELDS, "types", "cluster"})
+    _check_fields(top, {*_FIELDS, "http", "types", "cluster"})
     top.read("types", list[str], [""])
     tables = {kind: _tables(top, kind) for kind in _FIELDS}
     # A table in `services` that has the fields of a gateway is one.
@@ -195,6 +205,7 @@ def read_project(directory: Path = Path()) -> Project:
         gateways=(*map(gateway_in_services, moved), *(_edge(one, "gateways") for one in tables["gateways"])),
         readers=tuple(_edge(one, "readers") for one in tables["readers"]),
         programs=tuple(map(_program, tables["programs"])),
+        http=tuple(HttpEntry(**vars(one)) for one in _tables(top, "http")),
         cluster=top.read("cluster", dict[str, Any], None),
     )
     first: dict[str, Entry] = {}
@@ -234,6 +245,23 @@ def listed_entry(word: str, kind: Literal["gateway", "reader"]) -> EdgeEntry | N
     if not _NAME.fullmatch(word) or not (project := read_project()).entries:
         return None
     return named(project.gateways if kind == "gateway" else project.readers, word, kind)
+
+
+def listed_http_gateway(project: Project, name: str | None) -> HttpEntry:
+    """Return the HTTP gateway with a name, or the only one. Otherwise raise a `ConfigError`."""
+    if name is not None:
+        return named(project.http, name, "HTTP gateway")
+    if len(project.http) != 1:
+        names = " or ".join(one.name for one in project.http)
+        text = (
+            f"Name one: {names}."
+            if names
+            else "Add a table [tool.sequencer.http.NAME]; see docs/guides/http.md."
+        )
+        raise ConfigError(
+            f"{PROJECT_FILE} has {len(project.http) or 'no'} HTTP gateways. {text}", path="http"
+        )
+    return project.http[0]
 
 
 def listed_service(words: Collection[str]) -> ServiceEntry | None:

@@ -47,7 +47,7 @@ def journal():
 
 def transfer(cluster, key):
     """Book a transfer, and wait for its effect."""
-    body = json.dumps({"key": key, "source": "ann", "target": "bob", "cents": 1})
+    body = json.dumps({"request": {"key": key}, "source": "ann", "target": "bob", "cents": 1})
     assert cluster.run("publish", "--type", "ledger:Transfer", body).returncode == 0
     wait_for(lambda: any(one[0] == key for one in journal()) or None, f"the effect of {key}")
 
@@ -120,7 +120,7 @@ def test_receipts_are_sent_as_printed_and_a_reader_outlasts_its_instances_and_it
     before = journal()
     with running(Path("copy")) as copy, instance("a", "copy", state="off"):
         copy.event("ready")
-        body = json.dumps({"key": "in-the-copy", "source": "ann", "target": "bob", "cents": 1})
+        body = json.dumps({"request": {"key": "in-the-copy"}, "source": "ann", "target": "bob", "cents": 1})
         assert copy.run("publish", "--type", "ledger:Transfer", body).returncode == 0
         assert "activate" in copy.run("reader", "list").stdout and journal() == before
         activated = copy.run("backup", "activate")

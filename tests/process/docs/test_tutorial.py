@@ -62,7 +62,7 @@ def test_the_ledger_is_built_changed_and_debugged_as_it_is_printed(
         assert cluster.event("serving")["version"] == 3
         printed = guide.run("Debug it", project, typed=b"p transfer\nc\np target\nq\n")
         assert "Balance(cents=9750)" in printed
-        assert "(Pdb) Transfer(key='gift'" in printed and "(Pdb) 'cy'" in printed
+        assert "(Pdb) Transfer(request=Request(key='gift'" in printed and "(Pdb) 'cy'" in printed
         assert re.search(
             r"service ledger .*KeyError: 'cy'.*\n.*sequencer service skip ledger \d+",
             cluster.event("halted")["text"],

@@ -6,6 +6,7 @@ import itertools
 import msgspec
 import pytest
 from ledger import Booked, Ledger, Transfer
+from sequencer import Request
 from sequencer.errors import NotActiveError, RejectedError, SessionClosedError
 from sequencer.gateway import DemoteReason, Gateway, LogMessage
 from sequencer.gateway.testing import MemoryGateways
@@ -58,7 +59,7 @@ def pair(kind: type[Counting]) -> MemoryGateways[Counting]:
 
 
 def pay(gateway: Gateway) -> "asyncio.Future[Position]":
-    return gateway.link.publish(Transfer(str(next(KEYS)), "ann", "bob", 1))
+    return gateway.link.publish(Transfer(Request(str(next(KEYS))), "ann", "bob", 1))
 
 
 @pytest.mark.parametrize("commit", [False, True])
@@ -87,7 +88,7 @@ def test_a_message_with_a_wrong_type_is_refused_at_once():
     async def scene():
         async with pair(Counting) as gateways:
             with pytest.raises(RejectedError, match="Expected `int`, got `str`"):
-                gateways.active.link.publish(Transfer("a", "ann", "bob", "1"))
+                gateways.active.link.publish(Transfer(Request("a"), "ann", "bob", "1"))
 
     asyncio.run(scene())
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import msgspec
 import pytest
 from ledger import Booked, Ledger, Refused, Transfer
+from sequencer import Request
 from sequencer.gateway import Gateway, GatewaySettings, State
 from sequencer.gateway._evidence import state_digest
 from sequencer.gateway._role import RoleView
@@ -55,7 +56,7 @@ def play(kind):
         log.start(Ledger)
         async with MemoryGateways(log, kind) as gateways:
             for number in range(8):
-                await gateways.active.link.publish(Transfer(str(number), "ann", "bob", number % 2))
+                await gateways.active.link.publish(Transfer(Request(str(number)), "ann", "bob", number % 2))
         return gateways.active
 
     return asyncio.run(scene())

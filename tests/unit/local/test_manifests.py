@@ -61,7 +61,7 @@ class Config(msgspec.Struct):
 class Door(Gateway):
     config_type = Config
     def send(self):
-        self.link.publish(Transfer("a", "b", "c", 1))
+        self.link.publish(Transfer(Request("a"), "b", "c", 1))
 
 class Feed(Gateway): ...
 

@@ -13,6 +13,7 @@ from typing import assert_type
 import msgspec
 import pytest
 from ledger import DAILY_LIMIT, NEW_YORK, Balance, Booked, GetBalance, Ledger, Refused, Transfer
+from sequencer import Request
 from sequencer.cli.app import run
 from sequencer.errors import NoAnswerError
 from sequencer.node.logs import JsonFormatter, LineFormatter
@@ -65,12 +66,12 @@ def test_on_start_runs_once_across_restarts_and_versions(first: type[StateMachin
 def test_midnight_follows_daylight_saving_time(month: int, day: int, hours: int) -> None:
     log = MemoryLog(start_ns=to_ns(datetime(2026, month, day, tzinfo=NEW_YORK)))
     service = log.start(Ledger)
-    log.publish(Transfer("a", "ann", "bob", DAILY_LIMIT))
+    log.publish(Transfer(Request("a"), "ann", "bob", DAILY_LIMIT))
     log.advance(hours * 3600, ns=-1)
     with pytest.raises(NoAnswerError, match=r"service ledger answered Transfer.* with Refused"):
-        log.call(service, Transfer("b", "ann", "bob", 1), Booked)
+        log.call(service, Transfer(Request("b"), "ann", "bob", 1), Booked)
     log.advance(ns=1)
-    answer = log.call(service, Transfer("b", "ann", "bob", 1), Booked | Refused)
+    answer = log.call(service, Transfer(Request("b"), "ann", "bob", 1), Booked | Refused)
     assert assert_type(answer, Booked | Refused) == Booked("b", "ann", 8999)
     log.check()
 

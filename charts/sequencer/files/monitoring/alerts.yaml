@@ -138,6 +138,17 @@ groups:
           summary: Service {{ $labels.namespace }}/{{ $labels.service }} has skipped inputs without handling them.
           runbook_url: docs/guides/alerts.md#sequencerserviceskipsinputs
 
+      - alert: SequencerRequestUnanswered
+        expr: |
+          max by (namespace, sequencer_cluster, service) (
+            sequencer_service_unanswered_request_seconds and sequencer_service_is_in_charge == 1
+          ) > 900
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A request to service {{ $labels.namespace }}/{{ $labels.service }} has had no answer for 15 minutes.
+          runbook_url: docs/guides/alerts.md#sequencerrequestunanswered
+
       - alert: SequencerServiceDiverged
         expr: |
           max by (namespace, service) (max_over_time(
@@ -357,6 +368,36 @@ groups:
         annotations:
           summary: Reader {{ $labels.namespace }}/{{ $labels.reader }} is behind the log, or cannot reach its target.
           runbook_url: docs/guides/alerts.md#sequencerreaderbehind
+
+      - alert: SequencerResultsUnknown
+        expr: |
+          sum by (namespace, sequencer_cluster, reader) (increase(sequencer_reader_instance_unknown_results_total[10m])) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Calls of reader {{ $labels.namespace }}/{{ $labels.reader }} have had no result in time.
+          runbook_url: docs/guides/alerts.md#sequencerresultsunknown
+
+  - name: sequencer-http
+    rules:
+      - alert: SequencerHttpFails
+        expr: |
+          sum by (namespace, gateway) (rate(sequencer_http_requests_total{status=~"5.."}[5m]))
+          > 0.05 * sum by (namespace, gateway) (rate(sequencer_http_requests_total[5m]))
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: More than 5 % of the requests to gateway {{ $labels.namespace }}/{{ $labels.gateway }} fail.
+          runbook_url: docs/guides/alerts.md#sequencerhttpfails
+
+      - alert: SequencerHttpKeysStale
+        expr: |
+          max by (namespace, gateway) (sequencer_http_keys_are_stale) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Gateway {{ $labels.namespace }}/{{ $labels.gateway }} cannot fetch the keys for tokens.
+          runbook_url: docs/guides/alerts.md#sequencerhttpkeysstale
 
   - name: sequencer-fix
     rules:

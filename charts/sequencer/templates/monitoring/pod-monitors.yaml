@@ -42,6 +42,23 @@ spec:
         - sourceLabels: [__meta_kubernetes_pod_label_sequencer_dev_cluster]
           regex: (.+)
           targetLabel: sequencer_cluster
+---
+# HTTP gateways, in all namespaces.
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ include "sequencer.name" $ }}-http
+  namespace: {{ $.Release.Namespace }}
+  labels: {{- include "sequencer.monitoringLabels" $ | nindent 4 }}
+spec:
+  namespaceSelector:
+    any: true
+  selector:
+    matchLabels:
+      sequencer.dev/part: http
+  podMetricsEndpoints:
+    - port: metrics
+      interval: {{ .interval | default "30s" }}
 {{- range $cluster := .clusters }}
 {{- range $part, $label := dict "member" "cluster" "backup" "cluster" "replica" "follows" }}
 {{- $isMember := eq $part "member" }}

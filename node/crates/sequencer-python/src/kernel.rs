@@ -4,6 +4,7 @@
 mod atomic;
 mod context;
 mod flat;
+mod keys;
 mod machines;
 mod nesting;
 

@@ -65,6 +65,14 @@ pub trait Program {
         false
     }
 
+    /// Notes that a strict epoch skips a message, whose notice follows. No handler may run.
+    ///
+    /// # Errors
+    /// The replica cannot go on, for a reason that does not lie in the message.
+    fn on_skipped(&mut self, _head: &Head<'_>, _place: u16, _outbox: &mut Outbox) -> Result<(), Self::Fault> {
+        Ok(())
+    }
+
     /// Runs a timer at a frame.
     ///
     /// # Errors

@@ -22,7 +22,7 @@ from sequencer.state_machine.inputs import (
     SEQUENCE,
     SOURCE_ID,
 )
-from sequencer.state_machine.notices import FailureNotice, Notice, TimerNotice, read_notice
+from sequencer.state_machine.notices import FailureNotice, Notice, Reply, TimerNotice, read_notice
 from sequencer.types import FrameKind
 
 _JUDGING = (FrameKind.OUTPUT, FrameKind.OUTPUT_END, FrameKind.PROGRESS)
@@ -113,8 +113,9 @@ class Matching:
                 self._see_progress()
                 continue
             self._newest = max(self._newest, (item[EPOCH], item[SEQUENCE]))
-            if item[KIND] == FrameKind.OUTPUT and _notice_of(item[SCHEMA_ID:]) is not None:
-                self._failures.pop(item[CAUSE], None)
+            if item[KIND] == FrameKind.OUTPUT and (notice := _notice_of(item[SCHEMA_ID:])) is not None:
+                if not isinstance(notice, Reply):
+                    self._failures.pop(item[CAUSE], None)
             elif item[KIND] == FrameKind.OUTPUT and item[CAUSE] not in self._early:
                 logged = self._logged.setdefault(item[CAUSE], [])
                 logged.append(item)
@@ -156,8 +157,8 @@ class Matching:
             del self._inputs[first]
 
 
-def _notice_of(record: Record) -> Notice | TimerNotice | None:
-    """Decode an output if it is a notice. Only strict epochs have them, so they are not compared."""
+def _notice_of(record: Record) -> Notice | TimerNotice | Reply | None:
+    """Decode an output that is not compared: only strict epochs have notices, and a reply copies another output."""
     return read_notice(record[0], record[1], record[3]) if record[0] == 0 else None
 
 

@@ -12,11 +12,13 @@ from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from sequencer._annotations import method_hints
 from sequencer.catalogue.forms import describe
 from sequencer.catalogue.values import Entry, Part, PartKind, Use
 from sequencer.state_machine import StateMachine, schema_of
+from sequencer.state_machine._keys import declared_requests
 from sequencer.state_machine.messages import is_message
 from sequencer.state_machine.sent_messages import sent_schemas
 
@@ -37,12 +39,33 @@ def service_part(
             for struct in classes:
                 is_from_clients = use != Use.REPLIES and schema_of(struct, name).schema_id in client_schemas
                 uses[struct] = uses.get(struct, Use(0)) | use | (Use.FROM_CLIENTS if is_from_clients else 0)
-    return Part("service", name, _entries(uses, machines))
+    for _, _, answers in declared_requests(list(machines)):
+        uses |= {one: uses.get(one, Use(0)) | Use.EMITS for one in filter(is_message, answers)}
+    lifetimes = {
+        schema_of(struct, name).schema_id: once.keep_ns
+        for it in machines
+        for struct, once in it._spec.once.items()
+        if once.keep_ns
+    }
+    entries = (
+        replace(one, form=replace(one.form, once_ns=lifetimes.get(one.schema, 0)))
+        for one in _entries(uses, machines)
+    )
+    return Part("service", name, tuple(entries))
 
 
-def edge_part(kind: PartKind, name: str, code: type, reads: Iterable[type[Struct]]) -> Part:
-    """Return the declaration of a reader or gateway, from its class and the messages that it decodes."""
-    return Part(kind, name, _entries(dict.fromkeys(filter(is_message, reads), Use.HANDLES), [code]))
+def edge_part(
+    kind: PartKind,
+    name: str,
+    code: type | None,
+    reads: Iterable[type[Struct]],
+    sends: Iterable[type[Struct]] = (),
+) -> Part:
+    """Return the declaration of a reader or gateway, from its class, and the messages that it decodes and declares."""
+    uses = dict.fromkeys(filter(is_message, reads), Use.HANDLES)
+    for struct in sends:
+        uses[struct] = uses.get(struct, Use(0)) | Use.EMITS
+    return Part(kind, name, _entries(uses, [] if code is None else [code]))
 
 
 def entries_of(struct: type[Struct], uses: Use) -> Iterator[Entry]:

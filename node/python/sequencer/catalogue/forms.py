@@ -99,11 +99,16 @@ class Record(Struct, frozen=True, omit_defaults=True):
     tag: int | str | None = None
 
 
-class Form(Struct, frozen=True):
-    """A message class, with all records that it contains, by name."""
+class Form(Struct, frozen=True, omit_defaults=True):
+    """A message class, with all records that it contains, by name.
+
+    Attributes:
+        once_ns: In the declaration of a service, the lifetime of the message's keys; 0 without `once`.
+    """
 
     name: str
     records: dict[str, Record]
+    once_ns: int = 0
 
     @property
     def root(self) -> Record:
@@ -125,7 +130,7 @@ def _with_shapes(form: Form, change: Callable[[Shape], Shape]) -> Form:
         name: replace(record, fields=tuple(replace(one, shape=changed(one.shape)) for one in record.fields))
         for name, record in form.records.items()
     }
-    return Form(form.name, records)
+    return replace(form, records=records)
 
 
 def _shortened(shape: Shape) -> Shape:

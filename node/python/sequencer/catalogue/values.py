@@ -7,6 +7,7 @@ from enum import IntFlag
 from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from sequencer import _native
 from sequencer._problems import Step
@@ -137,8 +138,8 @@ class Catalogue(Struct, frozen=True):
         found: dict[int, dict[int, list[Form]]] = {}
         for _, entry in entries:
             forms = found.setdefault(entry.schema, {}).setdefault(entry.version, [])
-            if entry.form not in forms:
-                forms.append(entry.form)
+            if (form := replace(entry.form, once_ns=0)) not in forms:
+                forms.append(form)
         return found
 
     def names(self) -> dict[int, str]:

@@ -19,6 +19,7 @@ from sequencer.monitoring.frames import (
     learn_types,
     message_of,
     notice_of,
+    reply_of,
     service_name,
 )
 from sequencer.types import FrameKind
@@ -93,6 +94,8 @@ def _content_text(frame: Frame, types: "MessageTypes | None") -> str:
         return heartbeat
     if notice := notice_of(frame):
         return f"notice: {notice['text']}"
+    if reply := reply_of(frame):
+        return str(reply["text"])
     if types is None or not frame.schema_id:
         return payload_text(frame.payload)
     return types.show(*content_of(frame))
@@ -123,6 +126,8 @@ def to_json(frame: Frame, types: "MessageTypes | None" = None) -> str:
         fields["heartbeat"] = True
     if notice := notice_of(frame):
         fields["notice"] = notice
+    if reply := reply_of(frame):
+        fields["reply"] = reply
     if (message := message_of(frame, types)) is not None:
         from sequencer.state_machine.json_values import json_fields
 

@@ -85,6 +85,7 @@ class Route:
         checked: Stands for what the session has to check first: schema id and service ids, or `NO_CHECK`.
         encode: Checks and encodes a message.
         kind: Class that is checked against the catalogue; bytes for a query, which its service checks.
+        request: Name of the message's field with a `Request`; empty without one, and for a query.
     """
 
     def __init__(
@@ -96,8 +97,11 @@ class Route:
         early: bool,
         through: Through = (),
     ) -> None:
+        # Import the SDK only here, because it loads slowly and clients without calls do not need it.
+        from sequencer.state_machine.requests import request_field
+
         self.service, self.is_query, self._answer = service, is_query, answer
-        self._decoders = answer_decoders(answer)
+        self._decoders = self._accepted()
         schema_id, version, self.encode = encoding_of(kind)
         self.services = (service, *through)
         number, *others = map(_id_of, self.services)
@@ -108,8 +112,12 @@ class Route:
         self.native = (number, others) if others else number, schema_id, version, is_query, early, schemas
         self.checked = NO_CHECK if is_query else (schema_id, number, *others)
         self.kind = bytes if is_query else kind
+        self.request = "" if is_query else request_field(kind)
         self._class = kind.__qualname__
         self._what = f"Service {service} did not answer {kind.__qualname__}"
+
+    def _accepted(self) -> dict[tuple[int, int], Callable[[bytes], Any]]:
+        return answer_decoders(self._answer)
 
     def read(self, answer: "CallAnswer", where: Where) -> object:
         """Return the result of the call for an output; None if the call waits for another one.
@@ -129,7 +137,9 @@ class Route:
 
     def _read_unusual(self, answer: "CallAnswer") -> object:
         # Import the SDK only here, because it loads slowly and clients without queries do not need it.
+        from sequencer.state_machine.notices import Reply, read_notice
         from sequencer.state_machine.query_failures import read_failure
+        from sequencer.state_machine.replies import answer_in
 
         _, position, schema_id, version, payload, _, service, _ = answer
         try:
@@ -141,6 +151,8 @@ class Route:
             return None
         if (notice := self.read_notice(answer)) is not None:
             raise notice
+        if isinstance(reply := read_notice(schema_id, version, payload), Reply) and not reply.key:
+            answer_in(reply, self.service, position, self._class)
         if (failure := read_failure(schema_id, version, payload)) is None:
             return None
         text = f"{failure.method} failed with {failure.error} at position {position}. See the logs of the replicas."

@@ -19,6 +19,7 @@ from sequencer.client._cluster_file import read_cluster_file
 from sequencer.client._driver import Driver
 from sequencer.client._environment import arguments_from_environment
 from sequencer.client._facts import Facts
+from sequencer.client._late_replies import LateReplies
 from sequencer.client._queries import Querying, RawAnswer
 from sequencer.client._session import Session
 from sequencer.client._subscription import Feed, Shortcut
@@ -89,6 +90,7 @@ class Client:
         self._querying: Querying | None = None
         self._classes = ClassCheck()
         self._lookups: Facts | None = None
+        self._late_replies = LateReplies(lambda at: self._follow(at, at="leader", is_partial=True))
         self._native()
 
     @classmethod
@@ -214,6 +216,7 @@ class Client:
             check_service=lambda service: self._queries().check_registered(service),
             # The holder of a role publishes marks and commands that must not be separated.
             classes=None if group else self._classes,
+            late_replies=self._late_replies,
         )
         self._open.add(session)
         try:
@@ -451,6 +454,7 @@ class Client:
 
     async def close(self) -> None:
         """Disconnect. Sessions stay open in the cluster; subscriptions end."""
+        self._late_replies.close()
         if self._querying is not None:
             self._querying.close()
         if self._lookups is not None:

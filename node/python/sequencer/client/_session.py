@@ -11,6 +11,7 @@ import msgspec
 from sequencer._native import Client as NativeClient
 from sequencer.client._calls import Condition, Route, Through, Where, route_of
 from sequencer.client._class_check import ClassCheck
+from sequencer.client._late_replies import LateReplies
 from sequencer.client._pending_acks import Flow
 from sequencer.client._positions import Positions
 from sequencer.client._service_check import ServiceCheck
@@ -64,8 +65,10 @@ class Session:
         read: object = None,
         check_service: Callable[[int], Awaitable[None]] | None = None,
         classes: ClassCheck | None = None,
+        late_replies: LateReplies | None = None,
     ) -> None:
         del read
+        self._late_replies = late_replies
         self._standing = SessionState(native, name, troubles, on_end=lambda: on_end(self), classes=classes)
         self._check = ServiceCheck(self._standing, self._send, check_service)
 
@@ -298,6 +301,9 @@ class Session:
 
         The session's first call to a service asks the leader whether the service exists. Later messages wait meanwhile.
 
+        If the message has a `Request` with a key, the call returns the answer to that key, also in a repeat. It waits
+        through any services, timers and readers, so `through`, `where` and `early` have no effect.
+
         Args:
             service: Name or id of the service.
             answer: Class of the answer, or a union of classes: `Booked | Refused`.
@@ -314,11 +320,16 @@ class Session:
             NoAnswerError: No such answer arrived in time, or a named service has halted (`service_halted`). The
                 message may take effect nevertheless.
             RejectedError: No such service is registered (`unknown_service`), or only other services handle the
-                message (`wrong_service`). Nothing was published.
+                message (`wrong_service`). Nothing was published. Or the key belongs to another request (`key_reused`).
             MisuseError: A class is not a message.
             As `publish`.
         """
         route = route_of(service, type(message), answer, False, early, through)
+        if route.request and getattr(getattr(message, route.request), "key", ""):
+            # It loads the SDK, which other clients do not need.
+            from sequencer.client._keyed_calls import call_once
+
+            return cast("A", await call_once(self, route, message, answer, timeout_s))
         payload, state = route.encode(message), self._standing
         condition = None if where is None else Condition(where)
         # This repeats `_exchange`, to save a coroutine for each call.

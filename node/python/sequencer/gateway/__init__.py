@@ -11,7 +11,7 @@ from sequencer.gateway._run import run_gateway
 from sequencer.gateway._settings import GatewaySettings
 from sequencer.gateway._states import DemoteReason, GatewayState
 from sequencer.gateway._typed_state import State
-from sequencer.state_machine.notices import Notice
+from sequencer.state_machine.notices import Notice, Reply
 
 __all__ = [
     "DemoteReason",
@@ -23,6 +23,7 @@ __all__ = [
     "LogMessage",
     "Note",
     "Notice",
+    "Reply",
     "State",
     "run_gateway",
 ]

@@ -27,7 +27,7 @@ from sequencer.state_machine.inputs import (
     SOURCE_ID,
     TIMESTAMP_NS,
 )
-from sequencer.state_machine.notices import Notice, read_notice
+from sequencer.state_machine.notices import Notice, Reply, read_notice
 from sequencer.types import FrameKind, Position
 
 _LOG = logging.getLogger(__name__)
@@ -61,7 +61,7 @@ class Decoder:
         is_strict: Returns whether an undecodable output halts the gateway at this point of the log.
 
     Attributes:
-        reads_notices: Whether the gateway lists `Notice`.
+        reads_notices: Whether the gateway lists `Notice` or `Reply`.
         current: Version and decoding function of each class, by schema id. The native reader uses them without any
             Python code, together with `make` and `kinds`. It passes all other payloads to `message`.
         prefix: Beginning of all heartbeats, announcements and checks. The reader skips other messages without a schema.
@@ -83,9 +83,12 @@ class Decoder:
         is_strict: Callable[[], bool] = lambda: True,
     ) -> None:
         classes = list(messages)
-        schemas = {one: schema_of(one, one.__qualname__) for one in classes if one not in (Note, Notice)}
+        schemas = {
+            one: schema_of(one, one.__qualname__) for one in classes if one not in (Note, Notice, Reply)
+        }
         self.note_prefix = _note_prefix(group) if Note in classes else None
-        self.reads_notices = Notice in classes
+        self._bare = tuple(one for one in (Notice, Reply) if one in classes)
+        self.reads_notices = bool(self._bare)
         self._holders, self._is_strict = holders, is_strict
         self._explained: set[tuple[type, int]] = set()
         self._classes = {schema.schema_id: one for one, schema in schemas.items()}
@@ -123,7 +126,7 @@ class Decoder:
             value = Note(found[PAYLOAD][len(prefix) :])
         elif schema_id == 0 and kind == FrameKind.OUTPUT and self.reads_notices:
             # The notice of a timer concerns no message, although its cause may be one.
-            if not isinstance(value := read_notice(0, found[SCHEMA_VERSION], found[PAYLOAD]), Notice):
+            if not isinstance(value := read_notice(0, found[SCHEMA_VERSION], found[PAYLOAD]), self._bare):
                 return None
         elif (struct := self._classes.get(schema_id)) is None or kind not in self.kinds:
             return None

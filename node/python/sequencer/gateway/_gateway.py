@@ -203,7 +203,7 @@ class Gateway:
     Class attributes:
         messages: Classes of the messages and outputs to receive, each with its schema. With `Notice`, the gateway also
             receives the notices of all services: `source_id` is the service, and `cause` the message that it has not
-            handled.
+            handled. With `Reply`, it receives the replies to requests with a key, which also answer repeats.
         state_version: Version of the declared state, or of what `snapshot` returns. Snapshots of other versions are
             skipped, and the log is read from the beginning. A canary compares its state only with one of the same
             version.

@@ -162,6 +162,11 @@ class RunningCluster:
             f"reader {name}/{instance}", command, f"{name}-{instance}", {"PYTHONUNBUFFERED": "1"}
         )
 
+    def _start_http(self, name: str) -> Process:
+        """Start an HTTP gateway of the project in the current directory, which takes names as tokens."""
+        command = ["sequencer.cli", "http", name, f"--dir={self.directory}", "--dev", "--stop-with-stdin"]
+        return self._start(f"HTTP gateway {name}", command, name)
+
     def start_program(
         self, command: Sequence[str], *, name: str, variables: Mapping[str, str] | None = None
     ) -> Process:

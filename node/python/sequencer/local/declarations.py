@@ -11,7 +11,10 @@ from sequencer.catalogue.declaring import edge_part, entries_of, service_part
 from sequencer.catalogue.values import Catalogue, Entry, Part, Use
 from sequencer.gateway import Gateway
 from sequencer.hosting.loading import load_class
+from sequencer.http_gateway.routes import gateway_part, load_routes
+from sequencer.http_gateway.settings import read_settings
 from sequencer.reader import Reader
+from sequencer.reader.calls import results_of
 from sequencer.reader.dispatch import handlers_of
 from sequencer.service.machine_loader import default_name, load_machines, python_machines
 from sequencer.state_machine.messages import is_message
@@ -37,9 +40,14 @@ def project_parts(project: Project, catalogue: Catalogue) -> list[Part]:
         if issubclass(code, Gateway):
             parts.append(edge_part("gateway", entry.name, code, code.messages))
         elif issubclass(code, Reader):
-            parts.append(edge_part("reader", entry.name, code, handlers_of(code)))
+            parts.append(edge_part("reader", entry.name, code, handlers_of(code), results_of(code)))
         else:
             raise entry.error(f"{entry.entrypoint} is neither a gateway nor a reader.")
+    declared = {one.name for one in catalogue.parts}
+    # A gateway without an issuer of tokens runs only under `sequencer dev`.
+    for one in (it for it in project.http if "tokens" in it.table or it.name in declared):
+        routes = load_routes(project, one, read_settings(one, may_lack_variables=True))
+        parts.append(gateway_part(one.name, routes))
     return parts
 
 

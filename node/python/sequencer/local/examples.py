@@ -25,7 +25,7 @@ MODULES: Final = ("serve", "run")
 """Default modules of an example, in order of preference."""
 PROJECTS: Final = (LEDGER, "payments")
 """The examples that are part of the package."""
-_NEEDS: Final = {"payments": ("fastapi", "standardwebhooks")}
+_NEEDS: Final = {"payments": ("fastapi", "httpx2", "standardwebhooks")}
 _HINT_FILE: Final = "NEXT.txt"
 
 

@@ -40,11 +40,13 @@ from sequencer.gateway import Gateway
 from sequencer.hosting.loading import load_object
 from sequencer.local._client_schemas import SchemaChoice, SchemaUse, choose_client_schemas
 from sequencer.local._fix_files import CONFIG_KEY, MOUNT_PATH, fix_files
+from sequencer.local._http_manifests import http_resources
 from sequencer.local._resource_check import check_resource, schemas, with_quantities
 from sequencer.local._toml_text import toml_text
 from sequencer.local._yaml_text import Commented, yaml_text
 from sequencer.local.project import project_emitters
 from sequencer.reader import Reader
+from sequencer.reader.calls import results_of
 from sequencer.reader.config import make_reader
 from sequencer.service.machine_loader import (
     Machines,
@@ -54,6 +56,7 @@ from sequencer.service.machine_loader import (
     python_machines,
 )
 from sequencer.state_machine import StateMachine
+from sequencer.state_machine._keys import check_lifetimes
 from sequencer.state_machine.messages import is_message, schema_of
 from sequencer.state_machine.sent_messages import sent_schemas, shared_outputs
 
@@ -93,10 +96,25 @@ def project_manifests(
     _check_image(image)
     check_name(cluster, "cluster")
     project, notes, resources = load_list(), list[str](), list[str]()
-    if with_cluster or project.cluster is not None:
-        table = Entry(name=cluster, path="tool.sequencer.cluster")
-        resources.append(_resource("SequencerCluster", table, project.cluster or {}))
     machines = {one.name: load_machines(one.entrypoints) for one in project.services}
+    check_lifetimes({name: python_machines(own) for name, own in machines.items()})
+    found = (
+        http_resources(project, one, image=image, cluster=cluster, secrets=secrets, notes=notes)
+        for one in project.http
+    )
+    gateways = list(filter(None, found))
+    identities = [one.identity for one in gateways]
+    if with_cluster or project.cluster is not None:
+        table = Entry(name=cluster, path="tool.sequencer.cluster", table=project.cluster or {})
+        given = table.read("identities", _TABLES, list[dict[str, Any]]()) if identities else []
+        added = [one for one in identities if all(one["name"] != it.get("name") for it in given)]
+        more = {"identities": [*given, *added]} if added else {}
+        resources.append(_resource("SequencerCluster", table, {**table.table, **more}))
+    elif identities:
+        text = ", ".join(msgspec.json.encode(one).decode() for one in identities)
+        notes.append(
+            f"An HTTP gateway needs its certificate. Add this to spec.identities of {cluster}: {text}"
+        )
     choices = _client_schemas(project, machines)
     together = {
         kind: sorted(one.name for one in entries)
@@ -120,6 +138,7 @@ def project_manifests(
             derived["envFrom"] = [one for at, one in enumerate(sources) if one not in sources[:at]]
         own = {key: entry.table[key] for key in sorted(entry.table.keys() - _NOT_IN_SPEC)}
         resources.append(_resource("StateMachineService", entry, spec | derived | own | derived))
+    resources += [text for one in gateways for text in one.texts]
     if project.programs:
         notes.append(
             f"Programs get no resources: {', '.join(one.name for one in project.programs)}. Write a Deployment for "
@@ -264,6 +283,10 @@ def _reader_fields(entry: EdgeEntry, notes: list[str], *, has_secrets: bool) -> 
     if issubclass(reader, Projection) and not (is_open or database.gaps):
         _note_sqlite(entry, database.text, notes)
     fields: dict[str, object] = {"kind": "Reader", **({"config": _config_text(entry)} if config else {})}
+    if (results := results_of(reader)) and "publish" not in entry.table:
+        fields["publish"] = [
+            Commented(*it) for it in sorted((schema_of(one, "")[0], one.__name__) for one in results)
+        ]
     if issubclass(reader, KafkaSource) and "publish" not in entry.table:
         fields["publish"] = _commands_of(reader)
         if not fields["publish"]:

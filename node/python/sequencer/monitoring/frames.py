@@ -46,9 +46,9 @@ def notice_of(frame: Frame) -> "dict[str, Any] | None":
     if frame.schema_id or frame.kind != FrameKind.OUTPUT:
         return None
     # Import the SDK only here, because it loads slowly.
-    from sequencer.state_machine.notices import Notice, read_notice
+    from sequencer.state_machine.notices import Notice, Reply, read_notice
 
-    if (notice := read_notice(*content_of(frame))) is None:
+    if (notice := read_notice(*content_of(frame))) is None or isinstance(notice, Reply):
         return None
     if isinstance(notice, Notice):
         schema = f"schema {notice.schema_id} v{notice.schema_version}"
@@ -56,6 +56,19 @@ def notice_of(frame: Frame) -> "dict[str, Any] | None":
     else:
         text = f"an administrator has skipped timer {notice.timer}, which was due at {frame.cause}"
     return {"reason": "timer_skipped", **msgspec.structs.asdict(notice), "text": text}
+
+
+def reply_of(frame: Frame) -> "dict[str, Any] | None":
+    """Return caller, key and state of the reply to a request, with a clause in `text`; None for any other frame."""
+    if frame.schema_id or frame.kind != FrameKind.OUTPUT:
+        return None
+    from sequencer.state_machine.notices import Reply, read_notice
+
+    if not isinstance(reply := read_notice(*content_of(frame)), Reply):
+        return None
+    caller, state = f" of {reply.caller!r}" * bool(reply.caller), reply.state.replace("_", " ")
+    text = f"reply to the key {reply.key!r}{caller}: {state}"
+    return {"caller": reply.caller, "key": reply.key, "state": reply.state, "text": text}
 
 
 def is_from_service(frame: Frame) -> bool:

@@ -13,7 +13,14 @@ import msgspec
 
 from sequencer._native import Frame
 from sequencer._records._bodies import read_record
-from sequencer.monitoring.frames import heartbeat_text, is_from_service, kind_name, message_of, notice_of
+from sequencer.monitoring.frames import (
+    heartbeat_text,
+    is_from_service,
+    kind_name,
+    message_of,
+    notice_of,
+    reply_of,
+)
 from sequencer.state_machine.json_values import json_fields
 from sequencer.state_machine.message_types import MessageTypes
 from sequencer.types import FrameKind, Position
@@ -58,6 +65,7 @@ class Hop(msgspec.Struct, kw_only=True):
         is_heartbeat: Whether the frame is a heartbeat of a gateway.
         record: Name of the record in the frame, such as `take_over`; None for an ordinary frame.
         notice: Fields of a notice, with `reason` and a sentence in `text`; None for any other frame.
+        reply: The same for the reply to a request with a key.
         effects: Direct effects of the frame, in the order of the log.
     """
 
@@ -81,6 +89,7 @@ class Hop(msgspec.Struct, kw_only=True):
     record: str | None = None
     effects: list["Hop"] = []
     notice: dict[str, Any] | None = None
+    reply: dict[str, Any] | None = None
 
 
 class Trace(msgspec.Struct, frozen=True, kw_only=True):
@@ -131,6 +140,7 @@ def to_hop(frame: Frame, types: MessageTypes, root_ns: int, cause_ns: int | None
         is_heartbeat=heartbeat_text(frame) is not None,
         record=record.name if (record := read_record(frame)) else None,
         notice=notice_of(frame),
+        reply=reply_of(frame),
         effects=[],
     )
 

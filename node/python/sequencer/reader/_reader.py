@@ -3,11 +3,12 @@
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Any, ClassVar, Generic, Literal, TypeVar
+from typing import Any, ClassVar, Final, Generic, Literal, TypeVar
 
 import msgspec
 
 from sequencer.reader._checkpoint import Checkpoint
+from sequencer.state_machine import MisuseError
 from sequencer.state_machine import handles as mark_handler
 
 Effect = TypeVar("Effect")
@@ -16,6 +17,8 @@ Msg = TypeVar("Msg", bound=msgspec.Struct)
 Result = TypeVar("Result")
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+DEADLINES: Final = "__sequencer_deadlines__"
+"""Attribute of a handler: its `deadline` and its `unknown`, by message class."""
 
 
 class Delivery(msgspec.Struct, frozen=True, gc=False):
@@ -52,11 +55,34 @@ class Delivery(msgspec.Struct, frozen=True, gc=False):
 
 
 def handles(
-    message: type[Msg],
+    message: type[Msg], *, deadline: timedelta | None = None, unknown: type[msgspec.Struct] | None = None
 ) -> Callable[[Callable[[R, Msg, Delivery], Result]], Callable[[R, Msg, Delivery], Result]]:
-    """Mark the method of a reader that handles a message: `async def method(self, message, delivery) -> None`."""
+    """Mark the method of a reader that handles a message: `async def method(self, message, delivery) -> None`.
+
+    With `deadline` and `unknown`, the method returns a message, as in `-> Charged | Declined`, and its host publishes
+    that. Both the call and its result may happen more than once. See docs/guides/call-out.md.
+
+    Args:
+        deadline: Counts from the time of the handled message. The host repeats a failed attempt until then, and begins
+            none afterwards.
+        unknown: Message that the host publishes if there is no result by then. Its fields are copied from the handled
+            message, by name. The call may have happened, and its result may still follow.
+    """
+    given: object = deadline
+    is_valid = isinstance(given, timedelta) and given > timedelta(0) and unknown is not None
+    if not is_valid and (deadline, unknown) != (None, None):
+        text = "write both `deadline` and `unknown`, as in `deadline=timedelta(seconds=30), unknown=ChargeUnknown`"
+        raise MisuseError(text, path="@handles")
+    # It is the same mark as for state machines, with other types.
     marker: Any = mark_handler(message)
-    return marker  # type: ignore[no-any-return]  # the same mark as for state machines, with other types
+
+    def decorate(method: Callable[[R, Msg, Delivery], Result]) -> Callable[[R, Msg, Delivery], Result]:
+        marker(method)
+        if is_valid:
+            vars(method).setdefault(DEADLINES, {})[message] = deadline, unknown
+        return method
+
+    return decorate
 
 
 def _async_or_plain(method: Callable[[R], object]) -> Callable[[R], Any]:
@@ -81,6 +107,7 @@ class Reader:
         start: Where a new reader begins: `now` means its first deployment, and `beginning` the start of the log.
         attempts: Number of failures of one message after which the reader stops.
         timeout_s: Longest time for a handler, or for a transaction of a sink.
+        concurrency: For handlers with a `deadline`: number of calls at once. Above 1, they have no order.
 
     Attributes:
         config: The configuration, an instance of `config_type`.
@@ -92,6 +119,7 @@ class Reader:
     start: Literal["now", "beginning"] = "now"
     attempts: int = 5
     timeout_s: float = 60.0
+    concurrency: int = 1
 
     name: str = ""
     directory: Path | None = None

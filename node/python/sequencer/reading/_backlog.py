@@ -2,27 +2,30 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator
-from typing import Final
+from collections.abc import AsyncGenerator, Callable
 
 from sequencer._records._anchors import Anchor, anchor_before
 from sequencer.client import Batch
 from sequencer.state_machine import Input
 from sequencer.state_machine.decoders import Decoders
 
-_AHEAD_BYTES: Final = 2 << 20
-"""Log between the oldest waiting message and the newest frame, at which reading pauses."""
-
 
 class Backlog:
     """Reads batches in a task of its own; use it as `async with`.
 
+    Args:
+        ahead_bytes: Log between the oldest waiting message and the newest frame, at which reading pauses.
+
     Attributes:
         inputs: The waiting messages, oldest first. The log has no other selected message up to `anchor`.
+        dropped: Number of messages in front of them.
+        on_arrival: Called after messages have arrived.
     """
 
-    def __init__(self, batches: AsyncGenerator[Batch, None], decoders: Decoders) -> None:
-        self._batches, self._decoders = batches, decoders
+    def __init__(self, batches: AsyncGenerator[Batch, None], decoders: Decoders, ahead_bytes: int) -> None:
+        self._batches, self._decoders, self._ahead_bytes = batches, decoders, ahead_bytes
+        self.dropped = 0
+        self.on_arrival: Callable[[], None] = lambda: None
         self.inputs: list[Input] = []
         self._newest: Batch | None = None
         self._arrived, self._room = asyncio.Event(), asyncio.Event()
@@ -65,6 +68,7 @@ class Backlog:
     def drop(self, count: int) -> None:
         """Forget the oldest messages, which have had their effects."""
         del self.inputs[:count]
+        self.dropped += count
         self._room.set()
 
     async def _fill(self) -> None:
@@ -74,7 +78,8 @@ class Backlog:
                 self._newest = batch
                 if self.inputs:
                     self._arrived.set()
-                while self.inputs and batch.end - self.inputs[0][0] >= _AHEAD_BYTES:
+                    self.on_arrival()
+                while self.inputs and batch.end - self.inputs[0][0] >= self._ahead_bytes:
                     self._room.clear()
                     await self._room.wait()
                 # Old log arrives without a pause, and the session must send its signs of life.

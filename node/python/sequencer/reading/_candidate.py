@@ -16,6 +16,7 @@ from sequencer.client.declaring import Candidate
 from sequencer.errors import RetryableError, SubscriptionEndedError, UndecodableError
 from sequencer.gateway._versions import code_of
 from sequencer.reader import Reader
+from sequencer.reader.calls import results_of
 from sequencer.reader.dispatch import handlers_of
 from sequencer.state_machine.decoders import Decoders
 from sequencer.state_machine.inputs import AT, SCHEMA_ID
@@ -27,7 +28,7 @@ class ReaderCandidate(Candidate):
 
     def __init__(self, client: Client, name: str, code: type[Reader]) -> None:
         self._classes = handlers_of(code)
-        part = edge_part("reader", name, code, self._classes)
+        part = edge_part("reader", name, code, self._classes, results_of(code))
         super().__init__(client, part, build=int(code_of(code), 16), group=reader_group(name))
 
     async def trouble(self) -> str:

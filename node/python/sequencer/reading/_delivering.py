@@ -59,6 +59,9 @@ class Deliverer:
         MisuseError: The reader is invalid.
     """
 
+    ahead_bytes = 2 << 20
+    """Log that is read during a delivery."""
+
     def __init__(self, reader: Reader, call: Caller) -> None:
         self._reader, self._call = reader, call
         self._sink = reader if isinstance(reader, Sink) else None
@@ -80,7 +83,9 @@ class Deliverer:
         checkpoint = await self._claim(turn)
         turn._work = Work()
         try:
-            async with Backlog(_follow(turn, checkpoint), self.dispatcher.decoders) as backlog:
+            async with Backlog(
+                _follow(turn, checkpoint), self.dispatcher.decoders, self.ahead_bytes
+            ) as backlog:
                 await self._drain(turn, checkpoint, backlog)
         except SubscriptionEndedError as error:
             raise self._unreadable(turn, error) from error

@@ -35,6 +35,8 @@ from sequencer.errors import (
 )
 from sequencer.reader import Reader
 from sequencer.reader.calling import HOST_CALLER, Caller
+from sequencer.reader.calls import calls_of
+from sequencer.reading._calling_out import CallDeliverer
 from sequencer.reading._candidate import ReaderCandidate
 from sequencer.reading._delivering import Deliverer
 from sequencer.reading._remedies import Work, asked_wait_s, code_waits, hung, login_failed, login_unchecked
@@ -79,7 +81,12 @@ class ReaderHost:
         self.settings, self.reader = settings, reader
         reader.name, reader.directory = settings.name, settings.state
         self._call = Caller()
-        self._attempt = reader.run if isinstance(reader, Source) else Deliverer(reader, self._call).attempt
+        if isinstance(reader, Source):
+            self._attempt = reader.run
+        elif calls := calls_of(type(reader)):
+            self._attempt = CallDeliverer(reader, self._call, calls).attempt
+        else:
+            self._attempt = Deliverer(reader, self._call).attempt
         self._client = client or Client(
             settings.addresses,
             cluster=settings.cluster,

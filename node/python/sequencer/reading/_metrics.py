@@ -25,6 +25,7 @@ _LABELS: Final = ["reader", "name"]
 _COUNTERS: Final = {
     "messages": "Messages that this instance has finished.",
     "failures": "Failures after which this instance has tried again.",
+    "unknown_results": "Calls that had no result at their deadline.",
     "promotions": "Number of times that this instance became active.",
 }
 

@@ -118,6 +118,16 @@ def poisoned(name: str, error: Exception, work: Work) -> Problem:
     return own_problem(error) or Problem("delivery_failed", text, {"message": work.message}, steps)
 
 
+def unpublished(result: str, error: SequencerError) -> Problem:
+    """Return the problem of a result that the cluster does not take."""
+    step = Step(
+        "The reader keeps it, and tries again. Check that a service handles this message as one of clients, and that "
+        "the reader may publish it."
+    )
+    text = f"The result {result} is not published: {error}"
+    return Problem("result_unpublished", text[:700], {"message": result}, (step,))
+
+
 def hung(name: str, method: str, timeout_s: float, work: Work) -> Problem:
     """Return the problem of a method that has not ended at its timeout."""
     where = f" for {work.message} at position {work.at}" if work.size == 1 else ""

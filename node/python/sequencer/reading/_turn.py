@@ -20,6 +20,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from sequencer._backoff import Backoff
+from sequencer._problems import Problem
 from sequencer._records._reader_problems import cut, decode_problem, encode_problem
 from sequencer.client import Client, Session
 from sequencer.client._facts import ReaderFacts
@@ -90,6 +91,8 @@ class Turn:
         self._claim = self._claim_in(facts)
         self._now = asyncio.get_running_loop().time
         self._confirmed_s = self._stored_s = float("-inf")
+        self._asked_s = self._now()
+        """When the leader was asked for `facts`."""
         self._stored: Progress | None = None
         self._storing = asyncio.Lock()
         self._backoff = Backoff(*_BACKOFF_S)
@@ -114,6 +117,11 @@ class Turn:
         """Newest order whose result the state shows, and the newest one from before the current attempt."""
         self.busy = asyncio.Lock()
         self.store_every_s = REPORT_S
+
+    @property
+    def log_time_ns(self) -> int:
+        """The present by the leader's clock. It is behind by at most a heartbeat of the leader."""
+        return self.facts.now_ns + round((self._now() - self._asked_s) * 1e9)
 
     def advance(self, cursor: int, data: bytes) -> None:
         """Note progress. The turn stores it within `store_every_s`."""
@@ -157,7 +165,7 @@ class Turn:
         if facts.is_off or self._claim_in(facts) != self._claim:
             raise TurnOver
         if facts.end >= self.facts.end:
-            self.facts = facts
+            self.facts, self._asked_s = facts, asked_s
         self._confirmed_s = max(self._confirmed_s, asked_s)
 
     async def confirm_if_old(self) -> None:
@@ -225,7 +233,6 @@ class Turn:
             self._backoff.reset(failures - 1)
         else:
             self._obeyed = ordered
-        self.counts["failures"] += 1
         problem, wait_s = repeated(self.settings.name, error, suspects), self._backoff.take()
         if is_longer := asked_wait_s(error) > wait_s:
             wait_s = asked_wait_s(error)
@@ -233,6 +240,26 @@ class Turn:
             age_s = min(self._now() - self._confirmed_s, self.settings.timeout_s) + _HEARTBEAT_S_MAX
             until_ns = self.facts.now_ns + round((age_s + wait_s) * 1e9)
             problem = replace(problem, facts={**problem.facts, "until_ns": until_ns})
+        self.note_failure(problem, error, at, wait_s, may_end_stop=not failures, is_new=is_longer)
+        await self._pause(wait_s, ordered)
+
+    def note_failure(
+        self,
+        problem: Problem,
+        error: Exception,
+        at: int,
+        wait_s: float,
+        *,
+        may_end_stop: bool = True,
+        is_new: bool = False,
+    ) -> None:
+        """Report a failure after which the work tries again.
+
+        Args:
+            may_end_stop: Whether it replaces a stop at the same message.
+            is_new: Whether the next turn must learn its remedy, even if the code of the problem stays.
+        """
+        self.counts["failures"] += 1
         recorded = encode_problem(problem)
         trace = None if recorded == self._logged or is_outage(error) else error
         facts = {
@@ -243,10 +270,9 @@ class Turn:
         }
         _LOG.warning("failed, and will try again", extra={"facts": facts}, exc_info=trace)
         self._logged = recorded
-        if not failures or (self.state, self.problem_at) != ("stopped", at):
-            self._has_new_remedy |= is_longer or problem.code != decode_problem(self.problem, "").code
+        if may_end_stop or (self.state, self.problem_at) != ("stopped", at):
+            self._has_new_remedy |= is_new or problem.code != decode_problem(self.problem, "").code
             self.state, self.problem, self.problem_at = "retrying", recorded, Position(at or self.problem_at)
-        await self._pause(wait_s, ordered)
 
     async def _pause(self, seconds: float, ordered: int) -> None:
         """Wait, but only until an order behind `ordered`. One that came during the attempt may be its remedy."""

@@ -27,7 +27,7 @@ from sequencer.service._host import Host
 from sequencer.service._processing_times import BUCKETS_S
 from sequencer.service._readiness import ReadyState
 from sequencer.service._trial._canary_page import canary_page
-from sequencer.state_machine.onlooker import failed_messages
+from sequencer.state_machine.onlooker import failed_messages, oldest_request_ns
 
 _LABELS = ["service", "version", "replica"]
 
@@ -101,6 +101,12 @@ class ServiceCollector(Collector):
             bool(host.snapshots.failures.why),
         )
         yield self._gauge("queries_waiting", "Pending unsequenced queries.", len(host.queries))
+        since_ns = oldest_request_ns(kernel)
+        yield self._gauge(
+            "unanswered_request_seconds",
+            "Age of the oldest request with a key that has no answer; 0 without one.",
+            0 if since_ns is None else max(0, kernel.time_ns - since_ns) / 1e9,
+        )
         yield self._counter("inputs", "Applied inputs.", host.inputs)
         yield self._counter("outputs_sent", "Sent outputs, including repeated ones.", host.outputs)
         yield self._counter(

@@ -40,6 +40,7 @@ from sequencer.state_machine.inputs import (
     Record,
 )
 from sequencer.state_machine.messages import Schema, message, schema_of, upcast
+from sequencer.state_machine.requests import Request, Requests
 from sequencer.state_machine.tables import ExpiringTable, Table
 
 __all__ = [
@@ -64,6 +65,8 @@ __all__ = [
     "Random",
     "Record",
     "Reject",
+    "Request",
+    "Requests",
     "Schema",
     "Source",
     "StateMachine",

@@ -5,6 +5,7 @@ Marks and class attributes are checked when the class is defined. Types that may
 """
 
 from collections.abc import Callable
+from datetime import timedelta
 from functools import cache
 from types import FunctionType
 from typing import TYPE_CHECKING, Any, ClassVar, Literal, NamedTuple, TypeVar, overload
@@ -22,6 +23,8 @@ from sequencer.state_machine._class_checks import (
 from sequencer.state_machine._context import Context, Moment
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._table_types import tables_of
+from sequencer.state_machine.expiring import END_MAX_NS
+from sequencer.state_machine.log_time import duration_ns
 from sequencer.state_machine.messages import schema_of
 
 S = TypeVar("S", bound="StateMachine")
@@ -39,6 +42,13 @@ START = "@on_start"
 """Name of the timer that runs the method marked with `on_start`."""
 
 
+class Once(NamedTuple):
+    """The arguments `once` and `keys_max` of a handler; `once=False` has the lifetime 0."""
+
+    keep_ns: int
+    keys_max: int
+
+
 class Mark(NamedTuple):
     """Mark that a decorator leaves on a method."""
 
@@ -47,6 +57,7 @@ class Mark(NamedTuple):
     what: Any
     """Message class, or name of the timer."""
     wants_notice: bool = False
+    once: Once | None = None
 
 
 class MachineSpec(NamedTuple):
@@ -64,6 +75,7 @@ class MachineSpec(NamedTuple):
     invariants: list[str]
     noticed: set[type[msgspec.Struct]]
     """Messages whose handler wants a notice, and no halt, for an output that cannot be decoded."""
+    once: dict[type[msgspec.Struct], Once]
     is_atomic: bool = False
     refuses: bool = False
     """Whether an error in a handler refuses a client's message, instead of halting the service."""
@@ -116,7 +128,7 @@ class StateMachine:
             raise MisuseError(f'on_error must be "halt" or "refuse", not {on_error!r}', path=path)
         if refuses and not is_atomic:
             raise MisuseError('on_error="refuse" must undo the message, so it needs `atomic=True`', path=path)
-        spec = MachineSpec(name or cls.__name__, {}, {}, {}, {}, {}, {}, [], set(), is_atomic, refuses)
+        spec = MachineSpec(name or cls.__name__, {}, {}, {}, {}, {}, {}, [], set(), {}, is_atomic, refuses)
         for attribute, mark in marks_of(cls, path):
             _note(spec, attribute, mark, f"{path}.{attribute}")
         for attribute in spec.invariants:
@@ -125,17 +137,31 @@ class StateMachine:
 
 
 def handles(
-    message: type[Msg], *, bad_input: Literal["halt", "notice"] = "halt"
+    message: type[Msg],
+    *,
+    once: timedelta | Literal[False] | None = None,
+    keys_max: int = 1_000_000,
+    bad_input: Literal["halt", "notice"] = "halt",
 ) -> Callable[[Callable[[S, Msg, Context], None]], Callable[[S, Msg, Context], None]]:
     """Mark the method that handles a message: `def method(self, message, ctx) -> None`.
 
     Args:
+        once: Required for a message with a `Request`. For this time after the answer, a repeat of the caller's key gets
+            that answer, and reaches no validator or handler; see `Requests`. False lets each repeat run.
+        keys_max: With `once`, the number of new keys that one caller may use within that time.
         bad_input: What a strict service does if another service emits this message in a form that it cannot decode.
             With `notice` it goes on without the message, if all its handlers of the message say so.
     """
     if bad_input not in ("halt", "notice"):
         raise MisuseError(f'bad_input must be "halt" or "notice", not {bad_input!r}', path="@handles")
-    return _marker(Mark("handles", message, wants_notice=bad_input == "notice"))
+    given: object = once
+    if not (given is None or given is False or (isinstance(given, timedelta) and given > timedelta(0))):
+        text = f"`once` is the lifetime of a key, such as timedelta(hours=24), or False; not {once!r}"
+        raise MisuseError(text, path="@handles")
+    if type(keys_max) is not int or keys_max < 1:
+        raise MisuseError(f"`keys_max` must be a positive int, not {keys_max!r}", path="@handles")
+    keys = None if once is None else Once(min(duration_ns(once), END_MAX_NS) if once else 0, keys_max)
+    return _marker(Mark("handles", message, bad_input == "notice", keys))
 
 
 def validates(
@@ -279,6 +305,8 @@ def _note(spec: MachineSpec, attribute: str, mark: Mark, path: str) -> None:
     _enter(methods, mark.what, attribute, mark.what.__qualname__, path)
     if mark.wants_notice:
         spec.noticed.add(mark.what)
+    if mark.once is not None:
+        spec.once[mark.what] = mark.once
 
 
 def _enter(table: dict[Any, str], key: object, attribute: str, what: str, path: str) -> None:

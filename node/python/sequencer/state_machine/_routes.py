@@ -10,6 +10,7 @@ from sequencer._annotations import signature_of
 from sequencer._native import FlatCodec
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._flat import flat_codec
+from sequencer.state_machine._keys import Keys, keyed_messages
 from sequencer.state_machine._machine import StateMachine, check_methods
 from sequencer.state_machine._running_context import RunningContext
 from sequencer.state_machine.messages import Schema, check_fields, schema_of
@@ -30,6 +31,8 @@ class Route(NamedTuple):
     """Functions that decode and upcast older versions, by version."""
     validators: Sequence[Call]
     flat: FlatCodec | None
+    keys: Keys | None = None
+    """Only if the handlers have `once`."""
 
 
 class Routes(NamedTuple):
@@ -76,6 +79,7 @@ def check_machines(classes: Sequence[type[StateMachine]]) -> list[dict[str, Any]
                     "another state machine of the service; use the same class in both",
                     path=path,
                 )
+    keyed_messages(classes)
     return [check_methods(cast(type, cls)) for cls in classes]
 
 
@@ -116,6 +120,9 @@ def make_routes(
         messages[schema.schema_id] = _route(
             struct, schema, tuple(handlers.get(struct, ())), tuple(validators.get(struct, ()))
         )
+    for struct, once in keyed_messages([type(machine) for machine in machines]).items():
+        schema_id = schema_of(struct, struct.__qualname__).schema_id
+        messages[schema_id] = messages[schema_id]._replace(keys=Keys(struct, once, contexts[0]._shared))
     return Routes(messages, queries, timers)
 
 

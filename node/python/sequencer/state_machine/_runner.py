@@ -19,6 +19,7 @@ from sequencer.state_machine._atomic import HALTING
 from sequencer.state_machine._codec._pieces import Array, pieces_of
 from sequencer.state_machine._context import Reject
 from sequencer.state_machine._errors import HandlerTimeout, OutputRefused
+from sequencer.state_machine._keys import Keys
 from sequencer.state_machine._query_rollback import Undoing
 from sequencer.state_machine._random import Random
 from sequencer.state_machine._routes import Call, Decode, Method, Route
@@ -33,8 +34,8 @@ from sequencer.state_machine.query_failures import failure_record
 _FAILURES_LOGGED = 64
 _LOG = logging.getLogger(__name__)
 
-NativeRoute: TypeAlias = tuple[int, int, Decode, FlatCodec | None, list[Call], list[Call]]
-"""Schema id, version, decoder, flat codec, validators and handlers."""
+NativeRoute: TypeAlias = tuple[int, int, Decode, FlatCodec | None, list[Call], list[Call], Keys | None]
+"""Schema id, version, decoder, flat codec, validators, handlers and keys."""
 TimerRoute: TypeAlias = tuple[int, Call, Callable[[bytes], object]]
 """Kind of the timer, its method, and the decoder of its payload."""
 
@@ -220,8 +221,8 @@ class Runner:
 
 def _native_routes(routes: dict[int, Route]) -> list[NativeRoute]:
     return [
-        (schema_id, route.version, route.decode, route.flat, list(route.validators), list(route.calls))
-        for schema_id, route in routes.items()
+        (schema_id, it.version, it.decode, it.flat, list(it.validators), list(it.calls), it.keys)
+        for schema_id, it in routes.items()
     ]
 
 

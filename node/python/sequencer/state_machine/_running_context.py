@@ -15,6 +15,7 @@ from sequencer._problems import Problem, Step
 from sequencer.state_machine._context import Source
 from sequencer.state_machine._errors import MisuseError, OutputRefused
 from sequencer.state_machine._flat import flat_codec
+from sequencer.state_machine._keys import Keys
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._random import Random
 from sequencer.state_machine.log_time import to_datetime, to_ns
@@ -34,12 +35,14 @@ encode = Encoder().encode
 class Shared:
     """Data that the contexts of one service share."""
 
-    __slots__ = ("machines", "schemas")
+    __slots__ = ("machines", "running", "schemas")
 
     def __init__(self) -> None:
         self.schemas: dict[type[msgspec.Struct], tuple[int, int]] = {}
         """Schema id and version of the messages emitted so far."""
         self.machines: dict[type, StateMachine] = {}
+        self.running: Keys | None = None
+        """The request whose methods are running."""
 
 
 class RunningContext(MachineContext):

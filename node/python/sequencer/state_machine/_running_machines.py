@@ -71,7 +71,7 @@ class RunningMachines:
         """Replace the running state machines; those without a saved random state start with a new one."""
         shared, service = self.shared, self._service
         self.machines = machines
-        shared.machines = {type(machine): machine for machine in machines}
+        shared.machines, shared.running = {type(machine): machine for machine in machines}, None
         self.contexts = []
         for index, machine in enumerate(machines):
             name, path = machine._spec.name, type(machine).__qualname__

@@ -34,6 +34,7 @@ from sequencer.state_machine._flat import flat_codec
 from sequencer.state_machine._post_init import has_post_init
 from sequencer.state_machine._row_codec import RowCodec, mutable_part
 from sequencer.state_machine.expiring import ExpiringMap
+from sequencer.state_machine.requests import ROW_TYPES, Requests
 from sequencer.state_machine.tables import BaseTable, ExpiringTable, Table
 
 _BATCHES_IN_SLICE: Final = 4
@@ -120,11 +121,13 @@ class TableType:
         shape = shape_of(annotation)
         if not isinstance(shape, Stored):
             text = f"declare the types of its keys and values, as in `{self.cls.__name__}[str, int]`"
+            if self.cls is Requests:
+                text = "declare the classes of its answers, as in `Requests[Booked | Refused]`"
             raise MisuseError(text, path=path)
-        self.shape, self.is_expiring = shape, self.cls is ExpiringTable
+        self.shape, self.is_expiring = shape, self.cls is not Table
         self.description, self.key_description = describe(shape), describe(shape.key)
         self._key = _key_kinds(shape.key, path), isinstance(shape.key, Tuple)
-        key, value = get_args(annotation)
+        key, value = ROW_TYPES if self.cls is Requests else get_args(annotation)
         self.twin: Any = (ExpiringMap if self.is_expiring else dict)[key, value]
         if why := _unfit_part(shape.value):
             raise MisuseError(f"the rows of a table must be immutable, but they contain {why}", path=path)
@@ -238,7 +241,7 @@ def _unfit_part(value: Shape) -> str:
 
 def is_table(annotation: object) -> bool:
     """Return whether an annotation declares a table."""
-    return (get_origin(annotation) or annotation) in (Table, ExpiringTable)
+    return (get_origin(annotation) or annotation) in (Table, ExpiringTable, Requests)
 
 
 class _TableAttribute:

@@ -3,16 +3,24 @@
 The frame names the service as its source, and the input as its cause. The engine writes the payload
 (`sequencer-service/src/notice.rs`), so replicas in Python and in Rust write the same bytes. Only services in Python
 have the reason `failed`.
+
+A `Reply` has no schema either. Like a notice, it is for the caller alone, and a canary does not compare it.
 """
 
-from typing import Final
+from typing import TYPE_CHECKING, Final, Literal, TypeAlias, TypeVar, cast
 
 import msgspec
 
 from sequencer._problems import Problem, Step
 from sequencer.errors import NotHandledError, RejectedError
+from sequencer.state_machine.messages import message_classes, schema_of
 from sequencer.state_machine.query_failures import NO_SCHEMA
 from sequencer.types import Position
+
+if TYPE_CHECKING:
+    from typing_extensions import TypeForm
+
+A = TypeVar("A", bound=msgspec.Struct)
 
 FAILED: Final = "failed"
 """Reason of a notice for a message that a service with `on_error="refuse"` has undone."""
@@ -66,12 +74,41 @@ class TimerNotice(msgspec.Struct, frozen=True, tag="timer_skipped"):
     """Id of the timer."""
 
 
-def read_notice(schema_id: int, version: int, payload: bytes) -> Notice | TimerNotice | None:
-    """Decode a notice; return None for any other output, also for the failure of a query."""
+Content: TypeAlias = tuple[int, int, bytes]
+"""Schema id, schema version and payload."""
+
+
+class Reply(msgspec.Struct, frozen=True, tag="reply", omit_defaults=True, gc=False):
+    """What a service says to the caller of a request with a key, for each attempt, and at a later answer.
+
+    Attributes:
+        answer: With the state `answered`: the first answer, or the notice, as it was emitted.
+        is_late: Whether a later handler or a timer has answered. Any other reply has an attempt as its cause.
+    """
+
+    caller: str
+    key: str
+    state: Literal["answered", "in_progress", "key_reused", "key_missing", "too_many_keys"] = "answered"
+    answer: Content | None = None
+    is_late: bool = False
+
+    def decode(self, answers: "TypeForm[A]") -> A | None:
+        """Return the answer if it has one of these classes, such as `Booked | Refused`; otherwise None."""
+        schema_id, version, payload = self.answer or (0, 0, b"")
+        if (struct := message_classes(answers).get(schema_id)) is None:
+            return None
+        if (older := schema_of(struct, "Reply.decode").upcasters.get(version)) is not None:
+            return cast("A", older[1](msgspec.msgpack.decode(payload, type=older[0])))
+        is_current = version == schema_of(struct, "Reply.decode").version
+        return msgspec.msgpack.decode(payload, type=struct) if is_current else None
+
+
+def read_notice(schema_id: int, version: int, payload: bytes) -> Notice | TimerNotice | Reply | None:
+    """Decode a notice or a reply; return None for any other output, also for the failure of a query."""
     if (schema_id, version) != NO_SCHEMA:
         return None
     try:
-        found: Notice | TimerNotice = _DECODER.decode(payload)
+        found: Notice | TimerNotice | Reply = _DECODER.decode(payload)
         if isinstance(found, Notice) and found.reason == FAILED:
             return msgspec.msgpack.decode(payload, type=FailureNotice)
     except msgspec.MsgspecError:
@@ -114,4 +151,4 @@ def not_handled(
     )
 
 
-_DECODER = msgspec.msgpack.Decoder(Notice | TimerNotice)
+_DECODER = msgspec.msgpack.Decoder(Notice | TimerNotice | Reply)

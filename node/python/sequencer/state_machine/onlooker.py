@@ -7,6 +7,7 @@ from typing import Any, Final
 from sequencer.state_machine._kernel import Kernel
 from sequencer.state_machine.expiring import ExpiringMap
 from sequencer.state_machine.messages import schema_of
+from sequencer.state_machine.requests import Requests
 from sequencer.state_machine.tables import BaseTable
 
 _COLLECTIONS: Final = (dict, list, set, deque, bytearray)
@@ -37,6 +38,14 @@ def handler_names(kernel: Kernel) -> dict[tuple[bool, int], str]:
 def failed_messages(kernel: object) -> dict[str, int]:
     """Return the number of messages that a kernel has undone and refused because of an exception, by method."""
     return dict(kernel._runner.failures) if isinstance(kernel, Kernel) else {}
+
+
+def oldest_request_ns(kernel: object) -> int | None:
+    """Return the time of the oldest request without an answer; None if there is none."""
+    for _, value in _attributes(kernel) if isinstance(kernel, Kernel) else ():
+        if type(value) is Requests and _is_table(value):
+            return next((int(since_ns) for (since_ns, _, _), _, _ in value._scan((1,))), None)
+    return None
 
 
 def table_bytes(kernel: Kernel) -> int:

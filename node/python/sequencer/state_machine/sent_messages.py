@@ -1,7 +1,7 @@
 """Finds the messages that code sends, as far as its source shows them: `emit(Class(...))`, `publish` and `Reject`.
 
-The message may pass through a variable of the same function. A FIX gateway declares them instead, as the
-`commands` of its `mappings`.
+The message may pass through a variable of the same function. Others are declared: the `commands` in the `mappings` of a
+FIX gateway, and the answers in `Requests`.
 """
 
 import ast
@@ -14,6 +14,7 @@ from functools import lru_cache
 from typing import Any
 
 from sequencer.errors import ConfigError
+from sequencer.state_machine._keys import declared_requests
 from sequencer.state_machine.messages import is_message, schema_of
 
 _SENDING = frozenset({"emit", "publish", "Reject"})
@@ -21,8 +22,9 @@ _SENDING = frozenset({"emit", "publish", "Reject"})
 
 def sent_schemas(classes: Iterable[type], *, follows_variables: bool = True) -> dict[int, str]:
     """Return the names of the messages that these classes and their bases send, by schema id."""
-    found = {}
     classes = tuple(classes)
+    answers = (one for _, _, declared in declared_requests(classes) for one in declared if is_message(one))
+    found = {schema_of(one, "").schema_id: one.__name__ for one in answers}
     for mappings in (getattr(one, "mappings", ()) for one in classes):
         for mapping in mappings if isinstance(mappings, list | tuple) else ():
             for command in getattr(mapping, "commands", ()):

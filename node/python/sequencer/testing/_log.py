@@ -12,7 +12,7 @@ import msgspec
 from sequencer._native import encode_body
 from sequencer._records._bodies import service_body
 from sequencer._records._starts import STRICT_EPOCH, ServiceStart, expectation_body
-from sequencer.errors import NoAnswerError, RejectedError
+from sequencer.errors import RejectedError
 from sequencer.reader import Reader
 from sequencer.state_machine import (
     BadInputPolicy,
@@ -20,16 +20,18 @@ from sequencer.state_machine import (
     StateMachine,
     schema_of,
 )
+from sequencer.state_machine._keys import check_lifetimes
 from sequencer.state_machine._machine import START
 from sequencer.state_machine.inputs import CAUSE, PAYLOAD, SCHEMA_ID, SCHEMA_VERSION, SOURCE_ID
 from sequencer.state_machine.log_time import duration_ns
 from sequencer.state_machine.message_check import encode_checked
-from sequencer.state_machine.messages import message_classes
-from sequencer.state_machine.notices import Notice, not_handled, read_notice
+from sequencer.state_machine.notices import read_notice
 from sequencer.state_machine.query_failures import read_failure
 from sequencer.state_machine.sent_messages import sent_schemas, shared_outputs
 from sequencer.state_machine.versions import LogVersion
+from sequencer.testing._calls import find_answer
 from sequencer.testing._check import check_replay
+from sequencer.testing._extremes import extremes_of
 from sequencer.testing._leader import MemoryLeader
 from sequencer.testing._project_code import ProjectCode, lint_if_listed
 from sequencer.testing._reading import TestedReader
@@ -189,6 +191,8 @@ class MemoryLog(MemoryLeader):
             previous=previous,
             name=name,
         )
+        others = {one.kernels[0].name: one.machines for one in self._services if one.service != service}
+        check_lifetimes({**others, added.kernels[0].name: machines})
         if start not in ("registration", "history"):
             raise MisuseError(f"start is {start!r}, but must be registration or history", path="start")
         if start == "history" and service not in self._ids:
@@ -227,7 +231,9 @@ class MemoryLog(MemoryLeader):
         Raises:
             MisuseError: The reader is invalid.
         """
-        self._readers.append(tested := TestedReader(reader, self._inputs))
+        self._readers.append(
+            tested := TestedReader(reader, self._inputs, lambda it, at: self.publish(it, cause=at))
+        )
         tested.catch_up()
         return tested
 
@@ -262,40 +268,36 @@ class MemoryLog(MemoryLeader):
         """Publish a message, and return the answer that it has caused, like `Session.call`.
 
         Args:
-            through: The other services of a chain; the answer may come from any of them.
+            through: The other services of a chain; the answer may come from any of them. A `Request` needs none.
 
         Raises:
             NoAnswerError: The service sent no such answer; a `NotHandledError` if it sent a notice.
             As `publish`.
         """
-        first, at = len(self._inputs), self.publish(message)
+        first = len(self._inputs)
+        self.publish(message)
         self._learn_messages()
-        named = {one.id: one for one in (service, *through)}
-        causes, followed, outputs, others = {at}, {at}, [], set[int]()
-        for one in map(self._to_frame, self._inputs[first:]):
-            if one.kind is not FrameKind.OUTPUT or one.cause not in causes:
-                continue
-            causes.add(one.position)
-            if one.source not in named:
-                others.add(one.source)
-            if one.source not in named or one.cause not in followed:
-                continue
-            outputs.append(one)
-            if through:
-                followed.add(one.position)
-            if one.schema_id in message_classes(answer):
-                content = one.schema_id, one.schema_version, one.payload
-                found = read_answer(named[one.source], repr(message), answer, content)
-                if where is None or where(found):
-                    return found
-        for one in outputs:
-            if isinstance(notice := read_notice(one.schema_id, one.schema_version, one.payload), Notice):
-                name, what = named[one.source].name, type(message).__qualname__
-                raise not_handled(notice, name, at, Position(one.cause), what, is_query=False)
-        sent = ", ".join(repr(one.message) for one in outputs) or "nothing"
-        names = sorted({it.kernels[0].name for it in self._services if it.service in others})
-        hint = f"; to follow the chain, add {' and '.join(names)} to `through`" if names else ""
-        raise NoAnswerError(f"service {service.name} answered {message!r} with {sent}{hint}", position=at)
+        frames = [self._to_frame(one) for one in self._inputs[first:]]
+        names = {one.service: one.kernels[0].name for one in self._services}
+        return find_answer(frames, (service, *through), message, answer, where, names)
+
+    def publish_extremes(self, example: msgspec.Struct) -> int:
+        """Publish variants of a message, in which each field in turn has the extreme values that its class admits.
+
+        Start from a message that succeeds, so that the variants get far. As `publish`, this raises if a service halts
+        or an invariant breaks. Each variant has a new key.
+
+        Returns:
+            The number of variants.
+        """
+        variants = list(extremes_of(example))
+        for one in variants:
+            try:
+                self.publish(one)
+            except Exception as error:
+                error.add_note(f"The message was {one!r:.500}.")
+                raise
+        return len(variants)
 
     def publish_raw(
         self, payload: bytes, *, schema: tuple[int, int], session: int = 1_000_001, cause: int = 0

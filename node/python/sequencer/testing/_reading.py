@@ -1,13 +1,18 @@
 """Delivers the messages of a `MemoryLog` to a reader."""
 
 import asyncio
-from collections.abc import Sequence
+import contextlib
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from sequencer.reader import Checkpoint, Reader, Sink
+import msgspec
+
+from sequencer.reader import Checkpoint, Delivery, Reader, Retry, Sink
 from sequencer.reader.calling import Caller
-from sequencer.reader.dispatch import Dispatcher
+from sequencer.reader.calls import Call, calls_of
+from sequencer.reader.dispatch import Dispatcher, Handler
 from sequencer.state_machine import Input
+from sequencer.state_machine.inputs import TIMESTAMP_NS
 
 _CLUSTER = "memory"
 
@@ -15,14 +20,26 @@ _CLUSTER = "memory"
 class TestedReader:
     """A reader on a `MemoryLog`; see `MemoryLog.read`.
 
+    The log gets each result of a handler twice, as it may on a cluster. It gets `unknown` instead if the handler raises
+    `Retry` or `OSError`, or if the deadline has passed.
+
     Attributes:
         reader: The reader.
     """
 
     __test__ = False
 
-    def __init__(self, reader: Reader, inputs: Sequence[Input]) -> None:
+    def __init__(
+        self,
+        reader: Reader,
+        inputs: Sequence[Input],
+        publish: Callable[[msgspec.Struct, int], object] = lambda _message, _cause: None,
+    ) -> None:
         self.reader = reader
+        self._calls, self._publish = calls_of(type(reader)), publish
+        self._results: list[tuple[msgspec.Struct, int]] = []
+        """Those that wait to be published, each with its cause."""
+        self._late: list[tuple[msgspec.Struct, int]] | None = None
         reader.name = reader.name or type(reader).__name__.lower()
         self._dispatcher, self._call = Dispatcher(reader), Caller()
         self._inputs = inputs
@@ -46,6 +63,21 @@ class TestedReader:
             with ThreadPoolExecutor(1) as thread:
                 thread.submit(asyncio.run, self._deliver(due)).result()
         self._next = len(self._inputs)
+        while self._results:
+            self._publish(*self._results.pop(0))
+
+    @contextlib.contextmanager
+    def late(self) -> Iterator[None]:
+        """Within this block, each call happens, but misses its deadline: the log gets `unknown`.
+
+        The results follow at the end of the block.
+        """
+        outer, self._late = self._late, []
+        try:
+            yield
+        finally:
+            self._results, self._late = [*self._results, *self._late], outer
+        self.catch_up()
 
     def skip(self) -> None:
         """Leave out the message at which a handler has failed, like `sequencer reader skip`, and catch up."""
@@ -77,13 +109,18 @@ class TestedReader:
             await self._call(reader.close)
 
     async def _deliver_one(self, item: Input) -> None:
-        reader, run = self.reader, self._dispatcher.pass_from(self._checkpoint, self._skips)
+        reader, run = (
+            self.reader,
+            self._dispatcher.pass_from(self._checkpoint, () if self._calls else self._skips),
+        )
         if isinstance(reader, Sink):
             reader.effects = []
         for handler, message, delivery in run.calls([item]):
             if isinstance(reader, Sink):
                 reader.delivery = delivery
                 handler(message, delivery)
+            elif self._calls:
+                await self._call_out(self._calls[delivery.schema_id], handler, message, delivery)
             else:
                 await self._call(handler, message, delivery)
         new = run.after(item[:3])
@@ -91,3 +128,17 @@ class TestedReader:
             await self._call(reader.commit, reader.effects, self._stored, new)
             self._stored = new
         self._checkpoint = new
+
+    async def _call_out(
+        self, call: Call, handler: Handler, request: msgspec.Struct, delivery: Delivery
+    ) -> None:
+        results, at = [], delivery.position
+        if (
+            at not in self._skips
+            and self._inputs[-1][TIMESTAMP_NS] < delivery.timestamp_ns + call.deadline_ns
+        ):
+            with contextlib.suppress(Retry, OSError):
+                results = [(call.checked(await self._call(handler, request, delivery)), at)] * 2
+        if self._late is not None:
+            self._late += results
+        self._results += results if results and self._late is None else [(call.unknown_for(request), at)]

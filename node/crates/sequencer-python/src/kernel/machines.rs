@@ -11,6 +11,7 @@ use sequencer_service::{BadInputReason, Epoch, Head, Ids, Outbox, Program, Schem
 use sequencer_wire::FrameKind;
 
 use super::atomic::{Before, Undoable};
+use super::keys::{Keys, NO_SCHEMA};
 use super::nesting::{DEPTH_MAX, is_too_deep};
 use super::{FlatCodec, MachineContext, ServiceClock, records};
 use crate::table::writes::{Journal, read_only};
@@ -28,6 +29,18 @@ pub(super) struct Route {
     flat: Option<Py<FlatCodec>>,
     pub(super) validators: Vec<Call>,
     pub(super) handlers: Vec<Call>,
+    /// Only if the handlers run once for each key.
+    keys: Option<Keys>,
+}
+
+/// How the methods have ended for a message.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Handled {
+    Done,
+    /// By a `Reject`, or by a notice.
+    Refused,
+    /// None has run, because the key is not new.
+    Repeat,
 }
 
 /// Methods of the running state machines, as provided by `_runner`.
@@ -41,17 +54,18 @@ pub(super) struct Routes {
 
 type PyCall = (Py<MachineContext>, Py<PyAny>);
 type PyTimerRoute = (u32, PyCall, Py<PyAny>);
-type PyRoute = (u16, u16, Py<PyAny>, Option<Py<FlatCodec>>, Vec<PyCall>, Vec<PyCall>);
+type PyRoute = (u16, u16, Py<PyAny>, Option<Py<FlatCodec>>, Vec<PyCall>, Vec<PyCall>, Option<Keys>);
 
 impl Routes {
     pub(super) fn read(runner: &Bound<'_, PyAny>) -> PyResult<Self> {
         let call = |(context, method): PyCall| Call { context, method };
-        let route = |(id, version, decode, flat, validators, handlers): PyRoute| Route {
+        let route = |(id, version, decode, flat, validators, handlers, keys): PyRoute| Route {
             schema: Schema { id, version },
             decode,
             flat,
             validators: validators.into_iter().map(call).collect(),
             handlers: handlers.into_iter().map(call).collect(),
+            keys,
         };
         let (messages, queries, timers): (Vec<PyRoute>, Vec<PyRoute>, Vec<PyTimerRoute>) =
             runner.call_method0("routes")?.extract()?;
@@ -173,19 +187,30 @@ impl Machines {
         (head, route): (&Head<'_>, &'a Route),
         outbox: &mut Outbox,
         running: &mut Option<&'a Call>,
-    ) -> Result<(), Trouble<PyErr>> {
+    ) -> Result<Handled, Trouble<PyErr>> {
         let message = self.decode(py, head, route, head.payload)?;
+        if let Some(keys) = &route.keys
+            && !keys.begin(&message, head, outbox).map_err(Trouble::Failed)?
+        {
+            return Ok(Handled::Repeat);
+        }
         for validator in &route.validators {
             *running = Some(validator);
             if let Err(error) = read_only(|| call(py, validator, &message, head, outbox)) {
-                return self.emit_rejection(py, error, validator, head, outbox).map_err(Trouble::Failed);
+                self.emit_rejection(py, error, validator, head, outbox).map_err(Trouble::Failed)?;
+                return Ok(Handled::Refused);
             }
         }
         for handler in &route.handlers {
             *running = Some(handler);
             call(py, handler, &message, head, outbox).map_err(Trouble::Failed)?;
         }
-        Ok(())
+        Ok(Handled::Done)
+    }
+
+    /// Returns whether the input may have caused an error. It did not cause Ctrl-C, for instance.
+    fn is_of_input(&self, py: Python<'_>, error: &PyErr) -> bool {
+        error.is_instance_of::<PyException>(py) || error.is_instance(py, self.leak.bind(py))
     }
 
     /// Emits the event of a `Reject`, and returns any other error.
@@ -208,10 +233,16 @@ impl Machines {
     fn handle(&self, head: &Head<'_>, place: u16, outbox: &mut Outbox) -> Result<(), Trouble<PyErr>> {
         Python::attach(|py| {
             let route = &self.routes.messages[usize::from(place)];
-            if self.routes.atomic.is_empty() {
-                self.run(py, (head, route), outbox, &mut None)
+            let handled = if self.routes.atomic.is_empty() {
+                self.run(py, (head, route), outbox, &mut None)?
             } else {
-                self.handle_atomically(py, head, route, outbox)
+                self.handle_atomically(py, head, route, outbox)?
+            };
+            match &route.keys {
+                Some(keys) if handled != Handled::Repeat => {
+                    keys.end(py, handled == Handled::Refused, head, outbox).map_err(Trouble::Failed)
+                }
+                _ => Ok(()),
             }
         })
     }
@@ -223,7 +254,7 @@ impl Machines {
         head: &Head<'_>,
         route: &Route,
         outbox: &mut Outbox,
-    ) -> Result<(), Trouble<PyErr>> {
+    ) -> Result<Handled, Trouble<PyErr>> {
         let (machines, clock, mut running) = (&self.routes.atomic, self.clock.get(), None);
         let before = Before::take(py, machines, clock, outbox).map_err(Trouble::Failed)?;
         let (outcome, writes) = Journal::record(|| self.run(py, (head, route), outbox, &mut running));
@@ -236,7 +267,8 @@ impl Machines {
             Some(call) => self.emit_rejection(py, error, call, head, outbox),
             None => Err(error),
         };
-        error.or_else(|error| self.refuse(py, error, running, head, outbox)).map_err(Trouble::Failed)
+        error.or_else(|error| self.refuse(py, error, running, head, outbox)).map_err(Trouble::Failed)?;
+        Ok(Handled::Refused)
     }
 
     /// Answers a client's message with a notice, if the service wants that for this error; otherwise returns the error.
@@ -248,14 +280,15 @@ impl Machines {
         head: &Head<'_>,
         outbox: &mut Outbox,
     ) -> PyResult<()> {
-        if head.kind != FrameKind::Message {
+        // A message with a cause is a result, such as that of a reader. As with an output, nobody would repeat it.
+        if head.kind != FrameKind::Message || head.cause != 0 {
             return Err(error);
         }
         let method = running.map(|call| &call.method);
         let facts =
             (error.clone_ref(py).into_value(py), method, head.schema.id, head.schema.version, head.at);
         let notice: Option<Vec<u8>> = self.runner.bind(py).call_method1("refuse", facts)?.extract()?;
-        outbox.push(Schema { id: 0, version: 0 }, head.at, &notice.ok_or(error)?);
+        outbox.push(NO_SCHEMA, head.at, &notice.ok_or(error)?);
         Ok(())
     }
 
@@ -347,6 +380,17 @@ impl Program for Machines {
         self.timed(head, |machines| machines.handle(head, place, outbox))
     }
 
+    fn on_skipped(&mut self, head: &Head<'_>, place: u16, outbox: &mut Outbox) -> PyResult<()> {
+        let route = &self.routes.messages[usize::from(place)];
+        let Some(keys) = &route.keys else { return Ok(()) };
+        Python::attach(|py| match self.decode(py, head, route, head.payload) {
+            Ok(message) => keys.skip(&message, head, outbox),
+            Err(Trouble::Failed(error)) if !self.is_of_input(py, &error) => Err(error),
+            // The message has no key that this code could read.
+            Err(_) => Ok(()),
+        })
+    }
+
     fn on_query(
         &mut self,
         head: &Head<'_>,
@@ -370,13 +414,7 @@ impl Program for Machines {
                     runner.call_method1("put_back", (py.None(),))?;
                     return Ok(true);
                 }
-                // The input did not cause Ctrl-C, for instance.
-                Err(Trouble::Failed(error))
-                    if !error.is_instance_of::<PyException>(py)
-                        && !error.is_instance(py, self.leak.bind(py)) =>
-                {
-                    return Err(error);
-                }
+                Err(Trouble::Failed(error)) if !self.is_of_input(py, &error) => return Err(error),
                 Err(_) => {}
             }
             runner.call_method1("put_back", (kept,))?;

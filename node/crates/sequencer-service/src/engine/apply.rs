@@ -210,7 +210,7 @@ impl<P: Program> Engine<P> {
         match (is_input, self.settings.has_skip(at, 0)) {
             (false, _) => {}
             (true, false) => self.dispatch(head, false)?,
-            (true, true) if self.is_strict() => self.leave_out(head),
+            (true, true) if self.is_strict() => self.leave_out(head)?,
             (true, true) => self.attempt(|engine| engine.dispatch(head, true))?,
         }
         self.finish_history(head)

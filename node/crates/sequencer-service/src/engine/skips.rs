@@ -162,15 +162,23 @@ impl<P: Program> Engine<P> {
     }
 
     /// Emits the notice of a skipped frame, if a state machine would have got it.
-    pub(super) fn leave_out(&mut self, head: &Head<'_>) {
+    pub(super) fn leave_out(&mut self, head: &Head<'_>) -> Result<(), Trouble<P::Fault>> {
         let is_wanted = match head.kind {
-            FrameKind::Message | FrameKind::Output => self.schemas[usize::from(head.schema.id)] >= HANDLED,
+            FrameKind::Message | FrameKind::Output => {
+                let place = self.schemas[usize::from(head.schema.id)].checked_sub(HANDLED);
+                if let Some(place) = place {
+                    self.acting = super::Acting::frame(head.at, head.schema);
+                    self.program.on_skipped(head, place, self.state.outbox()).map_err(Trouble::Failed)?;
+                }
+                place.is_some()
+            }
             FrameKind::SequencedQuery => self.request_of(head).is_some(),
             _ => false,
         };
         if is_wanted {
             self.pass_unhandled(head, BadInputReason::Skipped, String::new());
         }
+        Ok(())
     }
 
     /// Goes on behind an input that cannot be decoded, if the rules allow it.

@@ -115,12 +115,10 @@ class Session:
         timeout_s: float | None = ASK_TIMEOUT_S,
     ) -> A:
         """Publish a message, and return its answer. See `sequencer.client.Session.call`."""
-        return cast(
-            "A",
-            self._calls.run(
-                route_of(service, type(message), answer, False, early, through), message, where, timeout_s
-            ),
-        )
+        route = route_of(service, type(message), answer, False, early, through)
+        if route.request and getattr(getattr(message, route.request), "key", ""):
+            return self._portal.run(self._inner.call(service, message, answer, timeout_s=timeout_s))
+        return cast("A", self._calls.run(route, message, where, timeout_s))
 
     def ask(
         self,

@@ -14,6 +14,7 @@ from typing import ClassVar, Final, Generic, TypeVar
 
 from sequencer._project import (
     EdgeEntry,
+    HttpEntry,
     ProgramEntry,
     source_folders,
 )
@@ -36,7 +37,7 @@ from sequencer.local.project import project_files
 from sequencer.node.reader_health import why_off
 from sequencer.node.status import NodeStatus
 
-_E = TypeVar("_E", EdgeEntry, ProgramEntry)
+_E = TypeVar("_E", EdgeEntry, HttpEntry, ProgramEntry)
 _ACTIVE: Final = re.compile(r'message(=|": ?")active([ "]|$)')
 _STOPPED: Final = re.compile(r'message(=|": ?")stopped([ "]|$)')
 """These match both formats of the log."""

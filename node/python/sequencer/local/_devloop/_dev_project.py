@@ -18,7 +18,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from sequencer._problems import Step
-from sequencer._project import PROJECT_FILE, EdgeEntry, ProgramEntry, Project, read_project
+from sequencer._project import PROJECT_FILE, EdgeEntry, HttpEntry, ProgramEntry, Project, read_project
 from sequencer.errors import ConfigError, RefusedError, RejectedError, RetryableError
 from sequencer.local._devloop._dev_edges import (
     EdgeSupervisor,
@@ -26,6 +26,7 @@ from sequencer.local._devloop._dev_edges import (
     ProgramSupervisor,
     ReaderSupervisor,
 )
+from sequencer.local._devloop._dev_http import HttpSupervisor
 from sequencer.local._devloop._dev_schemas import SchemaKeeper
 from sequencer.local._devloop._dev_service import ServiceSupervisor, advice_in
 from sequencer.local._devloop._dev_settings import RunOptions
@@ -144,10 +145,11 @@ class ProjectSupervisor:
     def _follow(self, project: Project) -> None:
         """Create, update and stop supervisors, so that there is one for each entry."""
         shared = (self._options, self._report)
-        wanted: dict[str, tuple[type[EdgeSupervisor[Any]], EdgeEntry | ProgramEntry]] = {
+        wanted: dict[str, tuple[type[EdgeSupervisor[Any]], EdgeEntry | HttpEntry | ProgramEntry]] = {
             **{one.name: (GatewaySupervisor, one) for one in project.gateways},
             **{one.name: (ReaderSupervisor, one) for one in project.readers if self._has_needs(one)},
             **{one.name: (ProgramSupervisor, one) for one in project.programs if self._has_needs(one)},
+            **{one.name: (HttpSupervisor, one) for one in project.http},
         }
         for name, edge in list(self._edges.items()):
             if name not in wanted or not isinstance(edge, wanted[name][0]):

@@ -1,43 +1,24 @@
 """The only service that moves money."""
 
-from datetime import timedelta
-
+from card_messages import Charged, Released, Withheld, Withhold
 from messages import (
+    KEEP_KEYS,
     Assessed,
     Authorized,
     Balance,
     Cleared,
     Declined,
     GetBalance,
-    Outcome,
     Pay,
     Payment,
     Reserved,
     Settled,
 )
-from msgspec import Struct
-from sequencer.state_machine import (
-    Context,
-    ExpiringTable,
-    Moment,
-    StateMachine,
-    Table,
-    answers,
-    handles,
-    invariant,
-)
+from sequencer import Context, Moment, Requests, StateMachine, Table, answers, handles, invariant
 
 FEES = "acct-0"
 OPENING_CENTS = {FEES: 0, "acct-1": 100_000, "acct-2": 0}
-"""A real application opens and funds its accounts with messages of their own."""
-KEEP_KEYS = timedelta(days=1)
-
-
-class Request(Struct, frozen=True):
-    """The first request with a key, and the answer for its repeats."""
-
-    pay: Pay
-    outcome: Outcome
+"""A real application opens its accounts with messages of their own."""
 
 
 class Accounts(StateMachine, name="accounts", atomic=True, on_error="refuse"):
@@ -46,23 +27,20 @@ class Accounts(StateMachine, name="accounts", atomic=True, on_error="refuse"):
     balances: Table[str, int]
     reserved: Table[str, Pay]
     authorized: Table[str, Payment]
-    requests: ExpiringTable[str, Request]
+    requests: Requests[Authorized | Declined]
+    from_cards: int = 0
 
     def __init__(self) -> None:
         self.balances = Table(OPENING_CENTS)
 
-    @handles(Pay)
+    @handles(Pay, once=KEEP_KEYS)
     def pay(self, pay: Pay, ctx: Context) -> None:
-        """Reserve the money, or answer at once. The log has put concurrent repeats in one order."""
-        if (first := self.requests.get(pay.key, ctx)) is not None:
-            ctx.emit(first.outcome if first.pay == pay else Outcome("key_reused"))
-            return
-        payment = Payment(f"pay-{ctx.new_id()}", pay.payer, pay.payee, pay.cents, pay.key)
-        self.requests.put(pay.key, Request(pay, Outcome("in_progress", payment.id)), ctx, keep=KEEP_KEYS)
+        """Reserve the money, or decline at once."""
+        payment = _payment(f"pay-{ctx.new_id()}", pay)
         if pay.payer == pay.payee or pay.payer not in self.balances or pay.payee not in self.balances:
-            self._decide(pay, payment, "invalid account", ctx)
+            self.requests.answer(pay.request, Declined(payment, "invalid account"), ctx)
         elif pay.cents > self.balances[pay.payer]:
-            self._decide(pay, payment, "insufficient funds", ctx)
+            self.requests.answer(pay.request, Declined(payment, "insufficient funds"), ctx)
         else:
             self.balances[pay.payer] -= pay.cents
             self.reserved[payment.id] = pay
@@ -70,14 +48,15 @@ class Accounts(StateMachine, name="accounts", atomic=True, on_error="refuse"):
 
     @handles(Assessed)
     def assessed(self, assessed: Assessed, ctx: Context) -> None:
-        """Authorize the payment, or give the money back."""
+        """Authorize the payment, or give the money back. The caller has waited for this."""
         pay = self.reserved.pop(assessed.id)
-        payment = Payment(assessed.id, pay.payer, pay.payee, pay.cents, pay.key)
+        payment = _payment(assessed.id, pay)
         if assessed.objection:
             self.balances[pay.payer] += pay.cents
+            self.requests.answer(pay.request, Declined(payment, assessed.objection), ctx)
         else:
             self.authorized[payment.id] = payment
-        self._decide(pay, payment, assessed.objection, ctx)
+            self.requests.answer(pay.request, Authorized(payment), ctx)
 
     @handles(Cleared)
     def cleared(self, cleared: Cleared, ctx: Context) -> None:
@@ -87,6 +66,23 @@ class Accounts(StateMachine, name="accounts", atomic=True, on_error="refuse"):
         self.balances[FEES] += cleared.fee_cents
         ctx.emit(Settled(payment, cleared.fee_cents))
 
+    @handles(Charged)
+    def charged(self, charged: Charged, ctx: Context) -> None:
+        """Take in the money of a card. The first charge opens an account."""
+        self._add(charged.account, charged.cents)
+
+    @handles(Released)
+    def released(self, released: Released, ctx: Context) -> None:
+        """Give back the money of a refund that has failed."""
+        self._add(released.account, released.cents)
+
+    @handles(Withhold)
+    def withhold(self, wanted: Withhold, ctx: Context) -> None:
+        """Take out the money of a refund, if the account still has it."""
+        if has_funds := wanted.cents <= self.balances[wanted.account]:
+            self._add(wanted.account, -wanted.cents)
+        ctx.emit(Withheld(wanted.id, has_funds))
+
     @answers(GetBalance)
     def balance(self, query: GetBalance, moment: Moment) -> Balance:
         """Read a balance."""
@@ -95,19 +91,14 @@ class Accounts(StateMachine, name="accounts", atomic=True, on_error="refuse"):
     @invariant
     def adds_up(self) -> bool:
         """No payment creates or destroys money, or overdraws an account."""
-        under_way = sum(one.cents for one in self.reserved.values()) + sum(
-            one.cents for one in self.authorized.values()
-        )
-        total = sum(self.balances.values()) + under_way
-        return total == sum(OPENING_CENTS.values()) and min(self.balances.values()) >= 0
+        under_way: list[Pay | Payment] = [*self.reserved.values(), *self.authorized.values()]
+        total = sum(self.balances.values()) + sum(one.cents for one in under_way)
+        return total == sum(OPENING_CENTS.values()) + self.from_cards and min(self.balances.values()) >= 0
 
-    def _decide(self, pay: Pay, payment: Payment, objection: str, ctx: Context) -> None:
-        outcome = Outcome("declined" if objection else "authorized", payment.id, objection)
-        # After a long outage of the risk service, the key may have expired, and belong to another payment.
-        if (first := self.requests.get(pay.key, ctx)) is None or first.outcome.id == payment.id:
-            self.requests.put(pay.key, Request(pay, outcome), ctx, keep=KEEP_KEYS)
-        if objection:
-            ctx.emit(Declined(payment, objection))
-        else:
-            ctx.emit(Authorized(payment))
-        ctx.emit(outcome)
+    def _add(self, account: str, cents: int) -> None:
+        self.balances[account] = self.balances.get(account, 0) + cents
+        self.from_cards += cents
+
+
+def _payment(name: str, pay: Pay) -> Payment:
+    return Payment(name, pay.payer, pay.payee, pay.cents, pay.request.business_key)

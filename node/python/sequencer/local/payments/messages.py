@@ -1,16 +1,18 @@
 """The messages of the application. The log keeps them for ever, so they contain references and no personal data.
 
-Pay -> accounts -> Reserved -> risk -> Assessed -> accounts -> Outcome, and Authorized or Declined
+Pay -> accounts -> Reserved -> risk -> Assessed -> accounts -> Authorized or Declined
 Authorized -> settlement, after a timer -> Cleared -> accounts -> Settled
 """
 
-from typing import Annotated, Final, Literal
+from datetime import timedelta
+from typing import Annotated, Final
 
 from msgspec import Meta, Struct
-from sequencer.state_machine import message
+from sequencer import Request, message
 
 ACCOUNT_PATTERN: Final = r"^acct-[0-9]{1,12}$"
 CENTS_MAX: Final = 10**12
+KEEP_KEYS: Final = timedelta(days=1)
 
 Account = Annotated[str, Meta(pattern=ACCOUNT_PATTERN)]
 Cents = Annotated[int, Meta(gt=0, le=CENTS_MAX)]
@@ -23,32 +25,18 @@ class Payment(Struct, frozen=True):
     payer: str
     payee: str
     cents: int
-    key: str
-    """That of the request."""
-
-    @property
-    def business_key(self) -> str:
-        """Names the request. `id` does not: a request that a restore has lost gets another one when it comes again."""
-        return f"{self.key}/{self.payer}/{self.payee}/{self.cents}"
+    business_key: str
+    """Names the request. `id` does not: a request that a restore has lost gets another one when it comes again."""
 
 
 @message(schema=101)
 class Pay(Struct, frozen=True):
-    """Request of the front end. All requests with one key make one payment."""
+    """Pays from the caller's account to another one."""
 
-    key: str
+    request: Request
     payer: Account
     payee: Account
     cents: Cents
-
-
-@message(schema=102)
-class Outcome(Struct, frozen=True):
-    """Answer to each `Pay`, also to a repeated one. So no service or reader may treat it as an event."""
-
-    status: Literal["authorized", "declined", "in_progress", "key_reused"]
-    id: str = ""
-    reason: str = ""
 
 
 @message(schema=103)

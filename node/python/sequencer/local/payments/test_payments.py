@@ -5,21 +5,20 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 
 import pytest
-from accounts import FEES, KEEP_KEYS, Accounts
+from accounts import FEES, Accounts
 from feed import Feed
 from hooks import Hooks
-from messages import Assessed, Balance, GetBalance, Outcome, Pay
+from messages import KEEP_KEYS, Assessed, Authorized, Balance, Declined, GetBalance, Pay, Reserved
 from report import Report
 from risk import DAILY_LIMIT_CENTS, Risk
+from sequencer import MemoryLog, Request
 from sequencer.connectors.webhook import WebhookConfig
-from sequencer.errors import RejectedError
-from sequencer.testing import MemoryLog
+from sequencer.errors import NoAnswerError, RejectedError
 from settlement import DELAY, Settlement
 
 
-def pay(log: MemoryLog, key: str, cents: int, payee: str = "acct-2") -> Outcome:
-    message = Pay(key, "acct-1", payee, cents)
-    return log.call(log.service("accounts"), message, Outcome, through=[log.service("risk")])
+def pay(log: MemoryLog, key: str, cents: int, payee: str = "acct-2") -> Authorized | Declined:
+    return log.call(log.service("accounts"), Pay(Request(key), "acct-1", payee, cents), Authorized | Declined)
 
 
 def balances(log: MemoryLog) -> list[int | None]:
@@ -28,7 +27,7 @@ def balances(log: MemoryLog) -> list[int | None]:
 
 
 def test_a_payment_is_settled_after_the_delay(project_log: MemoryLog) -> None:
-    assert pay(project_log, "a", 2599).status == "authorized"
+    assert isinstance(pay(project_log, "a", 2599), Authorized)
     assert balances(project_log) == [97_401, 0, 0]
     project_log.advance(DELAY.total_seconds())
     assert balances(project_log) == [97_401, 2574, 25]
@@ -38,19 +37,22 @@ def test_a_key_makes_one_payment_until_it_expires(project_log: MemoryLog) -> Non
     first = pay(project_log, "a", 100)
     project_log.advance(KEEP_KEYS.total_seconds() - 1)
     assert pay(project_log, "a", 100) == first
-    assert pay(project_log, "a", 101).status == "key_reused"
+    with pytest.raises(RejectedError, match="another request"):
+        pay(project_log, "a", 101)
     assert balances(project_log) == [99_900, 99, 1]
     project_log.advance(2)
-    assert pay(project_log, "a", 100).id != first.id
+    assert pay(project_log, "a", 100).payment.id != first.payment.id
 
 
 def test_a_repeat_during_the_risk_check_reserves_nothing(memory_log: MemoryLog) -> None:
-    accounts, message = memory_log.start(Accounts), Pay("a", "acct-1", "acct-2", 100)
-    memory_log.publish(message)
-    waiting = memory_log.call(accounts, message, Outcome)
-    assert waiting.status == "in_progress"
-    memory_log.publish(Assessed(waiting.id))
-    assert memory_log.call(accounts, message, Outcome) == Outcome("authorized", waiting.id)
+    accounts = memory_log.start(Accounts)
+    for _ in range(2):
+        with pytest.raises(NoAnswerError, match="has not answered it yet"):
+            pay(memory_log, "a", 100)
+    (reserved,) = accounts.take()
+    assert isinstance(reserved, Reserved)
+    memory_log.publish(Assessed(reserved.payment.id))
+    assert pay(memory_log, "a", 100) == Authorized(reserved.payment)
     assert balances(memory_log) == [99_900, 0, 0]
 
 
@@ -67,7 +69,7 @@ def test_a_declined_payment_moves_no_money(
     project_log: MemoryLog, cents: int, payee: str, reason: str
 ) -> None:
     outcome = pay(project_log, "a", cents, payee)
-    assert (outcome.status, outcome.reason) == ("declined", reason)
+    assert outcome == Declined(outcome.payment, reason)
     assert pay(project_log, "a", cents, payee) == outcome
     project_log.advance(DELAY.total_seconds())
     assert balances(project_log) == [100_000, 0, 0]
@@ -75,9 +77,14 @@ def test_a_declined_payment_moves_no_money(
 
 def test_the_limit_is_for_one_day(project_log: MemoryLog) -> None:
     pay(project_log, "a", DAILY_LIMIT_CENTS)
-    assert pay(project_log, "b", 1).reason == "daily limit"
+    assert isinstance(pay(project_log, "b", 1), Declined)
     project_log.advance(24 * 3600)
-    assert pay(project_log, "c", 1).status == "authorized"
+    assert isinstance(pay(project_log, "c", 1), Authorized)
+
+
+def test_extreme_payments_halt_no_service(project_log: MemoryLog) -> None:
+    assert project_log.publish_extremes(Pay(Request("a", "acct-1"), "acct-1", "acct-2", 100))
+    project_log.advance(DELAY.total_seconds())
 
 
 @pytest.mark.parametrize(("cents", "payee"), [(-1, "acct-2"), (1, "somebody@example.com")])

@@ -6,9 +6,10 @@ from zoneinfo import ZoneInfo
 from msgspec import Struct
 from sequencer.state_machine import (
     Context,
-    ExpiringTable,
     Moment,
     Reject,
+    Request,
+    Requests,
     StateMachine,
     Table,
     answers,
@@ -21,15 +22,14 @@ from sequencer.state_machine import (
 
 CAPITAL = 10_000
 DAILY_LIMIT = 1_000
-KEEP_KEYS = timedelta(days=7)
 NEW_YORK = ZoneInfo("America/New_York")
 
 
 @message(schema=101)
 class Transfer(Struct, frozen=True):
-    """Request of a client. Once it is booked, its key books nothing more for `KEEP_KEYS`."""
+    """Moves money to another account."""
 
-    key: str
+    request: Request
     source: str
     target: str
     cents: int
@@ -66,39 +66,28 @@ class Balance(Struct, frozen=True):
     cents: int
 
 
-@message(schema=106)
-class AlreadyBooked(Struct, frozen=True):
-    """Answer to a repeated transfer, with the first result. A second `Booked` would count as a second transfer."""
-
-    transfer: Transfer
-    balance_after: int
-
-
 class Ledger(StateMachine, name="ledger", atomic=True):
     """The attributes are the state. Every replica computes the same one from the log."""
 
     balances: Table[str, int]
     spent_today: Table[str, int]
-    booked: ExpiringTable[str, AlreadyBooked]
+    requests: Requests[Booked | Refused]
 
     def __init__(self) -> None:
         self.balances = Table({"ann": CAPITAL, "bob": 0})
 
-    @handles(Transfer)
+    @handles(Transfer, once=timedelta(days=7))
     def transfer(self, transfer: Transfer, ctx: Context) -> None:
-        """Move the money. `Reject` answers instead, and undoes all changes."""
-        source, target, cents = transfer.source, transfer.target, transfer.cents
-        if first := self.booked.get(transfer.key, ctx):
-            raise Reject(first if first.transfer == transfer else Refused(transfer.key, "key already used"))
+        """Move the money. `Reject` answers instead, and undoes all changes. A repeat only gets the first answer."""
+        key, source, target, cents = transfer.request.key, transfer.source, transfer.target, transfer.cents
         if not 0 < cents <= self.balances.get(source, 0):
-            raise Reject(Refused(transfer.key, "invalid amount"))
+            raise Reject(Refused(key, "invalid amount"))
         self.spent_today[source] = self.spent_today.get(source, 0) + cents
         if self.spent_today[source] > DAILY_LIMIT:
-            raise Reject(Refused(transfer.key, "daily limit"))
+            raise Reject(Refused(key, "daily limit"))
         self.balances[source] -= cents
         self.balances[target] = self.balances.get(target, 0) + cents
-        self.booked.put(transfer.key, AlreadyBooked(transfer, self.balances[source]), ctx, keep=KEEP_KEYS)
-        ctx.emit(Booked(transfer.key, source, self.balances[source]))
+        self.requests.answer(transfer.request, Booked(key, source, self.balances[source]), ctx)
 
     @on_start
     @on_timer("midnight")

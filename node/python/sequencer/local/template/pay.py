@@ -6,10 +6,11 @@ It uses the cluster of `sequencer dev`, or with `kubectl sequencer connect -- py
 import sys
 from uuid import uuid4
 
-from ledger import AlreadyBooked, Balance, Booked, GetBalance, Refused, Transfer
+from ledger import Balance, Booked, GetBalance, Refused, Transfer
+from sequencer import Request
 from sequencer.client.blocking import Client
 
 with Client.from_environment() as client, client.open_session("payments") as session:
-    transfer = Transfer(uuid4().hex[:12], "ann", "bob", int(sys.argv[1]))
-    print(session.call("ledger", transfer, Booked | AlreadyBooked | Refused))
+    transfer = Transfer(Request(key=uuid4().hex[:12]), "ann", "bob", int(sys.argv[1]))
+    print(session.call("ledger", transfer, Booked | Refused))
     print(client.query("ledger", GetBalance("bob"), Balance).value)

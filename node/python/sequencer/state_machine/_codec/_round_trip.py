@@ -25,6 +25,7 @@ import msgspec
 from sequencer._native import TypeWalk
 from sequencer.state_machine.expiring import ExpiringMap
 from sequencer.state_machine.messages import is_message, schema_of
+from sequencer.state_machine.requests import ROW_TYPES, Requests
 from sequencer.state_machine.tables import ExpiringTable, Table
 
 ATOMS: frozenset[type] = frozenset((type(None), bool, int, float, str, bytes))
@@ -398,6 +399,8 @@ def _read(annotation: Any, known: dict[Any, Shape]) -> Shape:  # noqa: ANN401  #
         return Fields(cls, lambda: dict(zip(ExpiringMap.__struct_fields__, read(*fields), strict=True)))
     if cls in (Table, ExpiringTable):
         return Stored(cls, *read(*arguments)) if arguments else UNKNOWN
+    if cls is Requests:
+        return Stored(ExpiringTable, *read(*ROW_TYPES)) if arguments else UNKNOWN
     if cls is Counter:
         return Dict(*read(arguments[0] if arguments else Any, int))
     if issubclass(cls, typing.Mapping) and not typing.is_typeddict(cls):

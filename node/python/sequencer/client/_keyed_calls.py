@@ -1,0 +1,88 @@
+"""Calls whose message has a `Request` with a key. They take the service's `Reply`, and never a bare output.
+
+Invariant: a call gets only the answer to its own key. The cause of an output cannot show that: a timer, or a handler
+that also answers others, emits with the same cause.
+"""
+
+import asyncio
+from collections.abc import Callable
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any, cast
+
+import msgspec
+
+from sequencer.client._calls import Route, Where
+from sequencer.client.messages import decode_answer
+from sequencer.errors import RejectedError, SequencerError
+from sequencer.state_machine.notices import Reply, read_notice
+from sequencer.state_machine.replies import answer_in, no_reply
+from sequencer.types import Position
+
+if TYPE_CHECKING:
+    from typing_extensions import TypeForm
+
+    from sequencer._native import _CallAnswer as CallAnswer
+    from sequencer.client._session import Session
+
+
+class _ReplyRoute(Route):
+    """Route whose result is the reply to one attempt, with the position of that attempt."""
+
+    def __init__(self, service: int | str, kind: type[msgspec.Struct]) -> None:
+        super().__init__(service, kind, Reply, False, False)
+
+    def _accepted(self) -> dict[tuple[int, int], Callable[[bytes], Any]]:
+        # A call gets each output without a schema.
+        return {}
+
+    def read(self, answer: "CallAnswer", where: Where) -> object:
+        _, position, schema_id, version, payload, _, _, _ = answer
+        if isinstance(reply := read_notice(schema_id, version, payload), Reply):
+            return None if reply.is_late else (reply, position)
+        return self._read_unusual(answer)
+
+    def unanswered(self, error: SequencerError, position: Position | None) -> SequencerError:
+        if isinstance(error, RejectedError) and error.kind in ("unknown_query", "unexpected_answer"):
+            return no_reply(self.service, position, self._class)
+        return super().unanswered(error, position)
+
+
+_route_of = lru_cache(maxsize=1024)(_ReplyRoute)
+
+
+async def await_reply(
+    session: "Session", service: int | str, message: msgspec.Struct, timeout_s: float | None
+) -> tuple[Reply, Position]:
+    """Publish a request, and return its reply and its position. After the timeout, the reply may say `in_progress`.
+
+    Raises:
+        As `Session.call`.
+    """
+    route, began_s = _route_of(service, type(message)), asyncio.get_running_loop().time()
+    found = await session._exchange(route, route.encode(message), None, timeout_s)
+    reply, position = cast("tuple[Reply, Position]", found)
+    if reply.state == "in_progress" and session._late_replies is not None:
+        try:
+            async with asyncio.timeout_at(None if timeout_s is None else began_s + timeout_s):
+                reply = await session._late_replies.wait(next(iter(route.names)), reply, position)
+        except TimeoutError:
+            pass
+        except SequencerError as error:
+            raise route.unanswered(error, position) from error
+    return reply, position
+
+
+async def call_once(
+    session: "Session",
+    route: Route,
+    message: msgspec.Struct,
+    answer: "TypeForm[Any]",
+    timeout_s: float | None,
+) -> object:
+    """Do what `Session.call` does for a request with a key."""
+    reply, position = await await_reply(session, route.service, message, timeout_s)
+    content = answer_in(reply, route.service, position, type(message).__qualname__)
+    try:
+        return decode_answer(answer, *content)
+    except RejectedError as error:
+        raise route.unanswered(error, position) from error

@@ -1,0 +1,185 @@
+"""The gateway's side towards the cluster: its declaration, its session, and the meaning of each failure.
+
+Invariants:
+1. No command is published before the code has passed the contract of releases, nor in a copy or a drill.
+2. Once a command may be in the log, a caller gets its answer, or is told to repeat it with the same key.
+"""
+
+import asyncio
+import contextlib
+import logging
+import secrets
+from typing import Final
+
+from msgspec import Struct
+
+from sequencer._problems import problem_of
+from sequencer._records._reader_records import reader_group
+from sequencer.catalogue.contract import deployed_as
+from sequencer.catalogue.values import CATALOGUE_CLUSTER_VERSION, Catalogue, Part, declaration_digest
+from sequencer.client import Client, Session
+from sequencer.client._facts import ReaderFacts
+from sequencer.client._keyed_calls import await_reply
+from sequencer.client._replaced import wait_while_replaced
+from sequencer.client.declaring import Candidate
+from sequencer.client.messages import encode_message
+from sequencer.errors import RejectedError, RetryableError, SequencerError, SkippedError, TooLargeError
+from sequencer.http_gateway.refusals import Refusal, invalid
+from sequencer.state_machine.notices import Content
+
+_LOG = logging.getLogger(__name__)
+_LOOK_EVERY_S: Final = 1.0
+_DECLARE_EVERY_S: Final = 60.0
+"""After an abandoned rollout, the catalogue names the code that still runs within this time."""
+_DECLARING_S: Final = 20.0
+_LOG_EVERY_S: Final = 10.0
+_REPLIES: Final = {
+    "in_progress": "The request has begun, and has no answer yet. Repeat it with the same Idempotency-Key.",
+    "key_reused": "This Idempotency-Key belongs to another request. Use a new one.",
+    "too_many_keys": "This caller has used too many keys. Repeat the request later, with the same Idempotency-Key.",
+}
+
+
+class Cluster:
+    """The connection of one process. All its requests share one session.
+
+    Attributes:
+        waits_for: Why the gateway has not begun; empty once it has.
+        is_off: Whether the cluster is a copy or a drill, or was replaced.
+    """
+
+    def __init__(self, client: Client, part: Part, timeout_s: float) -> None:
+        self.client, self._name, self._timeout_s = client, part.name, timeout_s
+        self._group = reader_group(part.name)
+        self._candidate = Candidate(client, part, build=declaration_digest(part), group=self._group)
+        self._session: Session | None = None
+        self._opening = asyncio.Lock()
+        self._logged_s: dict[str, float] = {}
+        self.waits_for, self.is_off = "The cluster has not answered yet.", True
+
+    async def begin(self) -> None:
+        """Return once this code may serve."""
+
+        async def tell(trouble: str) -> None:
+            self.waits_for = trouble
+
+        await wait_while_replaced(self.client, lambda why: setattr(self, "waits_for", why or self.waits_for))
+        while True:
+            await self._candidate.wait(tell)
+            if await self._declare():
+                break
+            await asyncio.sleep(_LOOK_EVERY_S)
+        self.waits_for = ""
+
+    async def keep(self) -> None:
+        """Watch the cluster for ever.
+
+        Raises:
+            RejectedError: It refuses this process, for example because it is another cluster after a restore.
+        """
+        while True:
+            for _ in range(round(_DECLARE_EVERY_S / _LOOK_EVERY_S)):
+                await asyncio.sleep(_LOOK_EVERY_S)
+                await self.facts()
+            if not await self._candidate.trouble():
+                await self._declare()
+
+    async def close(self) -> None:
+        """Close the session, whose name no other process will use."""
+        with contextlib.suppress(TimeoutError, SequencerError):
+            async with asyncio.timeout(2.0):
+                if self._session is not None:
+                    await self._session.close()
+
+    async def facts(self) -> ReaderFacts:
+        """Ask the leader about the cluster, and about the role in the gateway's group."""
+        facts = await self.client._facts().reader(self._name)
+        self.is_off = facts.is_off
+        return facts
+
+    async def _declare(self) -> bool:
+        """Enter the code into the catalogue. For that moment, the process holds the role of its group."""
+        facts, part = await self.facts(), self._candidate.part
+        known = deployed_as(part, self._candidate.catalogue or Catalogue())
+        if facts.is_off or facts.cluster_version < CATALOGUE_CLUSTER_VERSION or _forms(known) == _forms(part):
+            return True
+        with contextlib.suppress(TimeoutError, RetryableError):
+            async with asyncio.timeout(_DECLARING_S):
+                async with await self.client.open_session(self._new_name(), group=self._group) as session:
+                    while (facts := await self.facts()).holder != session.id:  # noqa: ASYNC110  # only the leader knows
+                        await asyncio.sleep(0.05)
+                    if has_passed := await self._candidate.begin(facts.role_epoch):
+                        await self._candidate.declare(facts.role_epoch)
+                return has_passed
+        return False
+
+    def _new_name(self) -> str:
+        # Processes with the same name would fence each other.
+        return f"{self._name}/{secrets.token_hex(8)}"
+
+    async def _open_session(self, timeout_s: float) -> Session:
+        async with asyncio.timeout(timeout_s), self._opening:
+            if self._session is None or self._session.end is not None:
+                self._session = await self.client.open_session(self._new_name())
+            return self._session
+
+    async def command(self, service: str, message: Struct, *, has_key: bool) -> Content | None:
+        """Publish a command, and return its answer or its notice. Without a key, return None once it is committed.
+
+        Raises:
+            Refusal: It has no answer.
+        """
+        if self.is_off:
+            raise Refusal("inactive", "This installation is not active, and takes no commands.")
+        now = asyncio.get_running_loop().time
+        until_s = now() + self._timeout_s
+        try:
+            while True:
+                if (session := self._session) is None or session.end is not None:
+                    session = await self._open_session(until_s - now())
+                # The leader has refused another caller's message, and so dropped this one.
+                with contextlib.suppress(SkippedError):
+                    if has_key:
+                        reply, _ = await await_reply(session, service, message, max(until_s - now(), 0.001))
+                        break
+                    async with asyncio.timeout_at(until_s):
+                        await session.publish(message)
+                    return None
+                if now() >= until_s:
+                    raise TimeoutError
+        except (SequencerError, TimeoutError) as error:
+            advice = "Repeat the request" + " with the same Idempotency-Key" * has_key
+            raise self._refusal(error, "unknown_result", f"The result is unknown. {advice}.") from error
+        if reply.answer is None:
+            raise Refusal(reply.state, _REPLIES[reply.state])
+        return reply.answer
+
+    async def query(self, service: str, message: Struct) -> Content:
+        """Return the answer to a query, from a state that includes each command that was answered.
+
+        Raises:
+            Refusal: It has no answer.
+        """
+        try:
+            found = await self.client.query_raw(service, encode_message(message), timeout_s=self._timeout_s)
+        except SequencerError as error:
+            if isinstance(error, RejectedError) and error.kind in ("query_failed", "answer_too_large"):
+                raise self._refusal(error, "not_handled", "The query has failed.") from error
+            raise self._refusal(error, "unavailable", "The query has had no answer. Repeat it.") from error
+        return found.schema_id, found.schema_version, found.payload
+
+    def _refusal(self, error: Exception, code: str, detail: str) -> Refusal:
+        if isinstance(error, TooLargeError):
+            return Refusal("body_too_large", "The request is too large for a message.")
+        problem, now_s = problem_of(error), asyncio.get_running_loop().time()
+        if now_s >= self._logged_s.get(problem.code, -_LOG_EVERY_S) + _LOG_EVERY_S:
+            self._logged_s[problem.code] = now_s
+            facts = {"why": problem.render() or "The time is over.", "code": problem.code}
+            _LOG.warning("a request has had no answer", extra={"facts": facts})
+        if isinstance(error, RejectedError) and error.kind == "invalid_message":
+            return invalid("A value is out of the range that this request admits.")
+        return Refusal(code, detail)
+
+
+def _forms(part: Part) -> set[tuple[int, int, int, str]]:
+    return {(one.schema, one.version, one.uses, one.form.to_text()) for one in part.entries}

@@ -1,0 +1,64 @@
+"""The answers that the gateway gives by itself, as `application/problem+json` (RFC 9457)."""
+
+from http import HTTPStatus
+from typing import Final
+
+import msgspec
+
+STATUSES: Final = {
+    "invalid_request": 400,
+    "unauthorized": 401,
+    "forbidden": 403,
+    "no_such_route": 404,
+    "wrong_method": 405,
+    "body_too_slow": 408,
+    "cannot_resume": 410,
+    "body_too_large": 413,
+    "key_reused": 422,
+    "rate_limited": 429,
+    "too_many_keys": 429,
+    "too_many_streams": 429,
+    "not_handled": 500,
+    "unexpected_answer": 500,
+    "in_progress": 503,
+    "unknown_result": 503,
+    "unavailable": 503,
+    "inactive": 503,
+}
+"""Status of each code. A contract test compares this with docs/reference/http.md."""
+REPEATED: Final = (429, 503)
+"""Statuses after which a caller repeats its request, with the same key."""
+CONTENT_TYPE: Final = "application/problem+json"
+
+
+class Refusal(Exception):  # an outcome, not an error
+    """Ends a request. Its text goes to an outsider, so it names nothing of the cluster."""
+
+    def __init__(self, code: str, detail: str) -> None:
+        super().__init__(detail)
+        self.code, self.status = code, STATUSES[code]
+
+    @property
+    def body(self) -> bytes:
+        """The problem as JSON."""
+        title, detail = HTTPStatus(self.status).phrase, str(self).encode(errors="replace").decode()[:500]
+        return msgspec.json.encode(
+            {"title": title, "status": self.status, "code": self.code, "detail": detail}
+        )
+
+    @property
+    def headers(self) -> list[tuple[bytes, bytes]]:
+        """Its headers, except for the length."""
+        found = [(b"content-type", CONTENT_TYPE.encode())]
+        if self.status in REPEATED:
+            found.append((b"retry-after", b"1"))
+        elif self.status == HTTPStatus.UNAUTHORIZED:
+            found.append((b"www-authenticate", b"Bearer"))
+        elif self.code in ("body_too_large", "body_too_slow"):
+            found.append((b"connection", b"close"))
+        return found
+
+
+def invalid(detail: str) -> Refusal:
+    """Return the refusal of a request that its caller must correct."""
+    return Refusal("invalid_request", detail)

@@ -1,0 +1,254 @@
+"""Finds the classes and the service of each route in the code of a project, and refuses a route that is not safe.
+
+Invariants:
+1. Each route says who may use it, and no caller can write a `Request` or the field of the owner.
+2. A command has a key and a handler with `once`, unless its route says that repeats are harmless.
+3. `may_halt` names each service that an exception would halt at a command, or at a message that follows from it.
+"""
+
+import re
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final, Literal
+
+from msgspec import Struct, inspect
+
+from sequencer._project import HttpEntry, Project, read_types
+from sequencer.catalogue.declaring import edge_part, service_part
+from sequencer.catalogue.values import WRITES, Part, Use
+from sequencer.hosting.loading import load_class, load_module
+from sequencer.http_gateway.settings import HttpSettings, RouteSettings
+from sequencer.http_gateway.values import Inputs, UnfitError, plain
+from sequencer.reader import Reader
+from sequencer.reader.calls import results_of
+from sequencer.reader.dispatch import handlers_of
+from sequencer.service.machine_loader import load_machines, python_machines
+from sequencer.state_machine import StateMachine, schema_of
+from sequencer.state_machine._keys import check_lifetimes, declared_requests, keyed_messages
+from sequencer.state_machine.messages import is_message
+
+DOCUMENT_PATH, PAGE_PATH = "/openapi.json", "/docs"
+_NAME: Final = re.compile(r"([A-Z]+) ((?:/(?:[\w.~-]+|\{[A-Za-z_]\w*\}))+|/)", re.ASCII)
+_METHODS: Final = {
+    "command": ("POST", "PUT", "PATCH", "DELETE"),
+    "query": ("GET", "POST"),
+    "events": ("GET",),
+}
+
+
+@dataclass(frozen=True, kw_only=True, eq=False)
+class Route:
+    """One route with its classes.
+
+    Attributes:
+        name: Method and path, as in `POST /transfers`.
+        inputs: Makes its message from a request; None for events.
+        answers: The status of each answer; for events, 200 for each class.
+    """
+
+    name: str
+    method: str
+    path: str
+    kind: Literal["command", "query", "events"]
+    settings: RouteSettings
+    answers: Mapping[type[Struct], int]
+    inputs: Inputs | None = None
+    service: str = ""
+
+    @property
+    def has_key(self) -> bool:
+        """Whether a request needs an `Idempotency-Key`."""
+        return self.kind == "command" and not self.settings.repeats
+
+
+def load_routes(project: Project, entry: HttpEntry, settings: HttpSettings) -> list[Route]:
+    """Import the project in the current directory, and return the routes of one of its gateways.
+
+    Raises:
+        ConfigError: The code cannot be imported, or a route is invalid.
+    """
+    code, routes, shapes = _Code(project), [], dict[str, str]()
+    for name, table in settings.routes.items():
+        try:
+            routes.append(route := _route(name, table, code))
+            if shapes.setdefault(re.sub(r"\{\w+\}", "{}", name), name) != name:
+                raise UnfitError("another route has the same method and path. Remove one of them")
+            if settings.docs and route.path in (DOCUMENT_PATH, PAGE_PATH):
+                raise UnfitError("the gateway needs this path. Choose another one, or set docs = false")
+            if route.kind == "command" and route.inputs is not None:
+                _check_consent(code.halting(route.inputs.message), settings.may_halt)
+        except UnfitError as error:
+            raise entry.error(f'the route "{name}" is refused: {error}.') from error
+    # A path with a parameter must not hide a fixed one.
+    return sorted(routes, key=lambda one: [part.startswith("{") for part in one.path.split("/")])
+
+
+def gateway_part(name: str, routes: Sequence[Route]) -> Part:
+    """Return the declaration of a gateway, for the contract of releases."""
+    reads = [one for route in routes for one in route.answers]
+    return edge_part("gateway", name, None, reads, [one.inputs.message for one in routes if one.inputs])
+
+
+def _check_consent(halting: Sequence[str], consent: Sequence[str]) -> None:
+    if missing := [one for one in halting if one not in consent]:
+        names = ", ".join(f'"{one}"' for one in sorted({*halting, *consent}))
+        raise UnfitError(
+            f"outsiders choose its values, and an exception would halt {' and '.join(missing)}. Test the command "
+            f"with `MemoryLog.publish_extremes`, and add may_halt = [{names}] to this table. A service needs no such "
+            'consent for the commands themselves if it has `atomic=True, on_error="refuse"`'
+        )
+
+
+def _route(name: str, table: RouteSettings, code: "_Code") -> Route:
+    if (found := _NAME.fullmatch(name)) is None:
+        raise UnfitError('name it by a method and a path, as in "GET /accounts/{account}"')
+    method, path = found.groups()
+    parameters = re.findall(r"\{(\w+)\}", path)
+    if [bool(table.command), bool(table.query), bool(table.events)].count(True) != 1:
+        raise UnfitError("give it exactly one of command, query and events")
+    kind: Literal["command", "query", "events"] = (
+        "command" if table.command else "query" if table.query else "events"
+    )
+    if method not in _METHODS[kind]:
+        raise UnfitError(f"a route with {kind} takes {' or '.join(_METHODS[kind])}")
+    if not (table.owner or table.role or table.everybody) or (
+        table.everybody and (table.owner or table.role)
+    ):
+        raise UnfitError(
+            'say who may use it: either owner = "FIELD" for the field that is the caller, role = "NAME", or both; or '
+            "everybody = true"
+        )
+    if table.repeats and kind != "command":
+        raise UnfitError("only a command takes repeats. Remove it")
+    answers = {code.message(one): status for one, status in table.answers.items()}
+    if kind == "events":
+        if answers or parameters or table.service:
+            raise UnfitError("events take no answers, no service, and no parameter in the path")
+        answers = dict.fromkeys(map(code.message, table.events), 200)
+        for event in answers if table.owner else ():
+            _check_owner(event, table.owner)
+        return Route(name=name, method=method, path=path, kind=kind, settings=table, answers=answers)
+    inputs = Inputs(
+        code.message(table.command or table.query), parameters, table.owner, has_body=method != "GET"
+    )
+    service = code.service_of(inputs, table)
+    if bool(answers) == bool(table.repeats):
+        raise UnfitError(
+            "a command without a key gets the status 202 and no answer, which could be that of another caller. Remove "
+            "answers"
+            if answers
+            else "give each answer its status, as in answers = { Booked = 201, Refused = 402 }"
+        )
+    if wrong := [one for one in answers.values() if one in (204, 205, 429) or 300 <= one < 400]:
+        raise UnfitError(f"the status {wrong[0]} cannot carry an answer. Choose another one")
+    return Route(
+        name=name,
+        method=method,
+        path=path,
+        kind=kind,
+        settings=table,
+        answers=answers,
+        inputs=inputs,
+        service=service,
+    )
+
+
+def _check_owner(event: type[Struct], owner: str) -> None:
+    kind: inspect.Type | None = inspect.type_info(event)
+    for part in owner.split("."):
+        fields = kind.fields if isinstance(kind, inspect.StructType) else ()
+        kind = next((plain(one.type) for one in fields if one.name == part), None)
+    if not isinstance(kind, inspect.StrType):
+        raise UnfitError(
+            f"{event.__name__} has no field `{owner}` of the type str, which could name its owner"
+        )
+
+
+class _Code:
+    """The services, readers and messages of a project."""
+
+    def __init__(self, project: Project) -> None:
+        self._machines = {
+            one.name: python_machines(load_machines(one.entrypoints)) for one in project.services
+        }
+        check_lifetimes(self._machines)
+        self._parts = [service_part(name, machines) for name, machines in self._machines.items()]
+        for entry in project.readers:
+            if issubclass(code := load_class(entry.entrypoint, path=entry.path)[1], Reader):
+                self._parts.append(edge_part("reader", entry.name, code, handlers_of(code), results_of(code)))
+        modules = [load_module(one, path="tool.sequencer.types") for one in read_types()]
+        modules += [sys.modules[one.__module__] for machines in self._machines.values() for one in machines]
+        self._messages = {one for module in modules for one in vars(module).values() if is_message(one)}
+
+    def message(self, name: str) -> type[Struct]:
+        """Return the class of a message, given as `Class` or `module:Class`."""
+        found: list[type[Struct]] = [one for one in self._messages if one.__name__ == name]
+        if ":" in name:
+            found = list(filter(is_message, load_class(name, path="routes")[1:]))
+        if len(found) != 1:
+            raise UnfitError(
+                f"the project has {len(found) or 'no'} messages named {name}. Write module:Class"
+            )
+        return found[0]
+
+    def service_of(self, inputs: Inputs, table: RouteSettings) -> str:
+        """Return the service that answers a route."""
+        message, name = inputs.message, inputs.message.__name__
+        if table.query:
+            found = [
+                it for it, own in self._machines.items() if any(message in one._spec.answers for one in own)
+            ]
+            advice = f"mark a method with `@answers({name})`"
+        elif table.repeats:
+            found = [
+                it for it, own in self._machines.items() if any(message in one._spec.handlers for one in own)
+            ]
+            if any(message in keyed_messages(self._machines[one]) for one in found):
+                raise UnfitError(f"a handler of {name} has `once`, and needs a key. Remove repeats")
+            # Nothing waits for a service.
+            found, advice = found[:1], f"mark a method with `@handles({name})`"
+        else:
+            found = [
+                it for it, own in self._machines.items() if message in keyed_messages(own) and _replies(own)
+            ]
+            advice = (
+                f"callers repeat a request that has had no answer. Give {name} the field `request: Request`, and its "
+                'handler `once`; or add repeats = "harmless"'
+            )
+        # A service in Rust declares nothing.
+        if table.service in found or (
+            self._machines.get(table.service) == [] and (table.query or table.repeats)
+        ):
+            return table.service
+        if table.service or len(found) > 1:
+            raise UnfitError(f"set service to one that answers {name}: {', '.join(found) or 'there is none'}")
+        if not found:
+            raise UnfitError(advice)
+        return found[0]
+
+    def halting(self, command: type[Struct]) -> list[str]:
+        """Return the services that an exception would halt at a command, or at any message that may follow from it."""
+        first = schema_of(command, "").schema_id
+        following: set[int] = set()
+        while (
+            more := {one for part in self._handling({first, *following}) for one in _sent(part)} - following
+        ):
+            following |= more
+        halting = {one.name for one in self._handling(following)}
+        for part in self._handling({first}):
+            machines = self._machines.get(part.name, ())
+            if not all(one._spec.refuses and not one._spec.timers for one in machines):
+                halting.add(part.name)
+        return sorted(halting & self._machines.keys())
+
+    def _handling(self, schemas: set[int]) -> Iterator[Part]:
+        return (it for it in self._parts if any(one.schema in schemas for one in it.current(Use.HANDLES)))
+
+
+def _sent(part: Part) -> list[int]:
+    return [one.schema for one in part.current(WRITES) if one.uses & WRITES != Use.REPLIES]
+
+
+def _replies(machines: Sequence[type[StateMachine]]) -> bool:
+    return any(answers for _, _, answers in declared_requests(machines))

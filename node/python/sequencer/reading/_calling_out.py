@@ -1,0 +1,216 @@
+"""Delivers to a reader whose handlers return results: several calls at once, each with a deadline.
+
+1. Each request gets a task, which waits for one of `concurrency` places, and then starts the attempts.
+2. The attempts publish their result, with the request as its cause. If there is none at the deadline, or no further
+   attempt may begin, the task publishes the message `unknown`. An attempt that still runs may publish later.
+3. The work of the turn waits for the tasks in the order of the log, and moves the cursor behind them.
+
+Invariants:
+- The cursor passes a request only when the log has a result or `unknown` for it, and for all earlier requests.
+- No attempt begins after the deadline, which counts from the request's time in the log.
+"""
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Coroutine
+from typing import Any, Final
+
+import msgspec
+
+from sequencer._backoff import Backoff
+from sequencer.client.messages import encode_message
+from sequencer.errors import (
+    NotActiveError,
+    SequencerError,
+    SessionClosedError,
+    SkippedError,
+    UndecodableError,
+)
+from sequencer.reader import Checkpoint, Delivery, Reader, StopReading
+from sequencer.reader.calling import Caller
+from sequencer.reader.calls import Call
+from sequencer.reader.dispatch import Handler, Pass
+from sequencer.reading._backlog import Backlog
+from sequencer.reading._delivering import Deliverer
+from sequencer.reading._remedies import Work, asked_wait_s, is_outage, repeated, unpublished
+from sequencer.reading._turn import Turn, TurnOver
+from sequencer.state_machine import Input
+from sequencer.state_machine.inputs import AT, SCHEMA_ID
+
+_LOG = logging.getLogger(__name__)
+_WAITING_MAX: Final = 1024
+"""Requests whose tasks wait for a place, or for the commit of their result."""
+_BACKOFF_S: Final = (0.1, 5.0)
+
+
+class CallDeliverer(Deliverer):
+    """See the module's description."""
+
+    ahead_bytes = 64 << 20
+    """While one call hangs, the others go on for this much log."""
+
+    def __init__(self, reader: Reader, call: Caller, calls: dict[int, Call]) -> None:
+        super().__init__(reader, call)
+        self._calls = calls
+
+    async def _drain(self, turn: Turn, checkpoint: Checkpoint, backlog: Backlog) -> None:
+        self._flight = _Flight(self, turn, backlog, self.dispatcher.pass_from(checkpoint))
+        try:
+            await self._flight.prepare()
+            await super()._drain(turn, checkpoint, backlog)
+        finally:
+            await self._flight.end()
+
+    def _limit(self) -> int:
+        return self._flight.count_done() or 1
+
+    async def _call_handlers(self, run: Pass, inputs: list[Input]) -> None:
+        for run.current in inputs:
+            await self._flight.result_of(run.current)
+
+
+class _Flight:
+    """The calls of one attempt of the work."""
+
+    def __init__(self, deliverer: CallDeliverer, turn: Turn, backlog: Backlog, run: Pass) -> None:
+        self._reader, self._caller, self._calls = deliverer._reader, deliverer._call, deliverer._calls
+        self._turn, self._backlog, self._run = turn, backlog, run
+        self._places = asyncio.Semaphore(self._reader.concurrency)
+        self._requests: dict[int, asyncio.Task[None]] = {}
+        """By position: the tasks of the requests that the cursor has not passed."""
+        self._tasks: set[asyncio.Task[Any]] = set()
+        self._next = 0
+        """Index of the next request without a task, among all that the backlog has had."""
+        self._is_ended = False
+
+    async def prepare(self) -> None:
+        """Learn how the services read the results, and begin."""
+        if (asking := self._turn.client._classes.prepare(self._turn.session._standing)) is not None:
+            await asyncio.wait([asking])
+        self._backlog.on_arrival = self._launch
+        self._launch()
+
+    def count_done(self) -> int:
+        """Return how many of the oldest requests have a result in the log."""
+        count = 0
+        for task in self._requests.values():
+            if not task.done() or task.cancelled() or task.exception() is not None:
+                break
+            count += 1
+        return count
+
+    async def result_of(self, item: Input) -> None:
+        """Wait until the oldest request has a result in the log."""
+        if item[AT] not in self._requests:
+            self._begin(item)
+        await self._requests[item[AT]]
+        del self._requests[item[AT]]
+
+    async def end(self) -> None:
+        """Cancel all calls. Their requests come again, unless the cursor has passed them."""
+        self._is_ended = True
+        while running := [task for task in self._tasks if task.cancel()]:
+            await asyncio.wait(running, timeout=1.0)
+
+    def _launch(self) -> None:
+        backlog, most = self._backlog, 2 * self._reader.concurrency + _WAITING_MAX
+        while not self._is_ended and len(self._tasks) < most:
+            if (index := self._next - backlog.dropped) >= len(backlog.inputs):
+                return
+            self._begin(backlog.inputs[index])
+
+    def _begin(self, item: Input) -> None:
+        self._next += 1
+        self._requests[item[AT]] = self._spawn(self._settle(item))
+
+    def _spawn(self, work: Coroutine[Any, Any, Any]) -> "asyncio.Task[Any]":
+        self._tasks.add(task := asyncio.create_task(work))
+        task.add_done_callback(self._on_done)
+        return task
+
+    def _on_done(self, task: "asyncio.Task[Any]") -> None:
+        self._tasks.discard(task)
+        if not task.cancelled():
+            task.exception()
+        self._launch()
+
+    async def _settle(self, item: Input) -> None:
+        """Return once the log has a result or `unknown` for a request."""
+        turn, call = self._turn, self._calls[item[SCHEMA_ID]]
+        try:
+            ((handler, request, delivery),) = self._run.calls([item])
+        except UndecodableError:
+            if item[AT] in turn.facts.skips:
+                return
+            raise
+        if (left_s := self._left_s(call, delivery)) > 0:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(left_s):
+                    await self._places.acquire()
+                    if await asyncio.shield(self._spawn(self._try(call, handler, request, delivery))):
+                        return
+        await self._publish(call.unknown_for(request), delivery)
+        turn.counts["unknown_results"] += 1
+        _LOG.warning("the result of a call is unknown", extra={"facts": {"position": delivery.position}})
+
+    def _left_s(self, call: Call, delivery: Delivery) -> float:
+        """Return the time in which an attempt may begin."""
+        if delivery.position in self._turn.facts.skips:
+            return 0.0
+        return (delivery.timestamp_ns + call.deadline_ns - self._turn.log_time_ns) / 1e9
+
+    async def _try(self, call: Call, handler: Handler, request: msgspec.Struct, delivery: Delivery) -> bool:
+        """Make attempts in a place that is taken, and publish the result. Return False if there is none."""
+        try:
+            result = await self._attempts(call, handler, request, delivery)
+        finally:
+            self._places.release()
+        if result is not None:
+            await self._publish(result, delivery)
+        return result is not None
+
+    async def _attempts(
+        self, call: Call, handler: Handler, request: msgspec.Struct, delivery: Delivery
+    ) -> msgspec.Struct | None:
+        turn, backoff, failures = self._turn, Backoff(*_BACKOFF_S), 0
+        while failures < self._reader.attempts:
+            await turn.confirm_if_old()
+            if self._left_s(call, delivery) <= 0:
+                break
+            try:
+                async with asyncio.timeout(self._reader.timeout_s):
+                    return call.checked(await self._caller(handler, request, delivery))
+            except StopReading:
+                raise
+            except Exception as error:  # noqa: BLE001  # the handler is the user's
+                failures += not is_outage(error)
+                work = Work() if is_outage(error) else Work(1, delivery.position, type(request).__qualname__)
+                wait_s = max(backoff.take(), asked_wait_s(error))
+                turn.note_failure(repeated(turn.settings.name, error, work), error, delivery.position, wait_s)
+            if wait_s >= self._left_s(call, delivery):
+                break
+            await asyncio.sleep(wait_s)
+        return None
+
+    async def _publish(self, result: msgspec.Struct, delivery: Delivery) -> None:
+        """Publish until that succeeds: the call has happened, so its result must not get lost."""
+        turn, backoff = self._turn, Backoff(*_BACKOFF_S)
+        state, (schema_id, version, payload) = turn.session._standing, encode_message(result)
+        while True:
+            try:
+                if turn.client._classes.doubt(state, type(result), payload) is not None:
+                    async with state.room.turn():
+                        await turn.client._classes.check(state, type(result), payload)
+                await turn.session.publish(
+                    payload, schema_id=schema_id, schema_version=version, cause=delivery.position
+                )
+                return
+            except SkippedError:
+                await asyncio.sleep(backoff.take())
+            except (NotActiveError, SessionClosedError) as error:
+                raise TurnOver from error
+            except SequencerError as error:
+                problem, wait_s = unpublished(type(result).__qualname__, error), backoff.take()
+                turn.note_failure(problem, error, delivery.position, wait_s)
+                await asyncio.sleep(wait_s)
