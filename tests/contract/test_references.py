@@ -40,6 +40,7 @@ def test_no_metric_is_defined_outside_of_the_modules_that_the_generator_reads():
             "node/metrics.py",
             "service/metrics.py",
             "gateway/metrics.py",
+            "http_gateway/metrics.py",
             "reading/_metrics.py",
             "archiving/monitoring.py",
         ),

@@ -28,6 +28,10 @@ _STEPS = {
         "advice": 2,
     },
 }
+_STEPS_OF_CALLS = {name: weight for name, weight in _STEPS.items() if name != "lose_target"} | {
+    "hang": 6,
+    "full_log": 2,
+}
 _WITHOUT_LEADER = ("wait", "kill", "pause", "stop", "elect")
 """All other steps wait for the end of an election."""
 _SETTLE_S = 45.0
@@ -47,7 +51,10 @@ def plan(seed):
     """Return the setting and the steps of a seed. Each step has a number from which it takes its choices."""
     dice = dice_of(seed)
     setting = Setting(seed, dice.choice(list(_KINDS)), dice.choice((0.001, 0.02)), dice.random() < 0.7)
-    names = dice.choices(list(_STEPS), list(_STEPS.values()), k=dice.randint(8, 30))
+    steps = _STEPS
+    if seed % 8 in (0, 7):
+        setting, steps = setting._replace(kind="calls"), _STEPS_OF_CALLS
+    names = dice.choices(list(steps), list(steps.values()), k=dice.randint(8, 30))
     return setting, [Step(name, dice.getrandbits(16)) for name in names]
 
 
@@ -112,7 +119,7 @@ class History:
         """Start an instance."""
         name, stopping = f"instance{len(self.ground.processes)}", asyncio.Event()
         process = Program(self.cluster, name, has_stores=self.setting.has_stores)
-        reader = _KINDS[self.setting.kind]((self.target, self.cluster, process))
+        reader = self.new_reader(process)
         reader.start = "beginning"
         settings = ReaderSettings(
             **process.place, stores=process.stores, name=NAME, instance=name, timeout_s=TIMEOUT_S
@@ -120,6 +127,10 @@ class History:
         host = ReaderHost(settings, reader, process.client)
         process.spawn(host.run(stopping)).add_done_callback(lambda _: process.kill())
         self.instances.append((host, process, stopping))
+
+    def new_reader(self, process):
+        """Return the reader of an instance."""
+        return _KINDS[self.setting.kind]((self.target, self.cluster, process))
 
     def _active(self):
         return max(self.instances, key=lambda one: one[0].turn is not None)

@@ -11,6 +11,7 @@ SEEDS = mutations.SEEDS
 _DELIVERER = "sequencer.reading._delivering:Deliverer"
 _RESUME = "sequencer.reading._resume"
 _TURN = "sequencer.reading._turn:Turn"
+_FLIGHT = "sequencer.reading._calling_out:_Flight"
 _CALLS = "sequencer.reader.dispatch:Pass"
 
 
@@ -99,6 +100,20 @@ MUTATIONS = {
     "undecodable-message-is-skipped": _mutation(
         11, "poison", (f"{_CALLS}.calls", "at not in skips", "at not in skips and item[-1] != b'\\xc1'")
     ),
+    # Results.
+    "cursor-passes-an-open-call": _mutation(
+        7, "hang", (f"{_FLIGHT}.result_of", "await self._requests[item[AT]]", "")
+    ),
+    "timeout-gives-no-result": _mutation(
+        7, "hang", (f"{_FLIGHT}._settle", "await self._publish(call.unknown_for(request), delivery)", "")
+    ),
+    "deadline-counts-from-the-delivery": _mutation(
+        7, "", (f"{_FLIGHT}._left_s", "", "return call.deadline_ns / 1e9")
+    ),
+    "refused-result-is-dropped": _mutation(
+        7, "full_log", (f"{_FLIGHT}._publish", "problem, wait_s =", "return; problem, wait_s =")
+    ),
+    "calls-have-no-limit": _mutation(7, "hang", (f"{_FLIGHT}._settle", "await self._places.acquire()", "")),
     # Keys.
     "outputs-of-one-cause-share-a-key": _mutation(1, "pay", (f"{_CALLS}.calls", "sequence if", "1 if")),
     "key-is-the-position": _mutation(4, "restore", (f"{_CALLS}.calls", "kind == _OUTPUT", "False")),

@@ -10,6 +10,7 @@ from unittest.mock import patch
 from life import search
 from life.edges.ground import Ground
 from life.edges.sources import parsed_once
+from life.readers.calls import CallsHistory
 from life.readers.history import History, plan
 from life.search import Outcome
 from life.story import Story, Violation
@@ -26,7 +27,7 @@ def play_steps(setting, steps, *, tells=False):
     """Play any steps."""
     story, began_s, broken, text = Story(), time.process_time(), "", ""
     ground = Ground(setting, None, story, is_verbose=tells)
-    history = History(ground)
+    history = (CallsHistory if setting.kind == "calls" else History)(ground)
     try:
         with parsed_once(), patch.multiple(logging.getLogger("sequencer"), handlers=[story], propagate=False):
             ground.play(history.play(steps))

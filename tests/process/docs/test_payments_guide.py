@@ -23,7 +23,8 @@ from support.readers.postgres import PostgresServer, query
 from support.shown_output import Guide, blocks
 
 PAGE = "docs/guides/payments.md"
-BODY = {"payer": "acct-1", "payee": "acct-2", "cents": 100}
+BODY = {"payee": "acct-2", "cents": 100}
+TOKEN = {"Authorization": "Bearer acct-1"}
 
 
 def commands(section):
@@ -70,11 +71,13 @@ def post(url, **options):
 
 
 def pay(port, key):
-    """Repeat a request as the page says, each time on a new connection, which any worker may get."""
+    """Repeat a request as the page says."""
 
     def look():
-        answer = post(f"http://127.0.0.1:{port}/payments", json=BODY, headers={"Idempotency-Key": key})
-        return None if answer.status_code in (409, 503) else (answer.status_code, answer.json()["id"])
+        answer = post(
+            f"http://127.0.0.1:{port}/payments", json=BODY, headers=TOKEN | {"Idempotency-Key": key}
+        )
+        return None if answer.status_code == 503 else (answer.status_code, answer.json()["payment"]["id"])
 
     return wait_for(look, "an answer")
 
@@ -85,14 +88,15 @@ def settled(url):
 
 
 def check_refusals(port, receiver_port):
-    url, key = f"http://127.0.0.1:{port}/payments", {"Idempotency-Key": "bad"}
-    assert post(url, json=BODY).status_code == 422
-    for change in ({"cents": -1}, {"cents": 1.5}, {"cents": 2**64}, {"payee": "Ann"}, {"payee": "acct-2\n"}):
-        assert post(url, json=BODY | change, headers=key).status_code == 422
-    not_a_number = '{"payer": "acct-1", "payee": "acct-2", "cents": NaN}'
-    assert (
-        post(url, content=not_a_number, headers=key | {"Content-Type": "application/json"}).status_code == 422
-    )
+    url, key = f"http://127.0.0.1:{port}/payments", TOKEN | {"Idempotency-Key": "bad"}
+    assert post(url, json=BODY, headers=TOKEN).status_code == 400
+    for change in (
+        *({"cents": one} for one in (-1, 1.5, 2**64)),
+        *({"payee": one} for one in ("Ann", "acct-2\n")),
+        {"payer": "acct-3"},
+    ):
+        assert post(url, json=BODY | change, headers=key).status_code == 400, change
+    assert post(url, content='{"payee": "acct-2", "cents": NaN}', headers=key).status_code == 400
     declined = post(url, json=BODY | {"cents": 60_000}, headers=key)
     assert (declined.status_code, declined.json()["reason"]) == (402, "daily limit")
     unsigned = {"webhook-id": "a", "webhook-timestamp": str(int(time.time())), "webhook-signature": "v1,AAAA"}
@@ -102,12 +106,14 @@ def check_refusals(port, receiver_port):
 def test_a_payment_reaches_a_webhook_both_databases_and_kafka(tmp_path, monkeypatch):
     for program in ("curl", "sqlite3"):
         need(program, package=program)
-    postgres, (port, receiver_port), project = PostgresServer(), free_ports(2), tmp_path / "payments"
+    postgres, project = PostgresServer(), tmp_path / "payments"
+    port, receiver_port, provider_port = free_ports(3)
     paths = (Path(sys.executable).parent, postgres.programs, os.environ["PATH"])
     monkeypatch.setenv("PATH", os.pathsep.join(map(str, paths)))
     monkeypatch.setenv("no_proxy", "127.0.0.1")
     monkeypatch.setenv("PORT", str(port))
     monkeypatch.setenv("RECEIVER_PORT", str(receiver_port))
+    monkeypatch.setenv("PROVIDER_PORT", str(provider_port))
     for name in ("DATABASE_URL", "KAFKA_BROKERS", "WEBHOOK_SECRET"):
         monkeypatch.delenv(name, raising=False)
     values = {"127.0.0.1:8000": f"127.0.0.1:{port}"}
@@ -121,7 +127,7 @@ def test_a_payment_reaches_a_webhook_both_databases_and_kafka(tmp_path, monkeypa
             look = ["bash", "-c", commands("See the row")]
             wait_for(lambda: b"settled" in subprocess.check_output(look, cwd=project) or None, "the row")
             guide.run("See the row", project)
-            guide.run("Erase personal data", project, values=values)
+            guide.run("Charge a card", project, values=values)
 
         stack.enter_context(postgres)
         broker = stack.enter_context(running_broker(tmp_path / "kafka"))
@@ -142,6 +148,8 @@ def test_a_payment_reaches_a_webhook_both_databases_and_kafka(tmp_path, monkeypa
             check_refusals(port, receiver_port)
             wait_for(lambda: settled(servers["DATABASE_URL"]) == (4, 2800) or None, "three more rows")
             wait_for(lambda: len(broker.records("payments")) == 4 or None, "three more records")
-            balance = httpx2.get(f"http://127.0.0.1:{port}/accounts/acct-1", trust_env=False, timeout=WAIT_S)
+            balance = httpx2.get(
+                f"http://127.0.0.1:{port}/balance", headers=TOKEN, trust_env=False, timeout=WAIT_S
+            )
             assert balance.json()["cents"] == 97_200
         guide.run("Change it", project)

@@ -12,7 +12,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from sequencer.local import free_ports
 from support.processes.dev_cluster import running
+from support.processes.needs import need
 from support.shown_output import ROOT, Guide, logs_in
 
 GUIDE = "docs/guides/state-machines.md"
@@ -31,10 +33,25 @@ def guide() -> Iterator[Guide]:
         yield found
 
 
+def test_the_first_page_leads_from_an_empty_directory_to_curl(tmp_path, monkeypatch):
+    need("curl", package="curl")
+    (port,) = free_ports(1)
+    monkeypatch.setenv("PORT", str(port))
+    monkeypatch.setenv("no_proxy", "127.0.0.1")
+    with Guide("docs/guides/start.md") as guide:
+        # The last command stays in its terminal.
+        guide.run("Run a project", tmp_path, values={"sequencer dev --reload": ""})
+        monkeypatch.chdir(project := tmp_path / "ledger")
+        with running(Path(".sequencer"), "--reload") as cluster:
+            cluster.event("ready")
+            guide.run("Call it", project, values={"127.0.0.1:8000": f"127.0.0.1:{port}"})
+
+
 def test_the_ledger_is_built_changed_and_debugged_as_it_is_printed(
     guide: Guide, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert "2 passed" in guide.run("Create and test a project", tmp_path)
+    assert "3 passed" in guide.run("Create and test a project", tmp_path)
+    monkeypatch.setenv("PORT", str(*free_ports(1)))
     monkeypatch.chdir(project := tmp_path / "ledger")
     (words,) = re.findall(r"^sequencer dev (.*)$", (ROOT / GUIDE).read_text(encoding="utf-8"), re.MULTILINE)
     with running(Path(".sequencer"), *words.split()) as cluster:
@@ -68,8 +85,8 @@ def test_the_ledger_is_built_changed_and_debugged_as_it_is_printed(
             cluster.event("halted")["text"],
         )
         failed = subprocess.run([sys.executable, "-m", "pytest"], capture_output=True, text=True, check=False)
-        assert "1 failed, 2 passed" in failed.stdout
-        assert "3 passed" in guide.run("Repair it", project)
+        assert "2 failed, 2 passed" in failed.stdout
+        assert "4 passed" in guide.run("Repair it", project)
         assert cluster.event("serving")["version"] == 4
         assert cluster.ask("query", "ledger", "ledger:GetBalance", '{"account": "cy"}')["answer"] == {
             "cents": 5

@@ -68,7 +68,7 @@ def test_midnight_follows_daylight_saving_time(month: int, day: int, hours: int)
     service = log.start(Ledger)
     log.publish(Transfer(Request("a"), "ann", "bob", DAILY_LIMIT))
     log.advance(hours * 3600, ns=-1)
-    with pytest.raises(NoAnswerError, match=r"service ledger answered Transfer.* with Refused"):
+    with pytest.raises(NoAnswerError, match=r"service ledger answered Transfer.* which is not Booked"):
         log.call(service, Transfer(Request("b"), "ann", "bob", 1), Booked)
     log.advance(ns=1)
     answer = log.call(service, Transfer(Request("b"), "ann", "bob", 1), Booked | Refused)

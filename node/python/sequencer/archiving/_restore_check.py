@@ -1,7 +1,6 @@
 """Checks again and again that a cluster could be restored from what an archiver has stored."""
 
 import logging
-import threading
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -140,10 +139,9 @@ class RestoreCheck:
         self._surveys = RecurringTask("survey", self._survey_and_choose_pause, environment)
         self._clock = environment.clock
         self._checks = RecurringTask("check", self._check_and_choose_pause, environment)
-        self._lock = threading.Lock()
-        """Guards the next two attributes; never held during a request."""
         self._cancellations = 0
-        self._saves_running = 0
+        self._saves_running: set[object] = set()
+        """`cancel` and `_save` each write their own attribute before they read the other, so one sees the other."""
 
     @property
     def verdict(self) -> CheckResult:
@@ -209,22 +207,18 @@ class RestoreCheck:
         Returns:
             Whether none is storing one now. If so, none does until the next `turn`, however long it still reads.
         """
-        with self._lock:
-            self._cancellations += 1
-            return not self._saves_running
+        self._cancellations += 1
+        return not self._saves_running
 
     def _save(self, state: _native.CoreState, cancellations: int) -> None:
         """Store a state of the core, unless the number of cancellations has changed."""
-        with self._lock:
-            if cancellations != self._cancellations:
-                return
-            self._saves_running += 1
+        self._saves_running.add(this := object())
         try:
-            states = CoreStates(self._archive.store, cluster=self._archive.cluster)
-            states.save(state.encode(), state.position)
+            if cancellations == self._cancellations:
+                states = CoreStates(self._archive.store, cluster=self._archive.cluster)
+                states.save(state.encode(), state.position)
         finally:
-            with self._lock:
-                self._saves_running -= 1
+            self._saves_running.remove(this)
 
     def wake(self) -> None:
         """End the pauses."""

@@ -41,6 +41,9 @@ class _ReplyRoute(Route):
             return None if reply.is_late else (reply, position)
         return self._read_unusual(answer)
 
+    def read_notice(self, answer: "CallAnswer") -> None:
+        """A notice speaks of one attempt. Only the reply behind it knows whether an earlier one has taken effect."""
+
     def unanswered(self, error: SequencerError, position: Position | None) -> SequencerError:
         if isinstance(error, RejectedError) and error.kind in ("unknown_query", "unexpected_answer"):
             return no_reply(self.service, position, self._class)

@@ -24,8 +24,10 @@ def no_reply(service: int | str, position: Position | None, what: str) -> NoAnsw
     text = (
         f"Service {service} has sent no reply to {what}, which has a key. The message may have taken effect."
     )
-    step = Step("Give its handler `once`, and let it call `Requests.answer`; or leave the key empty.")
-    problem = Problem("no_reply", text, {"position": position}, (step,))
+    steps = [Step("Give its handler `once`, and let it call `Requests.answer`; or leave the key empty.")]
+    if position is not None:
+        steps.append(Step("{command} shows whether the service has skipped it.", "trace", (str(position),)))
+    problem = Problem("no_reply", text, {"position": position}, tuple(steps))
     return problem.error(NoAnswerError, position=position, kind=problem.code)
 
 

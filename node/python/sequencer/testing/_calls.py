@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 import msgspec
 
-from sequencer.errors import NoAnswerError
+from sequencer.errors import NoAnswerError, RejectedError
 from sequencer.state_machine.messages import message_classes
 from sequencer.state_machine.notices import Notice, Reply, not_handled, read_notice
 from sequencer.state_machine.replies import answer_in, no_reply
@@ -38,7 +38,11 @@ def find_answer(
     at, service, named = frames[0].position, services[0], {one.id: one for one in services}
     what, field = type(message).__qualname__, request_field(type(message))
     if field and (reply := _reply_in(frames, service.id)) is not None:
-        return read_answer(service, repr(message), answer, answer_in(reply, service.name, at, what))
+        content = answer_in(reply, service.name, at, what)
+        try:
+            return read_answer(service, repr(message), answer, content)
+        except RejectedError as error:
+            raise NoAnswerError(str(error), position=at, kind=error.kind) from error
     has_key = bool(field and getattr(message, field).key)
     causes, followed, outputs, others = {at}, {at}, [], set[int]()
     for one in frames:
@@ -57,11 +61,11 @@ def find_answer(
             found = read_answer(named[one.source], repr(message), answer, content)
             if where is None or where(found):
                 return found
+    if has_key:
+        raise no_reply(service.name, at, what)
     for one in outputs:
         if isinstance(notice := read_notice(one.schema_id, one.schema_version, one.payload), Notice):
             raise not_handled(notice, named[one.source].name, at, Position(one.cause), what, is_query=False)
-    if has_key:
-        raise no_reply(service.name, at, what)
     sent = ", ".join(repr(one.message) for one in outputs) or "nothing"
     missing = sorted({names[one] for one in others})
     hint = f"; to follow the chain, add {' and '.join(missing)} to `through`" if missing else ""

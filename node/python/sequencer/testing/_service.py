@@ -1,6 +1,6 @@
 """Handle of a service that follows an in-memory log."""
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, TypeVar, cast
 
 import msgspec
 
@@ -85,6 +85,9 @@ def read_answer(service: TestedService, what: str, reply: "TypeForm[R]", answer:
     """Decode an answer: schema id, schema version, payload."""
     schema_id, version, payload = answer
     wanted = message_classes(reply).get(schema_id)
+    if wanted is not None and (older := schema_of(wanted, "reply").upcasters.get(version)) is not None:
+        # The answer to a repeat keeps its version.
+        return cast("R", older[1](msgspec.msgpack.decode(payload, type=older[0])))
     if wanted is None or schema_of(wanted, "reply").version != version:
         raise RejectedError(
             f"service {service.name} answered {what} with schema {schema_id} version {version}, which is not "

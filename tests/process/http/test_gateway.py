@@ -1,0 +1,268 @@
+"""Two real gateways in front of a real cluster, with signed tokens of several callers. The tests share them."""
+
+import asyncio
+import contextlib
+import json
+import signal
+import socket
+import time
+from concurrent.futures import ThreadPoolExecutor
+from itertools import islice
+
+import httpx2
+import jwt
+import pytest
+from playwright.async_api import expect
+from sequencer import Request
+from sequencer._native import Client as NativeClient
+from sequencer._records._bodies import replaced_body
+from sequencer.client.blocking import Client
+from sequencer.errors import NoAnswerError
+from sequencer.types import FrameKind
+from support.exchange.browser import chromium_running, shot
+from support.http.shop import OPENING, Booked, Transfer
+from support.http.site import Issuer, Site, write_shop
+from support.processes.dev_cluster import WAIT_S, wait_for
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory):
+    with Site(tmp_path_factory.mktemp("shop"), "--nodes=1", "--durability=memory") as found:
+        yield found
+
+
+@pytest.fixture(scope="module")
+def gateways(site):
+    """The second one has tight limits, and writes integers as text."""
+    tight = {"RATE": 20, "TIMEOUT": 1, "INTEGERS": "text", "BODY": 2**21}
+    return [one.ready() for one in (site.gateway(), site.gateway("--drain=600", **tight))]
+
+
+@pytest.fixture
+def gateway(gateways):
+    return gateways[0]
+
+
+def problem(answer):
+    assert answer.headers["content-type"] == "application/problem+json"
+    assert answer.json()["status"] == answer.status_code
+    return answer.status_code, answer.json()["code"]
+
+
+def repeated(send):
+    """Repeat a request as the guide says."""
+    return wait_for(lambda: None if (it := send()).status_code in (429, 503) else it, "an answer")
+
+
+def keys_in(blocks, count):
+    return [one["data"]["key"] for one in islice((it for it in blocks if "data" in it), count)]
+
+
+def test_a_key_runs_once_through_both_gateways_and_belongs_to_its_caller(site, gateways):
+    def pay(number):
+        gateway, caller, memo = gateways[number % 2], f"a{number % 3}", ("", "later")[number % 3 % 2]
+        answer = repeated(lambda: gateway.pay(caller, "same", 7, memo=memo))
+        return answer.status_code, caller, answer.json()["account"], int(answer.json()["balance"])
+
+    with ThreadPoolExecutor(6) as threads:
+        assert set(threads.map(pay, range(12))) == {(201, f"a{n}", f"a{n}", OPENING - 7) for n in range(3)}
+    assert problem(gateways[0].pay("a0", "same", 8, memo="")) == (422, "key_reused")
+    assert [one.balance("a0") for one in gateways] == [OPENING - 7, str(OPENING - 7)]
+    assert b"eyJ" not in site.cluster.run("subscribe", "--no-follow").stdout.encode()
+
+
+def test_refusals_failures_and_open_requests_are_told_apart(site, gateways):
+    first, tight = gateways
+    for _ in range(2):
+        refused = first.pay("b", "much", 1001)
+        assert (refused.status_code, refused.json()) == (402, {"reason": "too much"})
+        assert problem(first.pay("b", "bug", memo="bug")) == (500, "not_handled")
+    waiting = wait_for(
+        lambda: ((it := tight.pay("b", "open", memo="never")).json()["code"] == "in_progress" and it) or None,
+        "it",
+    )
+    assert (waiting.status_code, waiting.headers["retry-after"]) == (503, "1")
+    assert first.client.post("/touch", headers=first.headers("b")).status_code == 202
+    assert first.balance("b") == OPENING
+    assert 'route="POST /transfers",status="500"} 2' in first.probe("/metrics").text
+
+
+def test_a_program_waits_for_its_own_key(site):
+    with Client.from_directory(site.cluster.directory) as client, client.open_session("own") as session:
+
+        def pay(key, memo, **options):
+            return session.call("shop", Transfer(Request(key), "c", "till", 1, memo), Booked, **options)
+
+        with ThreadPoolExecutor(8) as threads:
+            answers = list(threads.map(lambda n: pay(f"k{n % 8}", "later", timeout_s=WAIT_S), range(16)))
+        assert [one.key for one in answers] == [f"k{n % 8}" for n in range(16)]
+        assert {one.balance for one in answers} == set(range(OPENING - 8, OPENING))
+        with pytest.raises(NoAnswerError):
+            pay("open", "never", timeout_s=0.3)
+
+
+def test_only_a_checked_token_names_a_caller(site, gateway):
+    claims = jwt.decode(site.issuer.token("d"), options={"verify_signature": False})
+    wrong = [{"iss": "x"}, {"aud": "x"}, {"exp": time.time() - 1}, *({name: None} for name in claims)]
+    tokens = [
+        *(site.issuer.token("d", **one) for one in wrong),
+        site.issuer.token(""),
+        Issuer("first").token("d"),
+        jwt.encode(claims, None, "none", {"kid": "first"}),
+        jwt.encode(claims, "s" * 32, "HS256", {"kid": "first"}),
+        "d",
+        "",
+    ]
+    for token in tokens:
+        answer = gateway.client.get("/balance", headers={"Authorization": f"Bearer {token}".strip()})
+        assert problem(answer) == (401, "unauthorized"), token
+    assert problem(gateway.client.get("/balance", params={"access_token": site.issuer.token("d")}))[0] == 401
+    assert problem(gateway.client.get("/accounts/e", headers=gateway.headers("d"))) == (403, "forbidden")
+    staff = gateway.headers("d", roles=["staff"])
+    assert gateway.client.get("/accounts/e?in_euros=true", headers=staff).json() == {"cents": OPENING // 100}
+    assert problem(gateway.client.get("/balance?account=e", headers=gateway.headers("d")))[0] == 400
+    for forged in ({"source": "e"}, {"request": {"key": "k", "caller": "e"}}):
+        assert problem(gateway.pay("d", "k", **forged)) == (400, "invalid_request")
+
+
+def test_a_new_key_of_the_issuer_is_fetched_and_a_withdrawn_one_ends(site, tmp_path):
+    keys, second = tmp_path / "keys.json", Issuer("second")
+    gateway = site.gateway(KEYS=keys)
+    assert "keys for tokens" in wait_for(gateway.probe, "its probe").text
+    keys.write_text(json.dumps({"keys": [site.issuer.public]}))
+    old, new = ({"Authorization": f"Bearer {one.token('f')}"} for one in (site.issuer, second))
+    assert gateway.ready().client.get("/balance", headers=old).is_success
+    keys.write_text(json.dumps({"keys": [second.public]}))
+    wait_for(lambda: gateway.client.get("/balance", headers=new).is_success or None, "the new key")
+    assert problem(gateway.client.get("/balance", headers=old))[0] == 401
+    gateway.kill()
+
+
+def test_each_limit_refuses_only_its_caller(gateways):
+    first, tight = gateways
+    post, headers = first.client.post, first.headers("g", "k")
+    assert problem(post("/transfers", content=b" " * 4097, headers=headers)) == (413, "body_too_large")
+    assert problem(post("/transfers", content=iter([b" " * 3000] * 2), headers=headers))[0] == 413
+    assert problem(post("/transfers", content=b"[" * 2000, headers=headers)) == (400, "invalid_request")
+    assert problem(first.pay("g", None)) == problem(first.pay("g", "a b")) == (400, "invalid_request")
+    assert problem(first.client.get("/transfers")) == (405, "wrong_method")
+    assert problem(first.client.get("/balance/")) == (404, "no_such_route")
+    # This body passes the gateway, and exceeds a frame.
+    assert problem(repeated(lambda: tight.pay("g", "large", memo="x" * (2**21 - 99))))[0] == 413
+    with socket.create_connection(("127.0.0.1", tight.port), WAIT_S) as slow:
+        head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
+        slow.sendall(f"POST /transfers HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n{head}\r\n{{".encode())
+        assert slow.recv(4096).startswith(b"HTTP/1.1 408")
+    asking = {"headers": tight.headers("g"), "url": "/accounts/g"}
+    with ThreadPoolExecutor(4) as threads:
+        wait_for(
+            lambda: 429 in threads.map(lambda _: tight.client.get(**asking).status_code, range(60)) or None,
+            "429",
+        )
+    assert tight.client.get("/accounts/g", headers=tight.headers("h")).status_code == 403
+    with contextlib.ExitStack() as stack:
+        for _ in range(3):
+            stack.enter_context(first.events("g"))
+        assert problem(first.client.get("/events", headers=headers)) == (429, "too_many_streams")
+        stack.enter_context(first.events("h"))
+    wait_for(
+        lambda: 'open_streams{gateway="api"} 0' in first.probe("/metrics").text or None, "closed streams"
+    )
+
+
+def test_a_stream_has_the_events_of_its_caller_once_and_resumes_anywhere(site, gateway):
+    with gateway.events("i") as blocks:
+        start = next(blocks)["id"]
+        for number in range(3):
+            for caller in "ji":
+                gateway.pay(caller, f"{caller}{number}")
+                gateway.pay(caller, f"{caller}{number}")
+        first = next(one for one in blocks if "data" in one)
+        assert first["event"] == "Booked"
+        assert [first["data"]["key"], *keys_in(blocks, 2)] == ["i0", "i1", "i2"]
+    # The new process has not seen these events.
+    late = site.gateway().ready()
+    for number, one in enumerate((gateway, late), 3):
+        with one.events("i", first["id"]) as resumed, one.events("j", start) as other:
+            gateway.pay("i", f"i{number}")
+            assert keys_in(resumed, number) == [f"i{n}" for n in range(1, number + 1)]
+            assert keys_in(other, 3) == ["j0", "j1", "j2"]
+        for wrong, expected in (("9" * 12, (410, "cannot_resume")), ("x", (400, "invalid_request"))):
+            assert problem(one.client.get(f"/events?after={wrong}", headers=one.headers("k"))) == expected
+    late.kill()
+
+
+def test_a_stream_ends_with_its_token(gateway):
+    def look():
+        with contextlib.suppress(httpx2.HTTPStatusError), gateway.events("l", exp=time.time() + 2) as blocks:
+            return list(blocks)
+
+    assert all("data" not in one for one in wait_for(look, "the end of a stream"))
+
+
+def test_only_listed_sites_may_call(gateway):
+    def asked(origin):
+        headers = {"Origin": origin, "Access-Control-Request-Method": "POST"}
+        return gateway.client.options("/transfers", headers=headers).headers.get(
+            "access-control-allow-origin"
+        )
+
+    assert (asked("https://app.example.com"), asked("https://example.org")) == (
+        "https://app.example.com",
+        None,
+    )
+
+
+def test_a_browser_pays_and_shows_the_balance_live(site, gateway):
+    async def story(chromium):
+        async with chromium.page(gateway.port, width=420) as page:
+            await page.goto(f"{gateway.url}/docs")
+            await page.fill("#token", site.issuer.token("m"))
+            events, transfer = page.locator("#events"), page.locator("#transfer")
+            await events.get_by_text("Follow").click()
+            await expect(events.locator("pre")).to_contain_text("open")
+            await transfer.locator("textarea").fill('{"target": "<img src=x>", "cents": 250}')
+            await transfer.get_by_text("Send").click()
+            await expect(transfer.locator("pre")).to_contain_text("201")
+            await expect(events.locator("pre")).to_contain_text(f'"balance":{OPENING - 250}')
+            await asyncio.to_thread(gateway.pay, "m", "elsewhere", 50)
+            await expect(events.locator("pre")).to_contain_text(f'"balance":{OPENING - 300}')
+            await shot(page, "http-docs")
+
+    with chromium_running() as chromium:
+        chromium.run(story(chromium))
+
+
+def test_changed_code_waits_until_the_service_reads_its_commands(site, gateway, tmp_path):
+    catalogue = site.cluster.ask("schema", "list")
+    assert '"api"' in json.dumps(catalogue)
+    code = write_shop(tmp_path, site.issuer) / "shop.py"
+    code.write_text(code.read_text().replace("    target: str\n", "    target: int\n"))
+    changed = site.gateway(FOLDER=tmp_path)
+    wait_for(
+        lambda: "Deploy service shop first" in getattr(changed.probe(), "text", "") or None, "the conflict"
+    )
+    with pytest.raises(httpx2.ConnectError):
+        changed.balance("n")
+    changed.kill()
+    assert site.cluster.ask("schema", "list") == catalogue
+
+
+def test_a_process_that_drains_ends_its_streams_and_still_answers(gateways):
+    _, tight = gateways
+    with tight.events("o") as blocks:
+        next(blocks)
+        tight.process.send_signal(signal.SIGTERM)
+        assert all("data" not in one for one in blocks)
+    assert tight.probe().status_code == 503
+    answer = repeated(lambda: tight.pay("o", "k"))
+    assert (answer.status_code, answer.headers["connection"]) == (201, "close")
+
+
+def test_an_inactive_cluster_gets_no_command(site, gateway):
+    with Client.from_directory(site.cluster.directory) as client:
+        inner = client._inner
+        native = NativeClient(inner._cluster, inner._addresses, role="operator")
+    native.command(FrameKind.RETENTION, replaced_body())
+    wait_for(lambda: any(one[0] == "answer" for one in native.poll(0.05)) or None, "the closing")
+    wait_for(lambda: gateway.pay("p", "k").json().get("code") == "inactive" or None, "the refusal")

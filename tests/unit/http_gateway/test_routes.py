@@ -1,0 +1,170 @@
+"""The table of an HTTP gateway: routes that are refused, its OpenAPI document, and its resources on Kubernetes."""
+
+import re
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+from sequencer._project import read_project
+from sequencer.cli.app import run
+from sequencer.errors import ConfigError
+from sequencer.http_gateway.openapi import document
+from sequencer.http_gateway.process import HttpProcess
+from sequencer.http_gateway.refusals import STATUSES
+from sequencer.local.manifests import project_manifests
+from sequencer_operator.api.cluster import SequencerClusterSpec
+from support.http.site import GATEWAY, ROUTES, SERVICE, Issuer, write_shop
+from support.shown_output import ROOT
+
+MORE = """
+from msgspec import Struct
+from sequencer import Request, StateMachine, answers, handles, message
+from shop import Balance, Booked, Touch
+
+@message(schema=201)
+class Nested(Struct, frozen=True):
+    others: tuple[Request, ...]
+
+@message(schema=202)
+class Search(Struct, frozen=True):
+    words: tuple[str, ...]
+
+class Fees(StateMachine, atomic=True, on_error="refuse"):
+    @handles(Booked)
+    def booked(self, booked, ctx): ...
+    @handles(Nested)
+    def nested(self, nested, ctx): ...
+    @answers(Search)
+    def search(self, search, moment) -> Balance: ...
+"""
+FEES = '[tool.sequencer.services.fees]\nentrypoints = ["more:Fees"]\n'
+PAY, ASK = (
+    'command = "Transfer", answers = { Booked = 201 }',
+    'query = "GetBalance", answers = { Balance = 200 }',
+)
+
+
+@pytest.fixture(autouse=True)
+def project(tmp_path, monkeypatch):
+    monkeypatch.chdir(write_shop(tmp_path, Issuer()))
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    Path("more.py").write_text(MORE)
+    yield
+    for module in ("shop", "more"):
+        sys.modules.pop(module, None)
+
+
+def load(tables=GATEWAY + ROUTES, host="127.0.0.1", *, is_dev=False):
+    Path("pyproject.toml").write_text(SERVICE + tables)
+    found = read_project()
+    return HttpProcess(found, found.http[0], host, is_dev=is_dev)._routes
+
+
+@pytest.mark.parametrize(
+    ("name", "fields", "advice"),
+    [
+        ("POST /a", PAY, "say who may use it"),
+        ("GET /a", 'events = ["Booked"]', "say who may use it"),
+        ("POST /a", f'{PAY}, role = "x", everybody = true', "say who may use it"),
+        ("GET /a", f"{PAY}, everybody = true", "takes POST"),
+        ("/a", f"{PAY}, everybody = true", "a method and a path"),
+        ("POST /a", f'{PAY}, owner = "cents"', "no field `cents` of the type str"),
+        ("GET /a", 'events = ["Booked"], owner = "balance.x"', "no field `balance.x`"),
+        ("POST /a/{source}", f'{PAY}, owner = "source"', "each parameter"),
+        ("POST /a/{request}", f"{PAY}, everybody = true", "each parameter"),
+        ("POST /a", 'command = "Transfer", everybody = true', "give each answer its status"),
+        ("POST /a", 'command = "Transfer", everybody = true, repeats = "harmless"', "needs a key"),
+        ("POST /a", 'command = "Touch", everybody = true, answers = { Booked = 201 }', "callers repeat"),
+        ("POST /a", 'command = "Touch", role = "x", repeats = "harmless", answers = { Booked = 201 }', "202"),
+        ("POST /a", 'command = "Nested", everybody = true, repeats = "harmless"', "forge the Request"),
+        ("GET /a", 'query = "Search", everybody = true, answers = { Balance = 200 }', "Use POST"),
+        ("GET /a", 'query = "Balance", everybody = true, answers = { Balance = 200 }', "@answers"),
+        ("GET /a", 'query = "Nothing", everybody = true', "no messages named Nothing"),
+        ("GET /a", 'query = "GetBalance", role = "x", answers = { Balance = 429 }', "status 429"),
+        ("GET /a", f'{ASK}, everybody = true, service = "fees"', "set service"),
+        ("GET /accounts/{in_euros}", f'{ASK}, owner = "account"', "the same method and path"),
+        ("GET /docs", f"{ASK}, everybody = true", "docs = false"),
+        ("GET /a", f'{ASK}, onwer = "account"', "onwer"),
+    ],
+)
+def test_an_unsafe_or_wrong_route_is_refused(name, fields, advice):
+    with pytest.raises(ConfigError, match=re.escape(advice)):
+        load(FEES + GATEWAY.replace('["shop"]', '["shop", "fees"]') + ROUTES + f'"{name}" = {{ {fields} }}\n')
+
+
+def test_the_consent_names_each_service_that_a_command_can_halt():
+    with pytest.raises(ConfigError) as caught:
+        load(FEES + GATEWAY + ROUTES)
+    advice = re.search(r"may_halt = \[.*?\]", str(caught.value))[0]
+    assert advice == 'may_halt = ["fees", "shop"]'
+    assert load(FEES + GATEWAY.replace('may_halt = ["shop"]', advice) + ROUTES)
+
+
+def test_a_gateway_that_could_not_check_its_callers_does_not_start():
+    without = re.sub("tokens = .*", "", GATEWAY) + ROUTES
+    assert load(without, is_dev=True)
+    for tables, host, is_dev, advice in (
+        (without, "127.0.0.1", False, "issuer of its tokens"),
+        (without, "0.0.0.0", True, "loopback"),  # noqa: S104
+        (GATEWAY.replace("keys.json", "http://id.example.com/keys") + ROUTES, "127.0.0.1", False, "https"),
+    ):
+        with pytest.raises(ConfigError, match=advice):
+            load(tables, host, is_dev=is_dev)
+
+
+@pytest.mark.parametrize("as_text", [False, True])
+def test_the_document_has_only_what_a_caller_writes(as_text):
+    api = document("api", load(), integers_as_text=as_text)
+    transfer = api["paths"]["/transfers"]["post"]
+    body = transfer["requestBody"]["content"]["application/json"]["schema"]
+    assert (list(body["properties"]), body["required"]) == (
+        ["target", "cents", "memo", "lines"],
+        ["target", "cents"],
+    )
+    assert [one["name"] for one in transfer["parameters"]] == ["Idempotency-Key"]
+    assert transfer["responses"]["402"]["content"]["application/json"]["schema"]["required"] == ["reason"]
+    assert (
+        api["components"]["schemas"]["Booked"]["properties"]["balance"]["type"]
+        == ("integer", "string")[as_text]
+    )
+    names = [one["operationId"] for methods in api["paths"].values() for one in methods.values()]
+    assert len(set(names)) == len(names) == 5
+
+
+def test_the_reference_has_each_code_with_its_status():
+    page = (ROOT / "docs/reference/http.md").read_text(encoding="utf-8")
+    assert {
+        code: int(status) for code, status in re.findall(r"\| `(\w+)` \| ([45]\d\d) \|", page)
+    } == STATUSES
+
+
+def test_manifests_deploy_it_with_an_identity_of_its_own():
+    found = {
+        one["kind"]: one["spec"]
+        for one in yaml.safe_load_all(project_manifests("a:1", with_cluster=True).text)
+    }
+    (identity,) = SequencerClusterSpec.model_validate(found["SequencerCluster"], extra="forbid").identities
+    assert (identity.name, identity.publish, identity.ask, identity.groups) == (
+        "api",
+        [101, 106],
+        ["shop"],
+        ["api"],
+    )
+    pod = found["Deployment"]["template"]
+    assert pod["spec"]["volumes"][0]["secret"]["secretName"] == "main-tls-api"
+    assert (
+        found["Service"]["selector"]
+        == found["PodDisruptionBudget"]["selector"]["matchLabels"]
+        == pod["metadata"]["labels"]
+    )
+    assert any('"publish":[101,106]' in one for one in project_manifests("a:1").notes)
+    Path("pyproject.toml").write_text(SERVICE + re.sub("tokens = .*", "", GATEWAY) + ROUTES)
+    text, notes = project_manifests("a:1")
+    assert "Deployment" not in text and "Add tokens" in notes[0]
+
+
+def test_the_command_names_a_missing_table(capsys):
+    Path("pyproject.toml").write_text(SERVICE)
+    assert run(["http"]) != 0
+    assert "[tool.sequencer.http.NAME]" in capsys.readouterr().err

@@ -1,0 +1,95 @@
+"""What a request may put into a message, and the rate of a caller."""
+
+import enum
+from datetime import datetime
+from decimal import Decimal
+from typing import Any
+
+import pytest
+from msgspec import Struct
+from sequencer import Request
+from sequencer.http_gateway.rates import Rates
+from sequencer.http_gateway.refusals import Refusal
+from sequencer.http_gateway.values import Inputs, read_json, write_json
+
+
+class Side(enum.IntEnum):
+    BUY = 1
+
+
+class Card(Struct, frozen=True, tag=True):
+    number: int
+
+
+class Cash(Struct, frozen=True, tag=True):
+    number: str
+
+
+class Order(Struct, frozen=True, rename="camel", array_like=True):
+    order_id: int = 0
+    price: Decimal = Decimal(0)
+    ratio: float = 0.0
+    name: str | int = ""
+    side: Side | None = None
+    ways: tuple[Card | Cash, ...] = ()
+    sizes: dict[int, tuple[int, str]] = {}
+    due: datetime | None = None
+    extra: Any = None
+
+    def __post_init__(self):
+        if self.order_id == 13:
+            raise ValueError("an unlucky id")
+
+
+def make(body, **in_url):
+    return Inputs(Order, [], "", has_body=True).make(read_json(body.encode(), 4), in_url, Request())
+
+
+def test_integers_may_be_text_and_decimals_stay_exact():
+    body = """{"orderId": "9007199254740993", "price": 12345678901234567.89, "ratio": 0.5, "name": "7", "side": "1",
+        "ways": [{"type": "Card", "number": "2"}, {"type": "Cash", "number": "3"}], "sizes": {"4": ["5", "6"]}}"""
+    order = make(body)
+    assert order == Order(
+        2**53 + 1, Decimal("12345678901234567.89"), 0.5, "7", Side.BUY, (Card(2), Cash("3")), {4: (5, "6")}
+    )
+    for as_text in (False, True):
+        assert make(write_json(order, integers_as_text=as_text).decode()) == order
+    assert b'"orderId":"9007199254740993"' in write_json(order, integers_as_text=True)
+    assert make("", orderId="5", ratio="1.5", name="true") == Order(5, ratio=1.5, name="true")
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        *(
+            f'{{"price": {one}}}'
+            for one in ('"NaN"', '"Infinity"', '"sNaN"', "1e39", '"1e-39"', "1e9999999999999999999")
+        ),
+        *(
+            f'{{"orderId": {one}}}'
+            for one in (2**63, '"1e3"', '" 1"', '"\\u0661"', 1.0, "true", 13, "9" * 5000)
+        ),
+        *(f'{{"extra": {one}}}' for one in ("[[[[1]]]]", "1e999", '{"\\u0000": 1}', 2**64)),
+        '{"ratio": 1e999}',
+        '{"ratio": NaN}',
+        '{"name": "a\\u0000"}',
+        '{"name": "\\ud800"}',
+        '{"order_id": 1}',
+        '{"ways": [{"type": "Card", "number": 1, "pin": 2}]}',
+        "[]",
+        "{",
+    ],
+)
+def test_a_value_that_is_unsafe_or_not_declared_is_refused(body):
+    with pytest.raises(Refusal) as caught:
+        make(body)
+    assert caught.value.code == "invalid_request" and len(caught.value.body) < 700
+
+
+def test_a_caller_gets_its_rate_and_callers_at_rest_are_forgotten():
+    rates = Rates(10)
+    assert sum(rates.admits("ann", 1000.0) for _ in range(30)) == 10
+    assert rates.admits("bob", 1000.0)
+    assert sum(rates.admits("ann", 1000.0 + step / 100) for step in range(1, 206)) == 20
+    assert all(rates.admits(str(number), 2000.0 + number) for number in range(5000))
+    assert len(rates._paid_s) <= 1024

@@ -1,0 +1,198 @@
+"""Mistakes with `once`, services that share a command, and whose answer a call gets. `test_keys.py` has the model."""
+
+from datetime import timedelta
+from typing import Annotated
+
+import pytest
+from msgspec import Meta, Struct
+from sequencer import MemoryLog, Request, Requests, StateMachine, handles, message, upcast
+from sequencer.canary.matching import Matching
+from sequencer.catalogue.contract import conflicts
+from sequencer.catalogue.declaring import service_part
+from sequencer.catalogue.forms import describe, read_form
+from sequencer.catalogue.values import Catalogue
+from sequencer.errors import NoAnswerError, RejectedError
+from sequencer.state_machine import MisuseError, PoisonError
+from sequencer.state_machine.onlooker import oldest_request_ns
+from sequencer.types import FrameKind
+
+DAY = timedelta(days=1)
+
+
+@message(schema=1)
+class Bid(Struct, frozen=True):
+    request: Request
+    cents: Annotated[int, Meta(le=500)] = 0
+
+
+@message(schema=2)
+class Won(Struct, frozen=True):
+    caller: str
+
+
+@message(schema=3)
+class Plain(Struct, frozen=True):
+    pass
+
+
+class Auction(StateMachine, name="auction"):
+    """Each bid answers the one before it."""
+
+    requests: Requests[Won]
+    last: Request | None = None
+
+    @handles(Bid, once=DAY)
+    def bid(self, bid: Bid, ctx):
+        if self.last is not None:
+            self.requests.answer(self.last, Won(self.last.caller), ctx)
+        self.last = bid.request
+
+
+def listener(once, *, has_keys=True, takes=Bid, **options):
+    def count(self, bid, ctx):
+        self.seen += 1
+
+    annotations = {"seen": int} | ({"requests": Requests[None]} if has_keys else {})
+    fields = {"__annotations__": annotations, "seen": 0, "count": handles(takes, once=once, **options)(count)}
+    return type("Audit", (StateMachine,), fields)
+
+
+@pytest.mark.parametrize(
+    ("make", "advice"),
+    [
+        (lambda: listener(None), "once=False"),
+        (lambda: listener(DAY, has_keys=False), "requests: Requests"),
+        (lambda: listener(DAY, takes=Plain), "request: Request"),
+        (lambda: listener(True), "lifetime"),
+        (lambda: listener(timedelta(0)), "lifetime"),
+        (lambda: listener(DAY, keys_max=0), "keys_max"),
+        (lambda: listener(2 * DAY), "the same `once`"),
+        (lambda: type("Bare", (StateMachine,), {"__annotations__": {"requests": Requests}}), "its answers"),
+        (
+            lambda: type("Odd", (StateMachine,), {"__annotations__": {"requests": Requests[int]}}),
+            "message classes",
+        ),
+    ],
+)
+def test_a_service_does_not_start_if_a_repeat_could_surprise_it(make, advice):
+    log = MemoryLog()
+    log.start(Auction)
+    with pytest.raises(MisuseError, match=advice):
+        log.start(make())
+
+
+@pytest.mark.parametrize(("once", "seen"), [(DAY, 1), (False, 3)])
+def test_a_listener_says_whether_it_sees_repeats_and_never_replies(once, seen):
+    log, audit = MemoryLog(), listener(once)
+    service = log.start(audit)
+    for _ in range(3):
+        with pytest.raises(NoAnswerError) as caught:
+            log.call(service, Bid(Request("a")), Won)
+        assert caught.value.kind == "no_reply"
+    assert service.machine(audit).seen == seen
+    assert not [one for one in log.frames if one.kind is FrameKind.OUTPUT]
+    assert not list(service.machine(audit).requests.unanswered())
+
+
+def test_a_call_never_takes_the_answer_of_another_caller():
+    log = MemoryLog()
+    auction = log.start(Auction)
+    began_ns = log.time_ns
+    log.publish(Bid(Request("a", "ann")))
+    assert oldest_request_ns(auction._replicas.kernels[0]) == began_ns
+    log.advance(5)
+    with pytest.raises(NoAnswerError) as caught:
+        log.call(auction, Bid(Request("a", "bob")), Won)
+    assert (caught.value.kind, auction.outputs) == ("in_progress", [Won("ann")])
+    assert log.call(auction, Bid(Request("a", "ann")), Won) == Won("ann")
+    assert oldest_request_ns(auction._replicas.kernels[0]) == log.time_ns
+
+
+def test_an_empty_key_is_refused():
+    log = MemoryLog()
+    auction = log.start(Auction)
+    with pytest.raises(RejectedError) as caught:
+        log.call(auction, Bid(Request()), Won)
+    assert (caught.value.kind, auction.machine(Auction).last) == ("key_missing", None)
+
+
+def test_a_release_between_two_attempts_changes_nothing():
+    @message(schema=1)
+    class NewBid(Struct, frozen=True):
+        request: Request
+        cents: int = 0
+        memo: str = ""
+
+    @message(schema=2, version=2)
+    class NewWon(Struct, frozen=True):
+        name: str
+
+    @upcast(NewWon, from_version=1)
+    def renamed(old: Won):
+        return NewWon(old.caller)
+
+    class Second(StateMachine, name="auction"):
+        requests: Requests[NewWon]
+        last: Request | None = None
+
+        @handles(NewBid, once=DAY)
+        def bid(self, bid, ctx):
+            raise AssertionError
+
+    log, sent = MemoryLog(), Request("a", "ann", digest="as sent")
+    first = log.start(Auction)
+    for one in (sent, Request("b")):
+        log.publish(Bid(one))
+    second = log.upgrade(first, Second)
+    assert log.call(second, NewBid(sent, memo="a new default"), NewWon) == NewWon("ann")
+
+
+def test_a_result_is_never_refused():
+    class Careful(StateMachine, atomic=True, on_error="refuse"):
+        @handles(Plain)
+        def plain(self, plain, ctx):
+            raise KeyError
+
+    log = MemoryLog()
+    log.start(Careful)
+    at = log.publish(Plain())
+    with pytest.raises(PoisonError):
+        log.publish(Plain(), cause=at)
+
+
+def test_the_contract_refuses_another_lifetime():
+    deployed = Catalogue((service_part("auction", [Auction]),))
+    for once in (DAY, False):
+        assert not conflicts(service_part("audit", [listener(once)]), deployed)
+    (found,) = conflicts(service_part("audit", [listener(2 * DAY)]), deployed)
+    assert (found.message, found.other) == ("Bid", "service auction")
+    forms = {one.form.name: one.form for one in deployed.parts[0].entries}
+    assert read_form(forms["Bid"].to_text()).once_ns == 86_400 * 10**9
+    assert "once" not in forms["Won"].to_text()
+    assert deployed.forms()[1][1] == [describe(Bid)]
+
+
+def test_a_canary_compares_answers_but_no_replies():
+    log = MemoryLog()
+    auction = log.start(Auction)
+    for key in "abab":
+        log.publish(Bid(Request(key)))
+    judged = Matching(auction.id, own_epochs=lambda _: False).take(log.inputs, [])
+    assert [item[-4] for one in judged for item in one.logged] == [2]
+
+
+def test_extremes_find_a_value_that_halts_a_service():
+    class Divider(StateMachine):
+        requests: Requests[None]
+
+        @handles(Bid, once=DAY)
+        def bid(self, bid: Bid, ctx):
+            assert bid.cents <= 500
+            _ = 100 // (bid.cents - 500)
+
+    log = MemoryLog()
+    log.start(Divider)
+    with pytest.raises(PoisonError) as caught:
+        log.publish_extremes(Bid(Request("a"), 5))
+    assert isinstance(caught.value.__cause__, ZeroDivisionError)
+    assert "cents=500" in caught.value.__notes__[0]
