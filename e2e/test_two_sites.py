@@ -128,7 +128,7 @@ def list_lost(site):
 
     until("the old cluster has closed", look, limit_s=STEP_S, look="See the log of its archiver.")
     payments = (one["message"] for one in map(json.loads, said[0].splitlines()) if one.get("type") == "Pay")
-    return {one["key"]: one["cents"] for one in payments}
+    return {one["request"]["key"]: one["cents"] for one in payments}
 
 
 def check_books(site, customer, lost):

@@ -19,6 +19,7 @@ from typing import Any
 from unittest import mock
 
 import sequencer.local
+from sequencer import Request
 from sequencer.errors import SequencerError
 
 from e2e.cluster import ClusterError, Kubectl, default_name, programs, until
@@ -130,7 +131,7 @@ class Buckets(contextlib.ExitStack):
 def write_project(folder: Path) -> Path:
     """Copy the modules of the example that the three services and the report need."""
     folder.mkdir()
-    for name in ("messages", *SERVICES, "report"):
+    for name in ("messages", "card_messages", *SERVICES, "report"):
         shutil.copy(PAYMENTS / f"{name}.py", folder)
     return folder
 
@@ -256,9 +257,9 @@ class Customer:
                         limit.reschedule(asyncio.get_running_loop().time() + _ANSWER_S)
                         key = f"key-{len(self.authorized)}"
                         cents = self.cents.setdefault(key, 1 + len(self.authorized) % 9)
-                        pay = messages.Pay(key, "acct-1", "acct-2", cents)
-                        outcome = await session.call("accounts", pay, messages.Outcome, through=["risk"])
-                        if outcome.status == "authorized":
+                        pay = messages.Pay(Request(key), "acct-1", "acct-2", cents)
+                        outcome = await session.call("accounts", pay, messages.Authorized | messages.Declined)
+                        if isinstance(outcome, messages.Authorized):
                             self.authorized.append(key)
                         await asyncio.sleep(0.2)
             await asyncio.sleep(0.2)

@@ -4,6 +4,7 @@ Input: the shell commands of each section, executed in order in one shell. The c
 pytest are real. Checked: the printed output.
 """
 
+import os
 import re
 import shutil
 import subprocess
@@ -12,7 +13,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from sequencer.local import free_ports
 from support.processes.dev_cluster import running
 from support.processes.needs import need
 from support.shown_output import ROOT, Guide, logs_in
@@ -35,8 +35,7 @@ def guide() -> Iterator[Guide]:
 
 def test_the_first_page_leads_from_an_empty_directory_to_curl(tmp_path, monkeypatch):
     need("curl", package="curl")
-    (port,) = free_ports(1)
-    monkeypatch.setenv("PORT", str(port))
+    port = os.environ["PORT"]
     monkeypatch.setenv("no_proxy", "127.0.0.1")
     with Guide("docs/guides/start.md") as guide:
         # The last command stays in its terminal.
@@ -51,7 +50,6 @@ def test_the_ledger_is_built_changed_and_debugged_as_it_is_printed(
     guide: Guide, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert "3 passed" in guide.run("Create and test a project", tmp_path)
-    monkeypatch.setenv("PORT", str(*free_ports(1)))
     monkeypatch.chdir(project := tmp_path / "ledger")
     (words,) = re.findall(r"^sequencer dev (.*)$", (ROOT / GUIDE).read_text(encoding="utf-8"), re.MULTILINE)
     with running(Path(".sequencer"), *words.split()) as cluster:
