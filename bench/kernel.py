@@ -115,9 +115,12 @@ class Log:
         return b"".join(encoded), at
 
 
-def measure(payloads: list[bytes], batch: int, guard: bool) -> tuple[float, float]:
-    """Return the seconds that a new kernel takes to apply the messages, and for the whole cycle."""
-    kernel, log = Kernel([Echo], service=SERVICE, version=1, guard=guard), Log()
+def measure(payloads: list[bytes], batch: int, guard: bool, machine: type[Any] = Echo) -> tuple[float, float]:
+    """Return the seconds that a new kernel takes to apply the messages, and for the whole cycle.
+
+    The state machine must count its messages in `count`.
+    """
+    kernel, log = Kernel([machine], service=SERVICE, version=1, guard=guard), Log()
     body = encode_body(
         FrameKind.SERVICE_REGISTRATION, version=1, hold_bytes_max=0, tick_ns=0, agree=1, name="echo"
     )
@@ -133,7 +136,7 @@ def measure(payloads: list[bytes], batch: int, guard: bool) -> tuple[float, floa
         applied_s = time.perf_counter()
         found = kernel.encoded_outputs(OUTBOX_BYTES)
         handed_s = time.perf_counter()
-        if found is None or found.record_count != len(part):
+        if found is None or found.record_count < len(part):
             raise SystemExit("the kernel lost outputs")
         outputs, at = log.write(
             (
@@ -156,7 +159,7 @@ def measure(payloads: list[bytes], batch: int, guard: bool) -> tuple[float, floa
         kernel.apply_frames(outputs, at)
         apply_s += applied_s - began_s
         whole_s += handed_s - began_s + time.perf_counter() - again_s
-    if (kernel.machine(Echo).count, kernel.outbox_len, kernel.divergence) != (len(payloads), 0, None):
+    if (kernel.machine(machine).count, kernel.outbox_len, kernel.divergence) != (len(payloads), 0, None):
         raise SystemExit("the kernel lost messages")
     return apply_s, whole_s
 

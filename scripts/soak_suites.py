@@ -26,6 +26,7 @@ MARKED = {
     "kafka-marks": "tests/property/test_kafka_marks.py",
     "message-forms": "tests/property/test_message_forms.py",
     "process": "tests/process/connectors tests/process/fix tests/process/local",
+    "http": "tests/process/http",
     "guides": "tests/process/docs",
     "released": "tests/released",
     "e2e-application": _in("application", "a_new_application_is_released_and_reverted"),
@@ -38,6 +39,7 @@ MARKED = {
     "e2e-disasters": _files("disasters"),
     "e2e-gateways": _files("gateway_drain", "gateway_versions"),
     "e2e-guides": _files("own_service", "plugin"),
+    "e2e-http": _files("http"),
     "e2e-installation": _files("installation", "manifests", "pod_settings"),
     "e2e-large-ledger": _files("large_ledger"),
     "e2e-learners": _files("learners"),
@@ -100,6 +102,8 @@ def _histories() -> dict[str, str]:
     # Each fourth history of backups has two sites.
     some = f"{play} life.backups --every 4 --seeds 500"
     sites = {f"life-sites-{n}": f"{some} --first $((FIRST / 4 * 4 + {2000 * n + 2}))" for n in range(1, 5)}
+    # Each eighth history of readers has calls with results.
+    sites["life-calls"] = f"{play} life.readers --every 8 --seeds 2000 --first $((FIRST / 8 * 8))"
     return {one.replace(".", "-"): f"{play} {one} --first $FIRST --seconds 1500" for one in packages} | sites
 
 
@@ -132,6 +136,8 @@ def _processes() -> dict[str, str]:
 def _marked(name: str, tests: str) -> str:
     if name.startswith("e2e-"):
         return f"{_PYTHON} -m e2e -m soak {tests}"
+    if name == "http":
+        return f".cache/uv-bootstrap/bin/uv sync --locked --inexact --group fuzz --quiet; {_PYTEST} -s -m soak {tests}"
     if name == "released":
         return f"$MAKE released-builds; {_PYTEST} -n 2 --dist loadfile -m soak {tests}"
     return f"{_PYTEST} -m soak {tests}"

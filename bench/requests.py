@@ -1,0 +1,159 @@
+"""Measures the HTTP gateway, `once`, and calls with results, each in turn with its peers. Prints lines of JSON.
+
+The row `http` needs wrk.
+"""
+
+import argparse
+import asyncio
+import contextlib
+import gc
+import json
+import statistics
+import subprocess
+import tempfile
+import uuid
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import msgspec
+from sequencer import Request, StateMachine
+from sequencer.client import Client
+from sequencer.local import free_ports
+from support.http.site import AUDIENCE, ISSUER, Issuer
+from support.processes.dev_cluster import running
+
+from bench import kernel
+from bench.request_load import parts
+
+Figures = dict[str, float]
+
+_CONNECTIONS: Final = 64
+_PROJECT: Final = """
+[tool.sequencer]
+services.ledger.entrypoints = ["bench.request_load.parts:Once"]
+services.checkouts.entrypoints = ["bench.request_load.parts:Checkouts"]
+readers.cards.entrypoint = "bench.request_load.parts:Cards"
+
+[tool.sequencer.http.api]
+port = {gateway}
+tokens = {{ issuer = "{issuer}", audience = "{audience}", keys = "keys.json" }}
+may_halt = ["ledger"]
+limits.rate = 1000000
+routes."POST /transfers" = {{ command = "Transfer", owner = "source", answers = {{ Booked = 201 }} }}
+"""
+_PEER: Final = """
+[tool.sequencer.programs.{name}]
+command = ["python", "-m", "uvicorn", "bench.request_load.front_ends:{name}", "--port={port}", "--log-level=error", "--no-access-log", "--no-proxy-headers", "--no-server-header"]
+port = {port}
+"""  # noqa: E501
+_LOAD: Final = """
+wrk.method, wrk.body, number = "POST", '{{"target": "bob", "cents": 1}}', 0
+wrk.headers["Authorization"], wrk.headers["Content-Type"] = "Bearer {token}", "application/json"
+function request()
+  number = number + 1
+  wrk.headers["Idempotency-Key"] = "{run}-" .. number
+  return wrk.format()
+end
+function done(all, latency)
+  assert(all.errors.status + all.errors.timeout + all.errors.read == 0, "some requests have failed")
+  print(string.format('{{"per_s": %f, "p50_ms": %f, "p99_ms": %f}}',
+    all.requests / all.duration * 1e6, latency:percentile(50) / 1e3, latency:percentile(99) / 1e3))
+end
+"""
+
+
+def compare(row: str, sides: Mapping[str, Callable[[], Figures]], rounds: int) -> None:
+    """Print the medians of each side, and the rate of the first side relative to it in the same round."""
+    found = [{name: measure() for name, measure in sides.items()} for _ in range(rounds)]
+    for name in sides:
+        ratios = sorted(one[next(iter(sides))]["per_s"] / one[name]["per_s"] for one in found)
+        medians = {
+            key: round(statistics.median(one[name][key] for one in found), 2) for key in found[0][name]
+        }
+        spread = [round(one, 2) for one in (ratios[0], statistics.median(ratios), ratios[-1])]
+        print(json.dumps({"row": row, "side": name, **medians, "ratio": spread}), flush=True)
+
+
+@contextlib.contextmanager
+def project(issuer: Issuer, *options: str) -> Iterator[dict[str, int]]:
+    """Run all parts in the current directory, and yield the port of each front end."""
+    ports = dict(zip(("gateway", "echo", "by_hand"), free_ports(3), strict=True))
+    text = _PROJECT.format(gateway=ports["gateway"], issuer=ISSUER, audience=AUDIENCE)
+    text += "".join(_PEER.format(name=name, port=ports[name]) for name in ("echo", "by_hand"))
+    with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
+        Path("pyproject.toml").write_text(text, encoding="utf-8")
+        Path("keys.json").write_text(json.dumps({"keys": [issuer.public]}), encoding="utf-8")
+        with running(Path(".sequencer"), *options) as cluster:
+            cluster.event("ready")
+            yield ports
+
+
+def load(port: int, token: str, connections: int) -> Figures:
+    """Send transfers with new keys for five seconds."""
+    Path("load.lua").write_text(_LOAD.format(token=token, run=uuid.uuid4().hex[:24]), encoding="utf-8")
+    words = ["wrk", "-t1", f"-c{connections}", "-d5", "-s", "load.lua", f"http://127.0.0.1:{port}/transfers"]
+    figures: Figures = json.loads(subprocess.check_output(words, text=True).splitlines()[-1])
+    return figures
+
+
+def handle(machine: type[StateMachine]) -> Figures:
+    """Run transfers through a kernel; see `bench.kernel`."""
+    transfers = (
+        parts.Transfer(Request(str(uuid.uuid4()), f"{n % 1000}"), f"{n % 1000}", "till", 1)
+        for n in range(100_000)
+    )
+    payloads = list(map(msgspec.msgpack.encode, transfers))
+    gc.collect()
+    return {"per_s": len(payloads) / kernel.measure(payloads, 1000, True, machine)[1]}
+
+
+async def call_out(count: int) -> Figures:
+    """Let the service make calls through its reader."""
+    async with Client.from_directory(".sequencer") as client:
+        session = await client.open_session("bench")
+        began_s = asyncio.get_running_loop().time()
+        await session.call(
+            "checkouts", parts.Begin(Request(uuid.uuid4().hex), count), parts.Done, timeout_s=60
+        )
+        return {"per_s": count / (asyncio.get_running_loop().time() - began_s)}
+
+
+async def call_bare(count: int) -> Figures:
+    """Make the same calls in a loop that keeps nothing."""
+
+    async def work() -> None:
+        for _ in range(count // parts.IN_FLIGHT):
+            await asyncio.sleep(parts.CALL_S)
+
+    began_s = asyncio.get_running_loop().time()
+    await asyncio.gather(*(work() for _ in range(parts.IN_FLIGHT)))
+    return {"per_s": count / (asyncio.get_running_loop().time() - began_s)}
+
+
+def main() -> None:
+    """Measure and print."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("rows", nargs="*", help="once, http or calls; all by default")
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--nodes", type=int, default=3)
+    wishes, issuer = parser.parse_args(), Issuer()
+    rows = wishes.rows or ["once", "http", "calls"]
+    if "once" in rows:
+        compare(
+            "once", {one.__name__: partial(handle, one) for one in (parts.Once, parts.ByHand)}, wishes.rounds
+        )
+    if {"http", "calls"}.isdisjoint(rows):
+        return
+    with project(issuer, f"--nodes={wishes.nodes}") as ports:
+        if "calls" in rows:
+            sides = {one.__name__: lambda one=one: asyncio.run(one(8000)) for one in (call_out, call_bare)}
+            compare("calls", sides, wishes.rounds)
+        for count in (_CONNECTIONS, 1) if "http" in rows else ():
+            loads = {name: partial(load, port, issuer.token("ann"), count) for name, port in ports.items()}
+            compare(f"http, {count} connections", loads, wishes.rounds)
+
+
+if __name__ == "__main__":
+    main()
