@@ -5,6 +5,7 @@ Real: the installed wheel, the generated Dockerfile and manifests, the operator,
 
 import json
 from functools import partial
+from importlib.metadata import version
 
 import pytest
 from support.http.site import AUDIENCE, ISSUER, Issuer
@@ -15,7 +16,7 @@ from e2e.workstation import REGISTRY, workstation
 
 IMAGE = f"{REGISTRY}/ledger:1"
 DEPLOY = f"""
-docker build --build-arg BASE_IMAGE={REGISTRY}/sequencer-node:0.4.0 --tag {IMAGE} --push .
+docker build --build-arg BASE_IMAGE={REGISTRY}/sequencer-node:{version("sequencer-node")} --tag {IMAGE} --push .
 sequencer manifests --image {IMAGE} --with-cluster | kubectl apply -f -
 kubectl wait --for=condition=Ready sms/ledger --timeout=5m
 kubectl rollout status deployment/api --timeout=5m

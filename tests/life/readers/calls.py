@@ -68,6 +68,7 @@ class CallsHistory(History):
         self.charged, self.hangs, self.running, self.broken = set(), {}, Counter(), []
         for schema in (DONE, UNKNOWN):
             register_schema(self.cluster, schema)
+        self.cluster.founded = len(self.cluster.frames)
 
     def check(self, holds, name, text):
         """Note a violation within a handler, whose host would swallow an exception."""

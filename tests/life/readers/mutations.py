@@ -102,18 +102,18 @@ MUTATIONS = {
     ),
     # Results.
     "cursor-passes-an-open-call": _mutation(
-        7, "hang", (f"{_FLIGHT}.result_of", "await self._requests[item[AT]]", "")
+        8, "hang", (f"{_FLIGHT}.result_of", "await self._requests[item[AT]]", "")
     ),
     "timeout-gives-no-result": _mutation(
-        7, "hang", (f"{_FLIGHT}._settle", "await self._publish(call.unknown_for(request), delivery)", "")
+        8, "hang", (f"{_FLIGHT}._settle", "await self._publish(call.unknown_for(request), delivery)", "")
     ),
     "deadline-counts-from-the-delivery": _mutation(
-        7, "", (f"{_FLIGHT}._left_s", "", "return call.deadline_ns / 1e9")
+        8, "", (f"{_FLIGHT}._left_s", "", "return call.deadline_ns / 1e9")
     ),
     "refused-result-is-dropped": _mutation(
-        7, "full_log", (f"{_FLIGHT}._publish", "problem, wait_s =", "return; problem, wait_s =")
+        15, "full_log", (f"{_FLIGHT}._publish", "problem, wait_s =", "return; problem, wait_s =")
     ),
-    "calls-have-no-limit": _mutation(7, "hang", (f"{_FLIGHT}._settle", "await self._places.acquire()", "")),
+    "calls-have-no-limit": _mutation(8, "hang", (f"{_FLIGHT}._settle", "await self._places.acquire()", "")),
     # Keys.
     "outputs-of-one-cause-share-a-key": _mutation(1, "pay", (f"{_CALLS}.calls", "sequence if", "1 if")),
     "key-is-the-position": _mutation(4, "restore", (f"{_CALLS}.calls", "kind == _OUTPUT", "False")),
