@@ -21,7 +21,7 @@ from sequencer.errors import NoAnswerError
 from sequencer.types import FrameKind
 from support.exchange.browser import chromium_running, shot
 from support.http.shop import OPENING, Booked, Transfer
-from support.http.site import Issuer, Site, write_shop
+from support.http.site import GATEWAY, ROUTES, SERVICE, Issuer, Site, write_shop
 from support.processes.dev_cluster import WAIT_S, wait_for
 
 
@@ -246,6 +246,38 @@ def test_changed_code_waits_until_the_service_reads_its_commands(site, gateway, 
         changed.balance("n")
     changed.kill()
     assert site.cluster.ask("schema", "list") == catalogue
+
+
+def test_a_gateway_is_not_ready_while_clients_may_not_send_a_command(site, tmp_path):
+    code = write_shop(tmp_path, site.issuer) / "shop.py"
+    code.write_text(code.read_text().replace("schema=106", "schema=116"))
+    (tmp_path / "pyproject.toml").write_text(SERVICE + (GATEWAY + ROUTES).replace("http.api", "http.new"))
+    new = site.gateway(FOLDER=tmp_path)
+    wait_for(
+        lambda: "with 116 in its clientSchemas" in getattr(new.probe(), "text", "") or None, "the advice"
+    )
+    new.kill()
+
+
+def test_a_stream_is_refused_in_front_of_an_event_that_the_gateway_cannot_read(site, gateway, tmp_path):
+    code = write_shop(tmp_path, site.issuer) / "shop.py"
+    code.write_text(code.read_text().replace("    balance: int\n", "    balance: str\n"))
+    events = '[tool.sequencer.http.api.routes]\n"GET /events" = { events = ["Booked"], owner = "account" }'
+    tables = (GATEWAY + events).replace("http.api", "http.other").replace('may_halt = ["shop"]', "")
+    (tmp_path / "pyproject.toml").write_text(SERVICE + tables)
+    with gateway.events("q") as blocks:
+        before = next(blocks)["id"]
+    gateway.pay("r", "k")
+    other = site.gateway(FOLDER=tmp_path).ready()
+    with other.events("q") as blocks:
+        seen = next(blocks)["id"]
+        gateway.pay("r", "live")
+        assert all("data" not in one for one in blocks)
+    for after in (before, seen):
+        answer = other.client.get(f"/events?after={after}", headers=other.headers("q"))
+        assert problem(answer) == (410, "cannot_resume")
+    other.kill()
+    site.cluster.ask("schema", "forget", "other")
 
 
 def test_a_process_that_drains_ends_its_streams_and_still_answers(gateways):

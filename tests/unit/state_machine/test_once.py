@@ -5,13 +5,14 @@ from typing import Annotated
 
 import pytest
 from msgspec import Meta, Struct
-from sequencer import MemoryLog, Request, Requests, StateMachine, handles, message, upcast
+from sequencer import MemoryLog, Reject, Request, Requests, StateMachine, handles, message, upcast
+from sequencer._native import PAYLOAD_BYTES_MAX
 from sequencer.canary.matching import Matching
 from sequencer.catalogue.contract import conflicts
 from sequencer.catalogue.declaring import service_part
 from sequencer.catalogue.forms import describe, read_form
 from sequencer.catalogue.values import Catalogue
-from sequencer.errors import NoAnswerError, RejectedError
+from sequencer.errors import NoAnswerError, NotHandledError, RejectedError
 from sequencer.state_machine import MisuseError, PoisonError
 from sequencer.state_machine.onlooker import oldest_request_ns
 from sequencer.types import FrameKind
@@ -196,3 +197,41 @@ def test_extremes_find_a_value_that_halts_a_service():
         log.publish_extremes(Bid(Request("a"), 5))
     assert isinstance(caught.value.__cause__, ZeroDivisionError)
     assert "cents=500" in caught.value.__notes__[0]
+
+
+@message(schema=4)
+class Filled(Struct, frozen=True):
+    filling: bytes
+
+
+@message(schema=5)
+class Fill(Struct, frozen=True):
+    request: Request
+    size: int
+    way: str = "answer"
+
+
+class Filler(StateMachine, name="filler", atomic=True, on_error="refuse"):
+    requests: Requests[Filled]
+
+    @handles(Fill, once=DAY)
+    def fill(self, fill: Fill, ctx):
+        if fill.way == "reject":
+            raise Reject(Filled(bytes(fill.size)))
+        self.requests.answer(fill.request, Filled(bytes(fill.size)), ctx)
+
+
+@pytest.mark.parametrize("size", [600_000, 1_047_950, 2_000_000])
+def test_an_answer_that_is_too_large_costs_only_its_request(size):
+    log = MemoryLog()
+    service = log.start(Filler)
+    with pytest.raises(NotHandledError, match="MisuseError"):
+        log.call(service, Fill(Request("k" * 128), size), Filled)
+    assert len(log.call(service, Fill(Request("next"), 500_000), Filled).filling) == 500_000
+
+
+def test_a_reply_that_the_log_would_refuse_halts_in_front_of_its_request():
+    log = MemoryLog()
+    log.start(Filler)
+    with pytest.raises(PoisonError, match="make a reply of"):
+        log.publish(Fill(Request("k" * 200), PAYLOAD_BYTES_MAX - 100, "reject"))

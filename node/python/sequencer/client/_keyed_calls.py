@@ -37,9 +37,8 @@ class _ReplyRoute(Route):
 
     def read(self, answer: "CallAnswer", where: Where) -> object:
         _, position, schema_id, version, payload, _, _, _ = answer
-        if isinstance(reply := read_notice(schema_id, version, payload), Reply):
-            return None if reply.is_late else (reply, position)
-        return self._read_unusual(answer)
+        reply = read_notice(schema_id, version, payload)
+        return (reply, position) if isinstance(reply, Reply) and not reply.is_late else None
 
     def read_notice(self, answer: "CallAnswer") -> None:
         """A notice speaks of one attempt. Only the reply behind it knows whether an earlier one has taken effect."""

@@ -7,8 +7,10 @@ Invariants:
 
 import asyncio
 import contextlib
+import itertools
 import logging
 import secrets
+from collections.abc import Mapping
 from typing import Final
 
 from msgspec import Struct
@@ -29,6 +31,9 @@ from sequencer.state_machine.notices import Content
 
 _LOG = logging.getLogger(__name__)
 _LOOK_EVERY_S: Final = 1.0
+_START_EVERY_S: Final = 0.25
+_QUIET_LOOKS: Final = 60
+"""A service that starts together with the gateway has registered its commands by then."""
 _DECLARE_EVERY_S: Final = 60.0
 """After an abandoned rollout, the catalogue names the code that still runs within this time."""
 _DECLARING_S: Final = 20.0
@@ -57,19 +62,35 @@ class Cluster:
         self._logged_s: dict[str, float] = {}
         self.waits_for, self.is_off = "The cluster has not answered yet.", True
 
-    async def begin(self) -> None:
-        """Return once this code may serve."""
+    async def begin(self, commands: Mapping[int, str]) -> None:
+        """Return once this code may serve, and clients may send its commands, which are names by schema id."""
 
         async def tell(trouble: str) -> None:
             self.waits_for = trouble
 
         await wait_while_replaced(self.client, lambda why: setattr(self, "waits_for", why or self.waits_for))
-        while True:
+        for look in itertools.count(1):
             await self._candidate.wait(tell)
-            if await self._declare():
+            if why := self._unregistered(commands):
+                self.waits_for = why
+                if look == _QUIET_LOOKS:
+                    _LOG.warning("%s", why)
+            elif await self._declare():
                 break
-            await asyncio.sleep(_LOOK_EVERY_S)
+            await asyncio.sleep(_START_EVERY_S)
         self.waits_for = ""
+
+    def _unregistered(self, commands: Mapping[int, str]) -> str:
+        catalogue = self._candidate.catalogue
+        if catalogue is None or not catalogue.cluster_version:
+            return ""
+        for schema, name in commands.items():
+            if (owner := catalogue.owners.get(schema)) is None or owner.service is not None:
+                return (
+                    f"The gateway is not ready, because clients may not send {name}. Start the service that handles "
+                    f"it, with {schema} in its clientSchemas."
+                )
+        return ""
 
     async def keep(self) -> None:
         """Watch the cluster for ever.

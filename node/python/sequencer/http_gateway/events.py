@@ -36,6 +36,9 @@ _RECENT_MAX: Final = 10_000
 _RECENT_BYTES: Final = 16 << 20
 _CATCH_UP_S: Final = 5.0
 _CATCH_UPS_MAX: Final = 8
+_CANNOT_RESUME: Final = (
+    "The events behind this id are not available. Open a new stream, and query the present state."
+)
 
 
 class Stream:
@@ -44,13 +47,14 @@ class Stream:
     Attributes:
         position: It has, or has had, all its events before this position.
         is_over: Whether it gets no further events.
+        is_blocked: Whether it is over because of an undecodable event, with no event of its own in front of that.
         changed: Set when it has something to send, or is over.
     """
 
     def __init__(self, route: Route, caller: str, position: int) -> None:
         self.route, self.caller, self.position = route, caller, position
         self.owner = caller if route.settings.owner else ""
-        self.is_over = False
+        self.is_over = self.is_blocked = False
         self.changed = asyncio.Event()
         self._buffer = bytearray()
 
@@ -65,6 +69,11 @@ class Stream:
         """End the stream behind the events that it has."""
         self.is_over = True
         self.changed.set()
+
+    def block(self) -> None:
+        """End the stream in front of an event that this code cannot read."""
+        self.is_blocked = not self._buffer
+        self.end()
 
     def take(self) -> bytes:
         """Return the buffered events."""
@@ -139,6 +148,8 @@ class Events:
         for item in self._recent if stream.position < self._end else ():
             if item[AT] >= stream.position:
                 self._offer(item, stream)
+        if stream.is_blocked:
+            raise Refusal("cannot_resume", _CANNOT_RESUME)
         owners = self._streams[route]
         owners[stream.owner].add(stream)
         try:
@@ -173,8 +184,7 @@ class Events:
         except (TimeoutError, RetryableError):
             stream.end()
         except SubscriptionEndedError as error:
-            text = "The events behind this id are not available. Open a new stream, and read the present state again."
-            raise Refusal("cannot_resume", text) from error
+            raise Refusal("cannot_resume", _CANNOT_RESUME) from error
 
     def _take(self, batch: Batch) -> None:
         has_streams = any(self._streams.values())
@@ -206,7 +216,7 @@ class Events:
     def _offer(self, item: Input, stream: Stream) -> None:
         if not stream.is_over and self._decoders.classes[item[SCHEMA_ID]] in stream.route.answers:
             if (event := self._decode(item)) is None:
-                stream.end()
+                stream.block()
             elif _owner_of(event, stream.route) == stream.owner:
                 stream.add(item, self._text_of(item, event))
 

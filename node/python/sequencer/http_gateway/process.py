@@ -21,7 +21,7 @@ from sequencer.client import Client
 from sequencer.errors import ConfigError, NotAuthorizedError, StartError
 from sequencer.http_gateway.app import Gateway
 from sequencer.http_gateway.cluster import Cluster
-from sequencer.http_gateway.routes import Route, gateway_part, load_routes
+from sequencer.http_gateway.routes import Route, commands_of, gateway_part, load_routes
 from sequencer.http_gateway.settings import HttpSettings, read_settings
 from sequencer.http_gateway.tokens import LOOPBACK, Tokens, check_key_source
 
@@ -101,7 +101,7 @@ class HttpProcess:
             serve_metrics(HttpCollector(name, gateway.figures, tokens), why_not_ready, metrics)
 
         async def serve() -> None:
-            await cluster.begin()
+            await cluster.begin(commands_of(self._routes))
             helpers.extend(map(group.create_task, (cluster.keep(), gateway.events.follow())))
             while not (tokens.is_ready and gateway.events.is_ready):  # noqa: ASYNC110  # only at the start
                 await asyncio.sleep(0.02)

@@ -90,6 +90,12 @@ def gateway_part(name: str, routes: Sequence[Route]) -> Part:
     return edge_part("gateway", name, None, reads, [one.inputs.message for one in routes if one.inputs])
 
 
+def commands_of(routes: Sequence[Route]) -> dict[int, str]:
+    """Return the names of the commands, by schema id."""
+    classes = (one.inputs.message for one in routes if one.inputs and one.kind == "command")
+    return {schema_of(one, "").schema_id: one.__qualname__ for one in classes}
+
+
 def _check_consent(halting: Sequence[str], consent: Sequence[str]) -> None:
     if missing := [one for one in halting if one not in consent]:
         names = ", ".join(f'"{one}"' for one in sorted({*halting, *consent}))

@@ -7,11 +7,10 @@ import msgspec
 
 from sequencer._configuration import Configuration
 from sequencer._project import PROJECT_FILE, HttpEntry, Project
-from sequencer.http_gateway.routes import load_routes
+from sequencer.http_gateway.routes import commands_of, load_routes
 from sequencer.http_gateway.settings import read_settings
 from sequencer.http_gateway.tokens import check_key_source
 from sequencer.local._yaml_text import yaml_text
-from sequencer.state_machine import schema_of
 
 _METRICS_PORT: Final = 9464
 _DRAIN_S: Final = 5
@@ -57,9 +56,7 @@ def http_resources(
             f"a pod needs a port from 1024 on, and has its metrics at {_METRICS_PORT}. Change port."
         )
     routes = load_routes(project, entry, settings)
-    commands = {
-        schema_of(one.inputs.message, "").schema_id for one in routes if one.inputs and one.kind == "command"
-    }
+    commands = commands_of(routes)
     asked = sorted({one.service for one in routes if one.kind == "query"})
     identity = {"name": name, "publish": sorted(commands), "read": ["*"], "ask": asked, "groups": [name]}
     labels = {"sequencer.dev/part": "http", "sequencer.dev/http": name}

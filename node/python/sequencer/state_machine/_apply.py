@@ -251,6 +251,7 @@ class Applying(EngineView):
         bytes_max, foreign = self._output_limits
         is_earlier = self._versions is not None and not self._versions.is_own(self._acting)
         self._machines.clock.limit_outputs(bytes_max, frozenset() if is_earlier else foreign)
+        self._machines.shared.bytes_max = bytes_max
 
     def _act_as(self, number: int, versions: Versions) -> None:
         """Run the code of a version from now on."""

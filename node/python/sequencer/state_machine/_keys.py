@@ -128,7 +128,7 @@ class Keys:
                 self._digest, self._now_ns, self._shared.running = hashed.digest(), now_ns, self
                 return None
             reply = Reply(caller, key, "too_many_keys")
-        return b"" if self._is_listening else _ENCODE(reply)
+        return b"" if self._is_listening else self._shared.encode_reply(reply)
 
     def end(self, refusal: Content | None) -> bytes:
         """Store the key, with the answer of a `Reject` or a notice, or else with that of a handler."""
@@ -140,9 +140,11 @@ class Keys:
             table._set_count(caller, self._keep_ns, self._count[0] + 1, self._count[1])
         if (answer := _NO_ANSWER if self._is_listening else refusal or self.answer) is None:
             table._open(caller, key, self._digest, self._now_ns, self._keep_ns)
-            return _ENCODE(Reply(caller, key, "in_progress"))
+            return self._shared.encode_reply(Reply(caller, key, "in_progress"))
         table._close(caller, key, self._digest, answer, self._now_ns, self._keep_ns)
-        return b"" if self._is_listening else _ENCODE(Reply(caller, key, "answered", answer))
+        return (
+            b"" if self._is_listening else self._shared.encode_reply(Reply(caller, key, "answered", answer))
+        )
 
     def skip(self, version: int) -> bytes:
         """Store the key of a message that the log skips, so that its repeats do not halt the service again."""

@@ -10,7 +10,7 @@ from typing import Any, NoReturn, Self, TypeVar
 import msgspec
 from msgspec.msgpack import Decoder, Encoder
 
-from sequencer._native import FlatCodec, MachineContext, ServiceClock
+from sequencer._native import PAYLOAD_BYTES_MAX, FlatCodec, MachineContext, ServiceClock
 from sequencer._problems import Problem, Step
 from sequencer.state_machine._context import Source
 from sequencer.state_machine._errors import MisuseError, OutputRefused
@@ -20,6 +20,7 @@ from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._random import Random
 from sequencer.state_machine.log_time import to_datetime, to_ns
 from sequencer.state_machine.messages import check_fields, schema_of
+from sequencer.state_machine.notices import Reply
 from sequencer.types import FrameKind, Position
 
 M = TypeVar("M", bound=StateMachine)
@@ -35,7 +36,7 @@ encode = Encoder().encode
 class Shared:
     """Data that the contexts of one service share."""
 
-    __slots__ = ("machines", "running", "schemas")
+    __slots__ = ("bytes_max", "machines", "running", "schemas")
 
     def __init__(self) -> None:
         self.schemas: dict[type[msgspec.Struct], tuple[int, int]] = {}
@@ -43,6 +44,21 @@ class Shared:
         self.machines: dict[type, StateMachine] = {}
         self.running: Keys | None = None
         """The request whose methods are running."""
+        self.bytes_max = PAYLOAD_BYTES_MAX
+        """Largest output that the leader admits."""
+
+    def encode_reply(self, reply: Reply) -> bytes:
+        """Return the payload of a reply, or stop in front of an input whose reply the leader would refuse."""
+        if len(payload := encode(reply)) > self.bytes_max:
+            raise _too_large("the answer and its key make a reply", len(payload), self.bytes_max)
+        return payload
+
+
+def _too_large(what: str, size: int, size_max: int) -> OutputRefused:
+    return OutputRefused(
+        f"{what} of {size} bytes, and the log admits {size_max}. To keep the code, raise `limits.payload_bytes` on "
+        "all nodes, and restart the replicas"
+    )
 
 
 class RunningContext(MachineContext):
@@ -124,10 +140,7 @@ class RunningContext(MachineContext):
         """Raise the error for an output that is too large, or else has another owner."""
         name, (schema_id, _) = type(message).__qualname__, self._shared.schemas[type(message)]
         if size > size_max:
-            raise OutputRefused(
-                f"ctx.emit got a {name} of {size} bytes, and the log admits {size_max}. To keep the code, raise "
-                "`limits.payload_bytes` on all nodes, and restart the replicas"
-            )
+            raise _too_large(f"ctx.emit got a {name}", size, size_max)
         text = f"ctx.emit got a {name}, whose schema belongs to clients or to another service (not_owner)."
         steps = (
             Step("If {command} names a wrong owner,", "schema show", (str(schema_id),)),

@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Generic, TypeAlias, Typ
 import msgspec
 from msgspec.msgpack import encode
 
+from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine.expiring import END_MAX_NS
 from sequencer.state_machine.log_time import to_datetime
 from sequencer.state_machine.notices import Content, Reply
@@ -32,6 +33,8 @@ if TYPE_CHECKING:
 
 A = TypeVar("A")
 
+ANSWER_BYTES_MAX: Final = 512 << 10
+"""Unlike the limit of the log, this is the same everywhere, so a service may refuse the request and go on."""
 DIGEST_BYTES: Final = 16
 NAME_LENGTH_MAX: Final = 255
 ROW_TYPES: Final = tuple[int, str, str], bytes
@@ -89,18 +92,27 @@ class Requests(BaseTable, Generic[A]):
 
         Call it in the handler of the request, or in any later handler or timer. The caller waits until then. A request
         keeps its first answer, so a second call only emits its message.
+
+        Raises:
+            MisuseError: The answer is larger than 512 KiB.
         """
+        if len(payload := encode(answer)) > ANSWER_BYTES_MAX:
+            raise MisuseError(
+                f"this {type(answer).__qualname__} has {len(payload)} bytes, and an answer has at most "
+                f"{ANSWER_BYTES_MAX}; answer with an id, and offer a query for the rest",
+                path="Requests.answer",
+            )
         context: Any = ctx
         context.emit(answer)
         shared, caller, key = context._shared, request.caller, request.key
-        content = (*shared.schemas[type(answer)], encode(answer))
+        content = (*shared.schemas[type(answer)], payload)
         if (running := shared.running) is not None and (running.key, running.caller) == (key, caller):
             running.answer = running.answer or content
         elif (row := self._get_at((0, caller, key), now_ns := context.time_ns)) and not row[DIGEST_BYTES]:
             _, since_ns, keep_ns = _OPEN.unpack_from(row, DIGEST_BYTES)
             self._remove((since_ns, caller, key))
             self._close(caller, key, row[:DIGEST_BYTES], content, now_ns, keep_ns)
-            context._append(0, 0, encode(Reply(caller, key, answer=content, is_late=True)))
+            context._append(0, 0, shared.encode_reply(Reply(caller, key, answer=content, is_late=True)))
 
     def unanswered(self) -> Iterator[tuple[Request, datetime]]:
         """Yield key and caller of each request that waits for its answer, with its time; the oldest first."""
