@@ -85,6 +85,44 @@ def test_a_snapshot_behind_the_end_of_the_log_is_skipped_once_the_log_has_a_youn
     assert bank.log.end < lost
 
 
+class RebuiltTill(Till, name="Till"):
+    """Another build with the same rules."""
+
+
+@pytest.mark.parametrize("source", ["disk", "store"])
+@pytest.mark.parametrize("there", ["a frame begins", "no frame begins", "the log has ended"])
+def test_changed_code_skips_a_snapshot_of_lost_log_although_it_begins_at_an_older_state(bank, there, source):
+    for _ in range(20):
+        bank.deposit(50)
+    deposit(bank, 50, replica=1, marks=True, stores=(bank.store,))
+    positions = SnapshotDirectory(bank.directory / "1").positions()
+    lost = positions[0] if source == "disk" else bank.log.frames(kind=FrameKind.SNAPSHOT_MARKER)[-1].end
+    lose_tail(bank)
+    count = 0
+    while there != "the log has ended" and bank.log.end < lost:
+        gap = lost - bank.log.end
+        if gap > 400:
+            bank.deposit(1)
+            count += 1
+        else:
+            pad_to(bank, lost if there == "a frame begins" else lost + 8)
+    number = 1 if source == "disk" else 3
+    with bank.replica(RebuiltTill, number, replicas=1, stores=(bank.store,) * (source == "store")) as host:
+        bank.run(host, seconds=1.5)
+        bank.deposit(1)
+        bank.run(host)
+        assert host.snapshots.saved != lost
+    assert bank.balances() == list(range(10, 12 + count))
+    assert list((bank.directory / str(number)).glob(f"doubtful-snapshot-{lost:020d}*"))
+
+
+def pad_to(bank, end):
+    """Publish messages that no replica handles, so that a frame ends at a position."""
+    overhead = -bank.publish(b"", 999) + bank.log.end
+    bank.publish(bytes(end - bank.log.end - overhead), 999)
+    assert bank.log.end == end
+
+
 def test_pending_outputs_of_lost_log_are_not_sent(bank):
     with bank.replica(Till, 1) as host:
         host._native.send_pending = lambda *_: 0

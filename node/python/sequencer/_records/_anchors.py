@@ -46,3 +46,14 @@ def anchor_before(frames: bytes, at: int, position: int) -> Anchor | None:
     if not at < position <= at + len(frames):
         return None
     return anchor_at(frames, at, at + survey_frames(frames[: position - at])[1])
+
+
+def contradicts(frames: bytes, at: int, anchor: Anchor) -> bool:
+    """Return whether verified frames that begin `at` prove that their log lacks an anchor.
+
+    A younger frame in front of the anchor does so too, because the timestamps of one log never fall.
+    """
+    if anchor.at < at + len(frames):
+        return anchor.at >= at and anchor_at(frames, at, anchor.at) != anchor
+    last = anchor_before(frames, at, at + len(frames))
+    return last is not None and last.time_ns > anchor.time_ns

@@ -316,6 +316,11 @@ class SnapshotDirectory:
         """Return the positions of the snapshots, newest first."""
         return [position_of(path) for path in self._paths()]
 
+    def anchors_behind(self, position: Position) -> list[Anchor]:
+        """Return the anchors of the snapshots with a higher position, newest first."""
+        heads = (read_head(path) for path in self._paths() if position_of(path) > position)
+        return [head.anchor for head in heads if head is not None and head.anchor is not None]
+
     def distant(self) -> Position | None:
         """Return the position of the newest snapshot that lies at least `distance` before the last one."""
         positions = self.positions()

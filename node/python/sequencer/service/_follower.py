@@ -322,7 +322,7 @@ class Follower:
         Raises:
             As for `ReplicaSnapshots.mark` and `ReplicaSnapshots.begin`.
         """
-        if not frames:
+        if not frames or self.way.meets_lost_snapshot(frames, at):
             return
         if self.way.meets_start(frames, at):
             self.restart()

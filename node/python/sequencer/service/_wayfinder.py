@@ -4,9 +4,10 @@ It asks the leader where the service stands, lets `_starting_point` choose, and 
 """
 
 import logging
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
-from sequencer._records._anchors import OTHER_HISTORY
+from sequencer._records._anchors import OTHER_HISTORY, Anchor, contradicts
 from sequencer._records._bodies import OwnerKind, SchemaOwner
 from sequencer._records._starts import ServiceStart
 from sequencer._records._switch_records import Whereabouts
@@ -214,6 +215,20 @@ class Wayfinder:
             )
         return False
 
+    def meets_lost_snapshot(self, frames: bytes, at: Position) -> bool:
+        """Compare the log with the snapshots ahead of the kernel; return whether the replica begins again.
+
+        The subscription checks only the snapshot from which the kernel has begun. The later ones count too: for their
+        digests and skips, for the next snapshot, and for the log that the replica holds.
+        """
+        if not (unseen := self._snapshots.unseen):
+            return False
+        lost = [one for one in unseen if contradicts(frames, at, one)]
+        self._snapshots.unseen = [one for one in unseen if one.at >= at + len(frames) and one not in lost]
+        if lost:
+            self._begin_without(lost)
+        return bool(lost)
+
     def fall_back(self, why: str) -> None:
         """Do without the code of previous versions, and ask the leader where to begin."""
         text = "the code of the previous version does not compute its state here, so this replica waits for a transfer"
@@ -262,7 +277,12 @@ class Wayfinder:
         anchor = self._snapshots.anchor
         if anchor is None or anchor.at != at or anchor == self._reader.subscription.newest:
             raise ended_error(self._settings, self._reader.position, OTHER_HISTORY, at)
-        self._snapshots.discard(anchor)
+        self._begin_without([anchor])
+
+    def _begin_without(self, lost: Sequence[Anchor]) -> None:
+        """Discard the snapshots of a lost log and all that they have said, and ask the leader where to begin."""
+        for anchor in lost:
+            self._snapshots.discard(anchor)
         self._has_started = False
         self._reader.unsubscribe()
         self._follower.forget_log()

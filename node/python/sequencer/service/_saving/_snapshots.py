@@ -72,6 +72,7 @@ class ReplicaSnapshots:
         failures: Files of the directory that could not be saved.
         schemas: Owners of schemas, according to the log read so far; each snapshot contains them.
         inherited: Position up to which another version has computed the state; 0 if there is none.
+        unseen: Anchors of the snapshots ahead of the kernel's start, until the log has shown these frames.
         applying: The last frames that the kernel was given, and their position.
         marked: Progress of this replica at the last marker; None if it has passed none since the kernel's start.
         unreported: Progress that this replica has yet to report, oldest first; the host takes it.
@@ -126,6 +127,7 @@ class ReplicaSnapshots:
         self.inherited = Position(0)
         self.applying = b"", Position(0)
         self._loaded: Anchor | None = None
+        self.unseen: list[Anchor] = []
         self._migrations: dict[int, int] = {}
         """`SnapshotHead.migrations` of the loaded snapshots, by epoch."""
         self.marked: Progress | None = None
@@ -236,7 +238,7 @@ class ReplicaSnapshots:
         # The leader, or the log before a restart, may have named the schemas of a later position.
         self.schemas.update(loaded.schemas | self.schemas)
         self._use(loaded.kernel, loaded.inherited, newest=loaded.newest, size=loaded.size)
-        self._loaded = loaded.anchor
+        self._loaded, self.unseen = loaded.anchor, self.directory.anchors_behind(loaded.kernel.position)
         self._migrations[loaded.kernel.epoch] = max(loaded.migrations, self._count_migrations())
         self.is_of_own_build |= loaded.build == self.build and not self.code.names_other_code
         if loaded.is_fetched:
