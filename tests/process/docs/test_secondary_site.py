@@ -82,6 +82,12 @@ def test_the_cluster_switches_over_and_comes_back_by_a_failover(tmp_path_factory
         east.deposit(1)
 
         correct_replica(west, OTHER_BUILD)
+        west.wait_for_page("replica", "/secondary", lambda page: page["drilled_at"])
+        refused = west.run(SWITCHOVER)
+        assert refused.returncode == 1 and "has another build" in refused.stdout, refused.stdout
+        east.deposit(1)
+
+        correct_replica(west, CODE)
         assert "A failover would lose at most" in wait_until_ready(west)
         assert (copy := west.host("replica") / "state/prefetched-snapshot").exists()
         assert read_json(west.probes["gateway"], "/secondary")["primary"] == east.cluster
@@ -102,8 +108,10 @@ def test_the_cluster_switches_over_and_comes_back_by_a_failover(tmp_path_factory
         east.lose(*east.nodes, *PROGRAMS)
         set_up(east, west, WRONG)
         east.wait_for_page("replica", "/secondary", lambda page: "does not reproduce" in page["obstacle"])
+        east.variables["SEQUENCER_CHECK_CODE"] = "0"
         correct_replica(east, OTHER_BUILD)
-        wait_until_ready(east)
+        del east.variables["SEQUENCER_CHECK_CODE"]
+        assert "not known to be the primary's build" in wait_until_ready(east)
         west.deposit(4000)
         assert len(west.statement()) == 1 and not copy.exists()
         west.wait_until_stored(west.deposit(50_000))
@@ -115,6 +123,7 @@ def test_the_cluster_switches_over_and_comes_back_by_a_failover(tmp_path_factory
         east.variables["LOST"] = s3.url
         done = east.run(f"{FAILOVER} --wait 0")
         assert done.returncode == 0 and "has not closed" in done.stdout, done.stdout
+        assert "Service accounts takes over without a proof" in done.stdout
         east.deposit(600_000)
         assert len(east.statement()) == 2
 
@@ -125,7 +134,8 @@ def test_another_build_is_not_proved_by_a_service_without_outputs(tmp_path_facto
         east.start_programs(["archiver", "replica"])
         assert east.run("sequencer service snapshot accounts").returncode == 0
         east.wait_until_stored(east.admin.leader().positions.commit - 1)
+        east.variables["SEQUENCER_CHECK_CODE"] = "0"
         set_up(west, east, WRONG, ["replica"])
-        west.wait_for_page("replica", "/secondary", lambda page: "another build" in page["obstacle"])
+        west.wait_for_page("replica", "/secondary", lambda page: "too few outputs" in page["obstacle"])
         correct_replica(west, CODE)
         west.wait_for_page("replica", "/secondary", lambda page: not page["obstacle"])

@@ -134,8 +134,8 @@ def test_an_expensive_check_takes_a_twentieth_of_the_time_and_follows_the_growth
     assert cadence.estimate_s(2 * size) == 20
 
 
-def switch_over(log, version=1, obstacles=()):
-    judged = Secondary(
+def judge(version=1, obstacles=(), **proof):
+    return Secondary(
         cluster=NEW,
         primary=OLD,
         is_ready=not obstacles,
@@ -145,16 +145,32 @@ def switch_over(log, version=1, obstacles=()):
         check_age_s=0,
         takeover_s=0,
         stores=(),
-        services=(ServiceProof(name="bank", version=version, obstacle=""),),
+        services=(ServiceProof(name="bank", version=version, **{"obstacle": ""} | proof),),
         ignored=(),
     )
-    return replace_primary(judged, [log.store], is_planned=True, wait_s=0, on_waiting=lambda _old: None)
+
+
+def replace_by(log, judged, *, is_planned, on_warning=lambda _text: None):
+    return replace_primary(
+        judged,
+        [log.store],
+        is_planned=is_planned,
+        wait_s=0,
+        on_waiting=lambda _old: None,
+        on_warning=on_warning,
+    )
+
+
+def switch_over(log, **judged):
+    return replace_by(log, judge(**judged), is_planned=True)
 
 
 def test_a_switchover_closes_nothing_if_the_stores_have_overtaken_the_reports(log):
     before = log.files()
     with pytest.raises(FailedError, match="bank runs version 1, which no replica here has proved"):
         switch_over(log, version=2)
+    with pytest.raises(FailedError, match="bank no longer runs build 0b"):
+        switch_over(log, build="0b")
     assert log.files() == before
 
     log.save_snapshot(6)
@@ -170,3 +186,20 @@ def test_a_switchover_that_has_its_origin_can_be_repeated_and_names_a_version_th
     assert switch_over(log, obstacles=("Only 1 of 3 members report.",)) == origin
     with pytest.raises(FailedError, match="is the primary now, but a release has overtaken the check"):
         switch_over(log, version=2)
+
+
+@pytest.mark.parametrize(
+    ("proof", "said"),
+    [
+        (
+            {"obstacle": "This replica has another build."},
+            "of its code. This replica has another build.",
+        ),
+        ({}, "is not known to have the primary's build"),
+        ({"build": "0b"}, "bank no longer runs build 0b"),
+    ],
+)
+def test_a_failover_goes_on_and_warns_of_code_that_may_not_be_the_primarys(log, proof, said):
+    warnings = []
+    assert replace_by(log, judge(**proof), is_planned=False, on_warning=warnings.append).cluster == OLD
+    assert [said in one for one in warnings] == [True]

@@ -61,6 +61,8 @@ class ProgramStatus(msgspec.Struct, frozen=True, kw_only=True):
     version: int = 0
     epoch: int = 0
     """Epoch whose outputs its last drill has reproduced; 0 for none."""
+    build: str = ""
+    """Its build in hexadecimal, if the stored log names that as the primary's; otherwise empty."""
     drilled_at: datetime | None = None
     start_s: float = 0.0
     """Estimated time that it needs to load the stored state, and to catch up."""

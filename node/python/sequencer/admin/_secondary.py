@@ -88,6 +88,8 @@ class ServiceProof(msgspec.Struct, frozen=True, kw_only=True):
     version: int
     """Version that the primary runs."""
     obstacle: str
+    build: str = ""
+    """Build of the replica, if the primary is known to run it too; otherwise empty."""
     start_s: float = 0.0
 
 
@@ -165,6 +167,16 @@ def require_ready(secondary: Secondary) -> None:
         raise Problem("secondary_not_ready", text, {"obstacles": secondary.obstacles}).error(FailedError)
 
 
+def code_warnings(secondary: Secondary) -> list[str]:
+    """Return a sentence for each service whose replicas here are not known to compute what the primary's do."""
+    unknown = "Its replica has passed a drill, but is not known to have the primary's build."
+    return [
+        f"Service {one.name} takes over without a proof of its code. {one.obstacle or unknown}"
+        for one in secondary.services
+        if one.obstacle or not one.build
+    ]
+
+
 def _attempt(ask: Callable[[Admin, str], T], admin: Admin, address: str) -> T | SequencerError:
     try:
         return ask(admin, address)
@@ -203,7 +215,14 @@ def _program_status(admin: Admin, address: str) -> ProgramStatus:
 
 def _proof(service: ActiveService, reports: Sequence[ProgramStatus], silent: Sequence[str]) -> ServiceProof:
     own = [one for one in reports if one.service == service.name]
-    own.sort(key=lambda one: (bool(one.obstacle), one.version != service.version, one.epoch != service.epoch))
+    own.sort(
+        key=lambda one: (
+            bool(one.obstacle),
+            one.version != service.version,
+            one.epoch != service.epoch,
+            not one.build,
+        )
+    )
     if not own:
         step = Step(
             "Start one with --secondary-of and --metrics, and name that address with --replica-address. To do "
@@ -214,8 +233,10 @@ def _proof(service: ActiveService, reports: Sequence[ProgramStatus], silent: Seq
         why = own[0].obstacle
     else:
         why = f"The drill of epoch {service.epoch} has not ended yet."
-    start_s = own[0].start_s if own else 0.0
-    return ServiceProof(name=service.name, version=service.version, obstacle=why, start_s=start_s)
+    build, start_s = (own[0].build, own[0].start_s) if own else ("", 0.0)
+    return ServiceProof(
+        name=service.name, version=service.version, obstacle=why, build=build, start_s=start_s
+    )
 
 
 def _worst_checks(members: Sequence[SecondaryStatus]) -> tuple[StoreCheck, ...]:

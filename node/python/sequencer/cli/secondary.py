@@ -78,6 +78,7 @@ def switchover(
 def failover(
     *,
     options: ConnectionOptions,
+    replicas: _Replicas = None,
     ignored: IgnoreOption = None,
     skipped: SkipStoreOption = None,
     wait: _Wait = 15.0,
@@ -86,17 +87,11 @@ def failover(
     """Let the secondary continue the stored log of a lost primary. The messages behind that log are lost.
 
     Make sure first that the primary no longer runs. If it does, and reads a store, it closes, and nothing is lost.
+    The command warns of each service whose replica is not proved, and goes on.
 
     Example: sequencer secondary failover --profile west --skip-store s3://east/main
     """
-    _replace(
-        options,
-        judge_secondary(options.admin(), (), ignored or ()),
-        skipped or (),
-        wait,
-        output,
-        is_planned=False,
-    )
+    _replace(options, _judge(options, replicas, ignored), skipped or (), wait, output, is_planned=False)
 
 
 def _judge(options: ConnectionOptions, replicas: list[str] | None, ignored: list[str] | None) -> Secondary:
@@ -119,6 +114,12 @@ def _replace(
     from sequencer.admin._takeover import replace_primary
     from sequencer.backup import describe_losses
 
+    warnings: list[str] = []
+
+    def warn(text: str) -> None:
+        warnings.append(text)
+        print_note(text)
+
     origin = replace_primary(
         found,
         open_stores(options, changes=True, skipped=skipped).stores,
@@ -126,6 +127,7 @@ def _replace(
         skipped=skipped,
         wait_s=wait_s,
         on_waiting=lambda old: print_note(f"Waiting for cluster {old} to close."),
+        on_warning=warn,
     )
     for loss in describe_losses(origin):
         print_note(loss)
@@ -134,7 +136,7 @@ def _replace(
     )
     options.admin().leader(wait_s=_LEADER_S)
     if output is Output.JSON:
-        print_json({"cluster": found.cluster, "origin": origin})
+        print_json({"cluster": found.cluster, "origin": origin, "warnings": warnings})
     else:
         print_text(f"Cluster {found.cluster} is the primary now. Move your clients to it.")
 
@@ -142,10 +144,9 @@ def _replace(
 def _lines(found: Secondary) -> list[str]:
     lines = [f"Cluster {found.cluster} is a secondary of {found.primary}."]
     lines += [f"store {one.store}: {'not ready' if one.obstacle else 'restorable'}" for one in found.stores]
-    lines += [
-        f"service {one.name}, version {one.version}: {'not ready' if one.obstacle else 'proved'}"
-        for one in found.services
-    ]
+    for one in found.services:
+        passed = "proved" if one.build else "drilled, but not known to be the primary's build"
+        lines.append(f"service {one.name}, version {one.version}: {'not ready' if one.obstacle else passed}")
     if found.loss_s is not None and found.check_age_s is not None:
         lines += [
             f"A failover would lose at most the last {duration_text(found.loss_s)}; the stores were read "

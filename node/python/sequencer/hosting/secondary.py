@@ -60,6 +60,8 @@ def wait_for_members(
         elif before.obstacle and not why:
             _LOG.info("this program could take over")
     _LOG.info("the members run")
+    if why := collector.status.obstacle:
+        _LOG.warning("this program starts without a proof of its code", extra={"facts": {"why": why}})
     return True
 
 

@@ -3,9 +3,13 @@
 A copy of the process does the work. It has the very classes that the replica will run, and its end frees all memory at
 once, also in the middle of a drill or of a request to a store that hangs.
 
-Invariant: the status has no obstacle only if a drill with this code has found no difference, and was of the epoch that
-is active at the end of the stored log, as a recent look has shown. Unless the code is the very build that the primary
-runs, that drill has compared `OUTPUTS_MIN` outputs, or at least one and all since the base or the start.
+Invariants:
+1. The status has no obstacle only if a drill with this code has found no difference, and was of the epoch that is
+   active at the end of the stored log, as a recent look has shown.
+2. That look has also shown that the primary runs this very build. No drill can replace this: another build may differ
+   at the next message, or in state that no output shows.
+3. There are two exceptions: a person vouches for the build, or the cluster is too old to name builds. The drill must
+   then compare `OUTPUTS_MIN` outputs, or at least one and all since the base or the start, and new log makes it due.
 """
 
 import contextlib
@@ -49,6 +53,8 @@ _RETRY_S: Final = 2.0
 _CRASH_PAUSE_S: Final = 30.0
 _HEAD_START_S: Final = 2.0
 _STORES_S_MAX: Final = 30.0
+_BUILDS_SINCE: Final = 5
+"""Cluster version from which the log names builds."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -62,6 +68,8 @@ class DrilledCode:
     service: str
     version: int
     build: int
+    is_trusted: bool
+    """Whether a person vouches for this build, with `--no-check-code`."""
     bad_input: BadInputPolicy
 
     def status(self, obstacle: str) -> ProgramStatus:
@@ -154,7 +162,7 @@ def _work(code: DrilledCode, directory: SnapshotDirectory, pipe: Connection, par
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, signal.SIG_IGN)
     threading.Thread(target=end_with_parent, daemon=True).start()
-    prover = _Prover(code, directory, pipe)
+    prover = _Prover(code, directory, pipe.send)
     while True:
         try:
             status = prover.turn()
@@ -165,14 +173,21 @@ def _work(code: DrilledCode, directory: SnapshotDirectory, pipe: Connection, par
 
 
 class _Prover:
-    """The work of the copy."""
+    """The work of the copy. `send` withdraws a proof before a drill, which may take long."""
 
-    def __init__(self, code: DrilledCode, directory: SnapshotDirectory, pipe: Connection) -> None:
-        self._code, self._directory, self._pipe = code, directory, pipe
+    def __init__(
+        self,
+        code: DrilledCode,
+        directory: SnapshotDirectory,
+        send: Callable[[ProgramStatus], None],
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._code, self._directory, self._send, self._clock = code, directory, send, clock
         self._urls: dict[ObjectStore, str] = {}
         self._state: CoreState | None = None
         self._cadence, self._read_bytes = Cadence(), 0
         self._fetched: StoredSnapshot | None = None
+        self._refusal = ""
         self._result = code.status("The first drill has not ended yet.")
 
     def turn(self) -> ProgramStatus:
@@ -191,14 +206,20 @@ class _Prover:
             return code.status(Problem("secondary_not_ready", text, {}, (step,)).render())
         if self._result.epoch not in {0, active.epoch}:
             self._result = code.status(f"The drill of epoch {active.epoch} has not ended yet.")
-            self._pipe.send(self._result)
+            self._send(self._result)
+        named = state.active_build(service_id(code.service))
+        is_same_build = named == code.build
+        is_admitted = is_same_build or code.is_trusted or state.version < _BUILDS_SINCE
+        before, self._refusal = self._refusal, "" if is_admitted else _other_build(code, named).render()
+        if self._refusal and not before:
+            self._send(code.status(self._refusal))
         folder = SnapshotStore(store, cluster=code.primary, service=service_id(code.service))
         usable = (one for one in folder.usable(at_most=state.position) if isinstance(one, StoredSnapshot))
         newest = next((one for one in usable if one.version == code.version), None)
-        is_same_build = state.active_build(service_id(code.service)) == code.build
+        rests_on_drill = is_admitted and not is_same_build
         # Each new build changes the catalogue.
-        subject = active, newest, is_same_build, state.catalogue(0)
-        if self._cadence.is_due(subject, state.position, began_s := time.monotonic()):
+        subject = active, newest, is_same_build, state.catalogue(0), rests_on_drill and state.position
+        if self._cadence.is_due(subject, state.position, began_s := self._clock()):
             self._read_bytes = 0
             try:
                 self._prove(self._urls[store], is_same_build=is_same_build)
@@ -206,13 +227,18 @@ class _Prover:
             except SequencerError as error:
                 self._result = code.status(problem_of(error).render())
             done = None if self._result.obstacle else subject
-            self._cadence.note(done, state.position, self._read_bytes, began_s, time.monotonic())
+            self._cadence.note(done, state.position, self._read_bytes, began_s, self._clock())
         if newest is not None and newest != self._fetched:
             SnapshotStore(store, cluster=newest.cluster, service=newest.service).fetch(
                 newest, self._directory.prefetched
             )
             self._fetched = newest
-        return replace(self._result, start_s=self._cadence.estimate_s(state.position))
+        return replace(
+            self._result,
+            obstacle=" ".join(filter(None, (self._refusal, self._result.obstacle))),
+            build=f"{code.build:016x}" if is_same_build else "",
+            start_s=self._cadence.estimate_s(state.position),
+        )
 
     def _answering_store(self) -> ObjectStore:
         """Return the first store that has the primary's log. The members check each one."""
@@ -238,8 +264,8 @@ class _Prover:
             if (report := self._drill(url, all_epochs=True)) is not None and report.outputs:
                 return
         text = (
-            f"This replica has another build of {self._code.service} than the primary, and the drill has found too few "
-            "outputs of this version to test it."
+            f"This replica may have another build of {self._code.service} than the primary, and the drill has found "
+            "too few outputs of this version to test it."
         )
         step = Step("Deploy the code and the packages that the primary runs.")
         raise Problem("secondary_not_ready", text, {}, (step,)).error(FailedError)
@@ -288,6 +314,19 @@ def _is_enough(report: ReplayReport | None) -> bool:
     if report is None:
         return False
     return report.outputs >= (1 if report.snapshot is None or report.is_from_export else OUTPUTS_MIN)
+
+
+def _other_build(code: DrilledCode, named: int | None) -> Problem:
+    if named is None:
+        text = f"The log does not name the primary's build of {code.service}, so this replica may have another build."
+        step = Step("Run a replica with the code and the packages of this one at the primary.")
+    else:
+        text = (
+            f"This replica has another build of {code.service} ({code.build:016x}) than the primary ({named:016x}), "
+            "so it may compute another state."
+        )
+        step = Step("Deploy the code and the packages that the primary runs.")
+    return Problem("secondary_not_ready", text, {}, (step,))
 
 
 def _difference(code: DrilledCode, report: ReplayReport) -> Problem:

@@ -343,6 +343,7 @@ def run(
             service=name,
             version=version,
             build=build_of(code.machines),
+            is_trusted=versions.check_code is False,
             bad_input=bad_input,
         )
         drills = secondary_drills(drilled, state, connection.cluster)
