@@ -23,7 +23,7 @@ def test_a_new_project_gets_its_curve(tmp_path, capsys):
             guide.run("Measure a service", tmp_path, values={"--plot": SHORT}).splitlines()[-1]
         )
         assert [one["in_flight"] for one in result["points"]] == [1, 2, 4, 8, 16]
-        assert result["outputs"] == {"Booked": result["inputs"]["Transfer"]}
+        assert result["outputs"] == dict.fromkeys(("Booked", "Reply"), result["inputs"]["Transfer"])
         costliest = result["handlers"][0]
         assert (costliest["name"], costliest["count"]) == ("Ledger.transfer", result["inputs"]["Transfer"])
         assert "Ledger.transfer" in (tmp_path / "ledger/capacity.svg").read_text(encoding="utf-8")

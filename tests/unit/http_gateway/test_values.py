@@ -3,10 +3,10 @@
 import enum
 from datetime import datetime
 from decimal import Decimal
-from typing import Any
+from typing import Annotated, Any
 
 import pytest
-from msgspec import Struct
+from msgspec import Meta, Struct
 from sequencer import Request
 from sequencer.http_gateway.rates import Rates
 from sequencer.http_gateway.refusals import Refusal
@@ -93,3 +93,14 @@ def test_a_caller_gets_its_rate_and_callers_at_rest_are_forgotten():
     assert sum(rates.admits("ann", 1000.0 + step / 100) for step in range(1, 206)) == 20
     assert all(rates.admits(str(number), 2000.0 + number) for number in range(5000))
     assert len(rates._paid_s) <= 1024
+
+
+def test_a_pattern_ends_where_the_openapi_document_says():
+    class Pay(Struct):
+        payees: list[Annotated[str, Meta(pattern="^a+$")]]
+        memo: str = ""
+
+    inputs = Inputs(Pay, [], "", has_body=True)
+    assert inputs.make({"payees": ["a"], "memo": "a\n"}, {}, Request()) == Pay(["a"], "a\n")
+    with pytest.raises(Refusal, match="line break"):
+        inputs.make({"payees": ["a\n"]}, {}, Request())

@@ -27,6 +27,7 @@ from sequencer.capacity._scratch import check_no_tunnel, run_scratch_service
 from sequencer.capacity._values import HandlerCost, Sweep, SweepResult
 from sequencer.errors import ConfigError
 from sequencer.service.machine_loader import Machines, default_name, load_machines, python_machines
+from sequencer.state_machine._keys import keyed_messages
 from sequencer.state_machine.message_types import MessageTypes
 
 _TRIAL_MESSAGES: Final = 50_000
@@ -114,7 +115,9 @@ def sweep_service(
 def _by_class(counts: Mapping[int, int], machines: Machines) -> dict[str, int]:
     types = MessageTypes()
     types.add_modules(sys.modules[one.__module__] for one in python_machines(machines))
-    named = Counter[str]()
+    named, names = Counter[str](), {schema: one.__name__ for schema, one in types.classes.items()}
+    if keyed_messages(python_machines(machines)):
+        names[0] = "Reply"
     for schema, count in counts.items():
-        named[types.classes[schema].__name__ if schema in types.classes else f"schema {schema}"] += count
+        named[names.get(schema, f"schema {schema}")] += count
     return dict(named.most_common())

@@ -77,8 +77,12 @@ class Inputs:
         if len(self.in_path) < len(parameters):
             known = ", ".join(one.encode_name for one in given) or "none"
             raise UnfitError(f"each parameter of its path must be another field that callers write: {known}")
+        self._anchored: dict[str, list[str]] = {}
+        """By field: the patterns that end in `$`, which Python alone lets match in front of a last line break."""
         for one in given:
             inner = list(_types_in(kinds[one.name], set()))
+            patterns = (it.pattern or "" for it in inner if isinstance(it, inspect.StrType))
+            self._anchored[one.name] = [it for it in patterns if it.endswith("$") and not it.endswith("\\$")]
             if any(getattr(it, "cls", None) is Request for it in inner):
                 raise UnfitError(
                     f"a caller could forge the Request in `{one.name}`. Keep only one, at the top of {name}"
@@ -112,7 +116,7 @@ class Inputs:
             check_nothing_ignored(given, found)
             values = msgspec.structs.asdict(found)
             for name, value in values.items():
-                _check_value(value, name)
+                _check_value(value, name, self._anchored[name])
             if self.request:
                 values[self.request] = request
             if self._owner:
@@ -246,11 +250,15 @@ def _is_deeper(value: object, levels: int) -> bool:
     )
 
 
-def _check_value(value: Any, name: str) -> None:  # noqa: ANN401  # a value of any field
+def _check_value(value: Any, name: str, anchored: Sequence[str]) -> None:  # noqa: ANN401  # a value of any field
     inner: Any = ()
     if isinstance(value, str):
         if "\0" in value:
             raise ValueError(f"`{name}` must not contain the character 0")
+        if value.endswith("\n") and any(
+            re.search(it, value) and not re.search(rf"{it}\Z", value) for it in anchored
+        ):
+            raise ValueError(f"`{name}` must not end with a line break")
     elif isinstance(value, int):
         if not -(2**63) <= value < 2**63:
             raise ValueError(f"`{name}` has an integer beyond 64 bits")
@@ -270,4 +278,4 @@ def _check_value(value: Any, name: str) -> None:  # noqa: ANN401  # a value of a
     elif dataclasses.is_dataclass(value):
         inner = [getattr(value, field.name) for field in dataclasses.fields(value)]
     for one in inner:
-        _check_value(one, name)
+        _check_value(one, name, anchored)
