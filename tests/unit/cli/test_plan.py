@@ -325,5 +325,5 @@ def test_the_command_of_the_job_in_a_new_project_passes_until_an_edit_breaks_som
     step = yaml.safe_load(Path(".github/workflows/plan.yml").read_text())["jobs"]["plan"]["steps"][-1]["run"]
     words = shlex.split(step.partition(" candidate ")[2].replace("/deployed", "../planned"))
     assert project.run(*words)[0] == 0
-    project.edit(("    balances: Table[str, int]", "    balances: Table[str, bytes]"))
+    project.edit(("    target: str\n", "    target: bytes\n"))
     assert project.run(*words)[0] == 1

@@ -5,6 +5,7 @@ from typing import Any
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from sequencer.catalogue.classes import json_schema
 from sequencer.catalogue.forms import Form, is_complete
@@ -12,16 +13,18 @@ from sequencer.catalogue.values import READS, Catalogue, Entry, Owner, Part, Par
 from sequencer.types import service_id
 
 
-class User(Struct, frozen=True):
+class User(Struct, frozen=True, omit_defaults=True):
     """A program that has declared a form.
 
     Attributes:
         uses: Names of `Use`, in lower case. `past` marks code that no longer runs.
+        once_ns: Lifetime of the message's keys in this service; absent without `once`.
     """
 
     kind: PartKind
     name: str
     uses: list[str]
+    once_ns: int = 0
 
 
 class Variant(Struct, frozen=True):
@@ -81,8 +84,9 @@ def to_listing(catalogue: Catalogue, schemas: Collection[int] | None = None) -> 
             if not catalogue.is_writer(part, entry):
                 uses &= ~Use.MENTIONS
             if uses & (READS | Use.EMITS | Use.REPLIES | Use.MENTIONS):
-                user = User(part.kind, part.name, [str(one.name).lower() for one in uses])
-                users.setdefault((entry.schema, entry.version, entry.form.to_text()), []).append(user)
+                user = User(part.kind, part.name, [str(one.name).lower() for one in uses], entry.form.once_ns)
+                text = replace(entry.form, once_ns=0).to_text()
+                users.setdefault((entry.schema, entry.version, text), []).append(user)
     messages = []
     for schema in sorted({*forms, *catalogue.owners} if schemas is None else schemas):
         variants = [
@@ -125,7 +129,9 @@ def read_listing(text: str, *, needs_all: bool = False) -> Catalogue:
                 raise ValueError(f"a form of schema {message.schema} is incomplete")
             for user in variant.users:
                 uses = Use(sum(one for one in Use if str(one.name).lower() in user.uses))
-                entry = Entry(message.schema, variant.version, uses, variant.form)
+                entry = Entry(
+                    message.schema, variant.version, uses, replace(variant.form, once_ns=user.once_ns)
+                )
                 entries.setdefault((user.kind, user.name), []).append(entry)
     declared = listing.declared
     if declared is None:
