@@ -18,7 +18,8 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
-from sequencer import Request, StateMachine
+import psutil
+from sequencer import Request, Requests, StateMachine
 from sequencer.client import Client
 from sequencer.local import free_ports
 from support.http.site import AUDIENCE, ISSUER, Issuer
@@ -32,8 +33,8 @@ Figures = dict[str, float]
 _CONNECTIONS: Final = 64
 _PROJECT: Final = """
 [tool.sequencer]
-services.ledger.entrypoints = ["bench.request_load.parts:Once"]
-services.checkouts.entrypoints = ["bench.request_load.parts:Checkouts"]
+services.ledger = {{ entrypoints = ["bench.request_load.parts:Once"], clientSchemas = [1] }}
+services.checkouts = {{ entrypoints = ["bench.request_load.parts:Checkouts"], clientSchemas = [4, 6, 7] }}
 readers.cards.entrypoint = "bench.request_load.parts:Cards"
 
 [tool.sequencer.http.api]
@@ -79,9 +80,9 @@ def compare(row: str, sides: Mapping[str, Callable[[], Figures]], rounds: int) -
 @contextlib.contextmanager
 def project(issuer: Issuer, *options: str) -> Iterator[dict[str, int]]:
     """Run all parts in the current directory, and yield the port of each front end."""
-    ports = dict(zip(("gateway", "echo", "by_hand"), free_ports(3), strict=True))
+    ports = dict(zip(("gateway", "echo", "handmade"), free_ports(3), strict=True))
     text = _PROJECT.format(gateway=ports["gateway"], issuer=ISSUER, audience=AUDIENCE)
-    text += "".join(_PEER.format(name=name, port=ports[name]) for name in ("echo", "by_hand"))
+    text += "".join(_PEER.format(name=name, port=ports[name]) for name in ("echo", "handmade"))
     with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
         Path("pyproject.toml").write_text(text, encoding="utf-8")
         Path("keys.json").write_text(json.dumps({"keys": [issuer.public]}), encoding="utf-8")
@@ -107,6 +108,17 @@ def handle(machine: type[StateMachine]) -> Figures:
     payloads = list(map(msgspec.msgpack.encode, transfers))
     gc.collect()
     return {"per_s": len(payloads) / kernel.measure(payloads, 1000, True, machine)[1]}
+
+
+def key_bytes(count: int = 300_000) -> int:
+    """Return the memory for each UUID with its answer."""
+    table, before = Requests[parts.Booked](), psutil.Process().memory_info().rss
+    for number in range(count):
+        key, caller = str(uuid.uuid4()), str(number % 1000)
+        table._close(
+            caller, key, bytes(16), (2, 1, msgspec.msgpack.encode(parts.Booked(key, caller, number))), 1, 9
+        )
+    return (psutil.Process().memory_info().rss - before) // count
 
 
 async def call_out(count: int) -> Figures:
@@ -141,8 +153,11 @@ def main() -> None:
     wishes, issuer = parser.parse_args(), Issuer()
     rows = wishes.rows or ["once", "http", "calls"]
     if "once" in rows:
+        print(json.dumps({"row": "once", "bytes_for_each_key": key_bytes()}))
         compare(
-            "once", {one.__name__: partial(handle, one) for one in (parts.Once, parts.ByHand)}, wishes.rounds
+            "once",
+            {one.__name__: partial(handle, one) for one in (parts.Once, parts.ByHand, parts.ByHandWithLimit)},
+            wishes.rounds,
         )
     if {"http", "calls"}.isdisjoint(rows):
         return

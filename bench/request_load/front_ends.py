@@ -34,10 +34,10 @@ async def _lifespan(_: FastAPI) -> AsyncIterator[dict[str, Session]]:
         yield {"session": await client.open_session("web")}
 
 
-by_hand = FastAPI(lifespan=_lifespan)
+handmade = FastAPI(lifespan=_lifespan)
 
 
-@by_hand.post("/transfers")
+@handmade.post("/transfers")
 async def transfer(body: _Body, idempotency_key: Annotated[str, Header()], request: Request) -> JSONResponse:
     """Call the ledger. It checks no token."""
     message = Transfer(sequencer.Request(idempotency_key, "ann"), "ann", body.target, body.cents)

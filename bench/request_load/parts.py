@@ -19,6 +19,7 @@ from sequencer import reader as reading
 from sequencer.state_machine import ExpiringTable
 
 KEEP: Final = timedelta(days=1)
+_KEYS_MAX: Final = 10**9
 IN_FLIGHT: Final = 100
 CALL_S: Final = 0.05
 
@@ -54,7 +55,7 @@ class _Ledger(StateMachine):
     balances: Table[str, int]
     count: int = 0
 
-    def _book(self, transfer: Transfer) -> Booked:
+    def _book(self, transfer: Transfer, ctx: Context) -> Booked:
         self.count += 1
         self.balances[transfer.target] = self.balances.get(transfer.target, 0) + transfer.cents
         self.balances[transfer.source] = left = self.balances.get(transfer.source, 0) - transfer.cents
@@ -66,10 +67,10 @@ class Once(_Ledger, name="ledger", atomic=True):
 
     requests: Requests[Booked]
 
-    @handles(Transfer, once=KEEP, keys_max=10**9)
+    @handles(Transfer, once=KEEP, keys_max=_KEYS_MAX)
     def transfer(self, transfer: Transfer, ctx: Context) -> None:
         """Book it."""
-        self.requests.answer(transfer.request, self._book(transfer), ctx)
+        self.requests.answer(transfer.request, self._book(transfer, ctx), ctx)
 
 
 class ByHand(_Ledger, name="ledger", atomic=True):
@@ -83,9 +84,21 @@ class ByHand(_Ledger, name="ledger", atomic=True):
         key = transfer.request.caller, transfer.request.key
         if (first := self.booked.get(key, ctx)) is not None:
             raise Reject(first)
-        booked = self._book(transfer)
+        booked = self._book(transfer, ctx)
         self.booked.put(key, AlreadyBooked(transfer, booked.balance), ctx, keep=KEEP)
         ctx.emit(booked)
+
+
+class ByHandWithLimit(ByHand, name="ledger", atomic=True):
+    """Also counts the keys of each caller, as `once` does."""
+
+    used: ExpiringTable[str, int]
+
+    def _book(self, transfer: Transfer, ctx: Context) -> Booked:
+        if (count := self.used.get(transfer.request.caller, ctx) or 0) >= _KEYS_MAX:
+            raise Reject(AlreadyBooked(transfer, 0))
+        self.used.put(transfer.request.caller, count + 1, ctx, keep=KEEP)
+        return _Ledger._book(self, transfer, ctx)
 
 
 @message(schema=4)
@@ -129,6 +142,9 @@ class Checkouts(StateMachine, name="checkouts"):
     request: Request = Request("")
     unsent: int = 0
     open: set[int]
+
+    def __init__(self) -> None:
+        self.open = set()
 
     @handles(Begin, once=KEEP)
     def begin(self, begin: Begin, ctx: Context) -> None:
