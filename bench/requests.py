@@ -19,9 +19,10 @@ from typing import Final
 
 import msgspec
 import psutil
-from sequencer import Request, Requests, StateMachine
+from sequencer import Request, StateMachine
 from sequencer.client import Client
 from sequencer.local import free_ports
+from sequencer.state_machine import Kernel
 from support.http.site import AUDIENCE, ISSUER, Issuer
 from support.processes.dev_cluster import running
 
@@ -112,7 +113,8 @@ def handle(machine: type[StateMachine]) -> Figures:
 
 def key_bytes(count: int = 300_000) -> int:
     """Return the memory for each UUID with its answer."""
-    table, before = Requests[parts.Booked](), psutil.Process().memory_info().rss
+    table = Kernel([parts.Once], service=1, version=1).machine(parts.Once).requests
+    before = psutil.Process().memory_info().rss
     for number in range(count):
         key, caller = str(uuid.uuid4()), str(number % 1000)
         table._close(
