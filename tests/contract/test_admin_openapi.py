@@ -27,6 +27,7 @@ PROMISED = {
     ("get", "/v1/secondary"),
     ("get", "/v1/samples"),
     ("get", "/v1/saved-state"),
+    ("get", "/v1/log-position"),
     ("post", "/v1/leader/transfer"),
     ("post", "/v1/members"),
     ("post", "/v1/members/{member_id}/promote"),

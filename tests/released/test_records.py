@@ -20,6 +20,7 @@ from released.stores import Store
 from released.tellers import Tellers
 from sequencer import _native
 from sequencer._records._bodies import read_record, service_body
+from sequencer._records._log_files import FRAMES_AT, read_segments, read_watermark, segment_path
 from sequencer._records._switch_records import (
     PART_BYTES_MAX,
     Converted,
@@ -39,7 +40,6 @@ from sequencer.client import Client
 from sequencer.errors import RejectedError
 from sequencer.local.cluster import data_path
 from sequencer.node.config import Limits
-from sequencer.replay.log_records import FRAMES_AT, read_segments, read_watermark, segment_path
 from sequencer.types import FrameKind, Position, Term, service_id
 from support.processes.dev_cluster import WAIT_S, wait_for
 

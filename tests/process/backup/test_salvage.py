@@ -14,6 +14,7 @@ import pytest
 from msgspec.structs import replace
 from sequencer import _native
 from sequencer._problems import problem_of
+from sequencer._records._log_files import FRAMES_AT, read_segments, segment_path
 from sequencer.admin import Connection
 from sequencer.backup import LogArchive, restore_cluster
 from sequencer.backup._salvage_notes import Survivor, choose
@@ -23,7 +24,6 @@ from sequencer.node.config_file import config_to_json, read_config
 from sequencer.node.native import init_node
 from sequencer.node.salvaging import salvage_log
 from sequencer.object_store import ObjectStore
-from sequencer.replay.log_records import FRAMES_AT, read_segments, segment_path
 from support.processes.cluster import SMALL, flip_bit
 from support.processes.dev_cluster import WAIT_S
 from support.processes.site import Site

@@ -13,6 +13,7 @@ from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import UnavailableError
 from sequencer.replay import ClusterLog
+from sequencer.state_machine.log_time import to_datetime
 from support.processes.archiver import CopyProcess
 from support.processes.cluster import SMALL, Cluster
 from support.processes.dev_cluster import wait_for
@@ -36,6 +37,7 @@ def test_the_log_is_read_without_access_to_a_disk(tmp_path, capsys):
             asker.begin()
             asker.ask(4000)
             asker.until_answered()
+            printed("service", "snapshot", "echo", *nodes, "--store", url)
         last = asker.answers[-1][1]
         disk = ("--log", cluster.log_directory(cluster.leader()))
         whole = printed("log", "dump", *disk, "--to", last.end)
@@ -54,6 +56,11 @@ def test_the_log_is_read_without_access_to_a_disk(tmp_path, capsys):
         assert run(["log", "dump", *nodes, "--service", "ehco"]) == ExitCode.OK
         assert "no frame of service ehco" in capsys.readouterr().err
 
+        (replayed,) = printed("replay", f"{MACHINES}:Echo", *nodes, "--show")
+        (loaded,) = printed("replay", f"{MACHINES}:Echo", *nodes, "--show", "--store", url)
+        assert replayed["state"] == loaded["state"] != {"Echo": {}}
+        assert replayed["replayed_from"] == 0 < last.end <= loaded["replayed_from"]
+
         archiver = CopyProcess(cluster, None, url=url)
         try:
             trim(connection, last.end // 2)
@@ -62,6 +69,13 @@ def test_the_log_is_read_without_access_to_a_disk(tmp_path, capsys):
         assert "--store" in printed("log", "dump", *nodes, code=ExitCode.FAILED)
         stored = (*nodes, "--store", url)
         assert printed("log", "dump", *stored, "--to", last.end) == whole
+        for time_ns in (whole[50]["timestamp_ns"] // 1000 * 1000, last.timestamp_ns // 1000 * 1000):
+            since = ("--since", to_datetime(time_ns).isoformat())
+            later = [one for one in whole if one["timestamp_ns"] >= time_ns]
+            for way in ("--follow", "--no-follow"):
+                assert printed("subscribe", *stored, *since, way, "-n", len(later)) == later
+        log = ClusterLog(connection)
+        assert max(log._hints(2**62)) >= log.start and not list(log._hints(1))
         (report,) = printed("replay", f"{MACHINES}:Echo", *stored)
         assert (report["is_equal"], report["begin"], report["outputs"]) == (True, 0, asker.asked)
         printed("replay", f"{MACHINES}:Wrong", "--service", "echo", *stored, code=ExitCode.DIFFERENT)

@@ -10,7 +10,7 @@ import pytest
 from rich.console import Console
 from sequencer._native import Frame
 from sequencer.cli.frames import to_json, to_text
-from sequencer.cli.trace import parse_within
+from sequencer.cli.times import parse_within
 from sequencer.cli.trace_view import notes, to_tree
 from sequencer.cli.typed_messages import load_types
 from sequencer.errors import ConfigError, FailedError

@@ -15,7 +15,7 @@ import pytest
 from sequencer import _native
 from sequencer._problems import problem_of
 from sequencer._records._switch_records import Converted
-from sequencer.cli.trace import parse_within
+from sequencer.cli.times import parse_within
 from sequencer.errors import FailedError, RefusedError
 from sequencer.monitoring import make_trace
 from sequencer.node.gateway_status import gateway_problems

@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from sequencer._native import Frame
+from sequencer._problems import Step
 from sequencer._records._bodies import read_record
 from sequencer._text._printable import printable
-from sequencer.cli.output import Output, print_note
+from sequencer.cli.output import Output, as_advice, print_note
 from sequencer.monitoring.frame_filter import FrameFilter
 from sequencer.monitoring.frames import (
     content_of,
@@ -47,16 +48,23 @@ def print_selected(
     types: "MessageTypes | None",
 ) -> None:
     """Print the frames that pass a filter, and stop after `count` of them."""
+    for field in wanted.unknown_fields():
+        step = Step("{command} prints the fields of a message.", "schema show")
+        print_note(f"No known message has the field `{field}`. {as_advice(step)}")
     print_headline(output)
     left = count
     for frames in batches:
-        types = learn_types(frames, types)
+        types = wanted.types = learn_types(frames, types)
         shown = list(filter(wanted.matches, frames))[:left]
         print_frames(shown, output, types)
         if left is not None and not (left := left - len(shown)):
             return
     for service in wanted.unseen_services():
         print_note(f"This part of the log has no frame of service {service}. Check its name.")
+    if wanted.undecodable:
+        print_note(
+            f"{wanted.undecodable} messages were not searched: no known class reads them. Name it with --types."
+        )
 
 
 def print_frames(frames: Iterable[Frame], output: Output, types: "MessageTypes | None" = None) -> None:

@@ -101,12 +101,15 @@ def dump(
     Example: sequencer log dump --from 81504 --to 90000
     """
     check_range(from_position, to_position)
+    filters.check_start(from_position)
     disk = _disk(old_log, log, options)
     source, known = open_frames(disk, options), with_catalogue(load_types(types), options, disk)
     wanted = filters.filter(known)
     end_with_reader()
     _print_source(disk, output)
-    batches = source.frames_from(Position(from_position or 0))
+    batches = source.frames_from(
+        source._position_before(wanted.since_ns) if wanted.since_ns else Position(from_position or 0)
+    )
     print_selected(
         batches if to_position is None else _up_to(batches, to_position), wanted, count, output, known
     )

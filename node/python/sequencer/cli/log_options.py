@@ -9,6 +9,7 @@ import typer
 
 from sequencer._problems import Problem, Step
 from sequencer.cli.connection import ConnectionOptions
+from sequencer.cli.times import parse_since
 from sequencer.errors import ConfigError, StorageError
 from sequencer.monitoring.frame_filter import HEARTBEAT, FrameFilter, Kind
 
@@ -74,10 +75,40 @@ class FilterOptions:
         ),
     ] = None
 
+    conditions: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--where",
+            metavar="FIELD=VALUE",
+            help="Print only messages with this value, such as `account=ann`; if repeated, with all of them.",
+        ),
+    ] = None
+    since_ns: Annotated[
+        int | None,
+        typer.Option(
+            "--since",
+            metavar="TIME",
+            parser=parse_since,
+            help="Begin at this time: `15m` ago, the last `10:15` in UTC, or `2027-01-31T10:15+01:00`.",
+        ),
+    ] = None
+
+    def check_start(self, *others: object) -> None:
+        """Raise `typer.BadParameter` if another option says where to begin too."""
+        if self.since_ns is not None and any(one is not None and one is not False for one in others):
+            raise typer.BadParameter("--since says where to begin. Leave out --from and --from-end.")
+
     def filter(self, types: "MessageTypes | None") -> FrameFilter:
         """Return the filter, or raise `typer.BadParameter` for an unknown class."""
         try:
-            return FrameFilter(self.kind or (), self.classes or (), self.services or (), types)
+            return FrameFilter(
+                self.kind or (),
+                self.classes or (),
+                self.services or (),
+                types,
+                conditions=self.conditions or (),
+                since_ns=self.since_ns or 0,
+            )
         except ConfigError as error:
             raise typer.BadParameter(str(error)) from error
 
@@ -94,8 +125,8 @@ def disk_of(log: Path | None, options: ConnectionOptions) -> Path | None:
     A cluster of `sequencer dev` is read from the disk of its most advanced node, so it need not run.
     """
     # These packages load slowly, and `subscribe` does not need them.
+    from sequencer._records._log_files import cluster_of
     from sequencer.replay.log_directory import LogDirectory, most_committed
-    from sequencer.replay.log_records import cluster_of
 
     if log is None:
         if not (directory := options.selection.settings.directory):

@@ -183,7 +183,7 @@ def replay(
                 until=until,
                 state=state,
                 snapshot_at_most=latest,
-                stored_snapshots=True,
+                stored_snapshots="nearest" if inspection.show else True,
                 bad_input=policy or policy_of(entry.bad_input),
                 previous=previous or (),
                 shadow=shadow,
@@ -216,4 +216,4 @@ def replay(
         found.report.is_from_export or all(one.is_own for one in found.report.epochs)
     ):
         print_note("Another version answered a part of this log, so it may have had another state.")
-    inspection.run(found.kernel, history, output)
+    inspection.run(found.kernel, found.report, history, output)

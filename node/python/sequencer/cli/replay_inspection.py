@@ -15,7 +15,7 @@ from sequencer.cli.typed_messages import load_message_class, machine_types
 from sequencer.errors import FailedError
 
 if TYPE_CHECKING:
-    from sequencer.replay import LogHistory
+    from sequencer.replay import LogHistory, ReplayReport
     from sequencer.state_machine import Kernel
 
 
@@ -29,6 +29,13 @@ class Inspection:
             "--ask", metavar="MODULE:CLASS JSON", help="Answer this query with the state before --to."
         ),
     ] = None
+    show: Annotated[
+        bool,
+        typer.Option(
+            "--show",
+            help="Print the state before --to as JSON. The replay begins at the nearest stored snapshot.",
+        ),
+    ] = False
     break_at: Annotated[
         int | None,
         typer.Option(
@@ -71,13 +78,16 @@ class Inspection:
             raise typer.BadParameter("use only one of --to, --break-at, --test-at and --diverged.")
         return next(iter(named), None)
 
-    def run(self, kernel: "Kernel", log: "LogHistory", output: Output) -> None:
+    def run(self, kernel: "Kernel", report: "ReplayReport", log: "LogHistory", output: Output) -> None:
         """Examine the kernel at the end of the replay."""
         from sequencer.replay.inspection import debug_input, write_failing_test
 
         if kernel.stopped is not None:
             text = f"The replay ends early: {kernel.stopped}."
             raise Problem("state_not_shown", text).error(FailedError)
+        if self.show:
+            with holding_json(is_held=False):
+                _show(kernel, report)
         if self.ask is not None:
             # The answer must not wait for the end of the debugger.
             with holding_json(is_held=False):
@@ -89,6 +99,20 @@ class Inspection:
             print_text(f"Wrote {test} and {data}, which contains the whole state of the service.")
         if self.diverged is not None:
             _compare(kernel, self.diverged, output)
+
+
+def _show(kernel: "Kernel", report: "ReplayReport") -> None:
+    from sequencer.replay._shown_state import shown_state
+
+    shown = {
+        "service": kernel.name,
+        "position": kernel.position,
+        "time_ns": kernel.time_ns,
+        "replayed_from": report.begin,
+        "differs_at": None if report.difference is None else report.difference.position,
+        "state": shown_state(kernel),
+    }
+    print_json(shown)
 
 
 def _ask(kernel: "Kernel", message: str, fields: str, output: Output) -> None:

@@ -9,7 +9,7 @@ from sequencer._problems import Problem
 from sequencer.admin import Connection
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.frames import print_selected
-from sequencer.cli.log_options import CountOption, FilterOptions, FromOption
+from sequencer.cli.log_options import CountOption, FilterOptions, FromOption, open_frames
 from sequencer.cli.output import ItemsOption, Output, print_note
 from sequencer.cli.streams import end_with_reader
 from sequencer.cli.typed_messages import TypesOption, load_types, with_catalogue
@@ -40,10 +40,11 @@ def subscribe(
 
     Printed frames never change, even if nodes fail later.
 
-    Example: sequencer subscribe --from-end --service ledger
+    Example: sequencer subscribe --since 10:15 --where account=ann
     """
     if from_end and from_position is not None:
         raise typer.BadParameter("--from and --from-end cannot be combined.")
+    filters.check_start(from_position, from_end)
     known = with_catalogue(load_types(types), options)
     wanted = filters.filter(known)
     end_with_reader()
@@ -51,6 +52,8 @@ def subscribe(
     with contextlib.suppress(KeyboardInterrupt):
         if filters.services:
             _check_services(wanted, options.connection(), follow=follow)
+        if wanted.since_ns:
+            from_position = open_frames(None, options)._position_before(wanted.since_ns)
         if follow:
             start = None if from_end else from_position or 0
             schemas = wanted.schemas or None

@@ -1,6 +1,5 @@
 """`sequencer trace`: shows the causes and effects of one frame of the log, with the latency of each hop."""
 
-import re
 from typing import Annotated
 
 import typer
@@ -9,23 +8,10 @@ from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.log_options import LogOption, open_frames
 from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.output import Output, OutputOption, print_json, print_table, print_text
+from sequencer.cli.times import parse_within
 from sequencer.cli.typed_messages import TypesOption, load_types, with_catalogue
 from sequencer.errors import ConfigError
 from sequencer.types import Position, service_id
-
-_UNITS_S = {"ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
-
-
-def parse_within(text: str | float) -> float:
-    """Read a duration such as `500ms`, `10s`, `5m`; plain numbers are seconds.
-
-    Raises:
-        typer.BadParameter: The text is not a duration.
-    """
-    found = re.fullmatch(r"(\d{1,12}(?:\.\d+)?)\s*(ms|s|m|h)?", str(text))
-    if found is None:
-        raise typer.BadParameter(f"{text!r} is not a duration. Write 500ms, 10s, 5m or 1h.")
-    return float(found[1]) * _UNITS_S[found[2] or "s"]
 
 
 def trace(

@@ -9,10 +9,18 @@ from sequencer._problems import Problem, Step
 from sequencer._records._bodies import read_record
 from sequencer._records._switch_records import RECORD_NAMES
 from sequencer.errors import ConfigError
-from sequencer.monitoring.frames import KINDS, WITH_MESSAGES, heartbeat_text, is_from_service, kind_name
+from sequencer.monitoring.frames import (
+    KINDS,
+    WITH_MESSAGES,
+    heartbeat_text,
+    is_from_service,
+    kind_name,
+    message_of,
+)
 from sequencer.types import FrameKind, parse_service
 
 if TYPE_CHECKING:
+    from sequencer.monitoring._field_conditions import FieldCondition
     from sequencer.state_machine.message_types import MessageTypes
 
 HEARTBEAT = "heartbeat"
@@ -27,14 +35,18 @@ class FrameFilter:
     """A frame matches if it has one of the kinds, one of the classes and one of the services. An empty list allows all.
 
     Args:
+        conditions: As FIELD=VALUE. The message in a frame must meet all of them.
+        since_ns: Oldest timestamp.
         classes: Names of classes in `types`, or schema ids.
         services: Names or ids of services.
 
     Attributes:
         schemas: Schema ids of the classes.
+        types: Classes with which the conditions decode messages.
+        undecodable: Number of messages that only the conditions have refused, because no class could read them.
 
     Raises:
-        ConfigError: A class is unknown.
+        ConfigError: A class is unknown, or a condition is invalid.
     """
 
     def __init__(
@@ -43,7 +55,17 @@ class FrameFilter:
         classes: Sequence[str],
         services: Sequence[str],
         types: "MessageTypes | None",
+        *,
+        conditions: Sequence[str] = (),
+        since_ns: int = 0,
     ) -> None:
+        self.types, self.since_ns, self.undecodable = types, since_ns, 0
+        self._conditions: list[FieldCondition] = []
+        if conditions:
+            # Import the SDK only here, because it loads slowly.
+            from sequencer.monitoring import _field_conditions
+
+            self._conditions = list(map(_field_conditions.FieldCondition, conditions))
         self._kinds = frozenset(kinds)
         self.schemas = {schema for name in classes for schema in _schemas_of(name, types)}
         self._services = {parse_service(one): one for one in services}
@@ -51,6 +73,28 @@ class FrameFilter:
 
     def matches(self, frame: Frame) -> bool:
         """Return whether a frame passes the filter."""
+        if self.since_ns and frame.timestamp_ns < self.since_ns:
+            return False
+        if (self._services or self.schemas or self._kinds) and not self._is_selected(frame):
+            return False
+        if not self._conditions:
+            return True
+        if (message := message_of(frame, self.types)) is None:
+            self.undecodable += frame.schema_id != 0 and frame.kind in WITH_MESSAGES
+            return False
+        for condition in self._conditions:  # noqa: SIM110  # twice as fast as `all`
+            if not condition.holds(message):
+                return False
+        return True
+
+    def unknown_fields(self) -> list[str]:
+        """Return the fields of the conditions that no known class has, among the selected ones."""
+        classes = {} if self.types is None else self.types.classes
+        selected = [one for schema, one in classes.items() if not self.schemas or schema in self.schemas]
+        known = {name for one in selected for name in one.__struct_fields__}
+        return [one.field for one in self._conditions if one.field not in known]
+
+    def _is_selected(self, frame: Frame) -> bool:
         if self._services:
             if not (is_from_service(frame) and frame.source_id in self._services):
                 return False

@@ -55,6 +55,27 @@ class SavedState(Struct, frozen=True, kw_only=True):
     snapshot: Annotated[bytes, Meta(description="The snapshot, in base64.")]
 
 
+class LogTime(Struct, frozen=True, kw_only=True):
+    """A time of the log.
+
+    Attributes:
+        time_ns: Nanoseconds since 1970, in UTC.
+    """
+
+    time_ns: int
+
+
+class LogPosition(Struct, frozen=True, kw_only=True):
+    """Where to begin reading, to get all frames from a time on."""
+
+    position: Annotated[
+        int | None,
+        Meta(
+            description="Position of an older committed frame close to that time; null if this node has none."
+        ),
+    ]
+
+
 class LeaseTaken(Struct, frozen=True, kw_only=True):
     """Result of taking a lease."""
 

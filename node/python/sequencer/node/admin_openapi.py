@@ -103,9 +103,10 @@ def _described(name: str, hint: Any) -> list[dict[str, object]]:  # noqa: ANN401
             {
                 "name": field.encode_name,
                 "in": "query",
-                "required": False,
+                "required": field.required,
                 "description": described[field.name],
-                "schema": msgspec.json.schema(field.type) | {"default": field.default},
+                "schema": msgspec.json.schema(field.type)
+                | ({} if field.required else {"default": field.default}),
             }
             for field in msgspec.structs.fields(hint)
         ]

@@ -27,6 +27,8 @@ from sequencer.node.admin_bodies import (
     LeaseTake,
     LeaseTaken,
     LogLevelSet,
+    LogPosition,
+    LogTime,
     MemberAdd,
     MemberPromote,
     ReaderOrder,
@@ -125,6 +127,11 @@ def get_samples(surface: Surface) -> Samples:
 def get_saved_state(surface: Surface) -> SavedState:
     """Read the snapshot from the disk of this node."""
     return surface.saved_state()
+
+
+def get_log_position(surface: Surface, time: LogTime) -> LogPosition:
+    """Search the disk of this node."""
+    return LogPosition(position=surface.position_before(time.time_ns))
 
 
 def transfer_leadership(surface: Surface, data: Transfer) -> Done:
@@ -294,6 +301,15 @@ ROUTES: Final = (
         get_saved_state,
         SavedState,
         {503: ("The node has not saved a snapshot yet.", Refusal)},
+    ),
+    Route(
+        "GET",
+        "/v1/log-position",
+        "Position in the log shortly before a time.",
+        get_log_position,
+        LogPosition,
+        {400: REFUSALS[400]},
+        is_for_monitors=True,
     ),
     change_route("POST", "/v1/leader/transfer", "Transfer the leadership.", transfer_leadership),
     change_route("POST", "/v1/members", "Add a learner.", add_member),

@@ -38,6 +38,8 @@ class Surface:
     registry: CollectorRegistry
     saved_state: Callable[[], SavedState] = lambda: read_saved_state(Path())
     """Returns the newest snapshot of the core."""
+    position_before: Callable[[int], int | None] = lambda _: None
+    """Finds a time in the log on the disk."""
     describe: Callable[[], ProcessStatus | None] = lambda: None
     """Returns the part of the status that the native node does not know."""
     admin_endpoint_of: Callable[[int, str | None], str | None] = lambda *_: None

@@ -27,6 +27,7 @@ from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from sequencer import _native
 from sequencer._problems import Problem
+from sequencer._records._log_times import position_before
 from sequencer._system._stop_requests import hangup_signals, stop_requests
 from sequencer.counters import CountersError, read_counters
 from sequencer.errors import NotFormattedError, StartError, UnavailableError
@@ -214,6 +215,7 @@ async def serve(
         watch=watch,
         registry=make_registry(collector),
         saved_state=lambda: read_saved_state(Path(config.directory)),
+        position_before=lambda time_ns: position_before(Path(config.directory, "log"), time_ns),
         describe=lambda: _describe(config, access),
         admin_endpoint_of=lambda member, address: admin_endpoint_of(config, member, address),
         secondary=lambda: opening.secondary,

@@ -14,6 +14,7 @@ from sequencer._native import Frame
 from sequencer._problems import Problem, Step
 from sequencer._records._anchors import Anchor
 from sequencer._records._log_piece import LogPiece
+from sequencer._records._log_times import first_time
 from sequencer.admin import Admin, Connection
 from sequencer.client._blocking_feed import BlockingFeed
 from sequencer.client.continuity import stored_log
@@ -79,6 +80,25 @@ class ClusterLog(LogHistory):
                     yield part.decode()
         except ConfigError as error:
             raise FailedError(str(error)) from error
+
+    def _position_before(self, time_ns: int) -> Position:
+        """Return a position from which `frames_from` returns all frames from a time on, and few older ones.
+
+        Only a node knows where its frames begin. Its answer is a hint, which counts if the leader's log agrees.
+        """
+        for at in chain(self._hints(time_ns), [self.start]):
+            with suppress(ConfigError):
+                if self.start <= at < self.committed and first_time(self.part_at(at).frames, at) < time_ns:
+                    return at
+        return self.earlier.position_before(time_ns)
+
+    def _hints(self, time_ns: int) -> Iterator[Position]:
+        for url in self._admin.connection.admin_endpoints:
+            # Without a hint, the reader merely takes longer.
+            with suppress(SequencerError):
+                answer = self._admin.endpoint(url).send("GET", f"/v1/log-position?time_ns={time_ns}", None)
+                if isinstance(position := answer.get("position"), int):
+                    yield Position(position)
 
     def last_frames(self, count: int, *, lowest: int = 0) -> Iterator[list[Frame]]:
         """Return the last frames that the nodes have, but none before the position `lowest`."""

@@ -3,6 +3,7 @@
 Invariant: a reader gets every frame from the position that it asks for, or an error. It never begins later.
 """
 
+from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property
 from pathlib import Path
@@ -11,6 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from sequencer._native import Frame, decode_frames
 from sequencer._problems import Problem, Step
 from sequencer._records._log_piece import LogPiece
+from sequencer._records._log_times import first_time
 from sequencer._system import _paths
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import ConfigError, SequencerError, StorageError
@@ -110,6 +112,16 @@ class EarlierLog:
         """The archives that contain a part of the earlier log."""
         return list(dict.fromkeys(one.archive for one in self._stretches))
 
+    def all_archives(self) -> "list[LogArchive]":
+        """Return the archive in each store, even if the node has the whole log."""
+        if self._cluster is None or not self.stores:
+            return []
+        from sequencer.backup import LogArchive
+        from sequencer.object_store import ObjectStore
+
+        stores = (ObjectStore(url, environment=self._environment) for url in self.stores)
+        return self.archives or [LogArchive(one, cluster=self._cluster) for one in stores]
+
     def first(self) -> Position:
         """Return the position from which the stores together have the log up to `end`; `end` if they have none."""
         return self._route[0].first if self._route else self._end
@@ -144,6 +156,21 @@ class EarlierLog:
             f"{advice.format(first=first)}.",
             path="from",
         )
+
+    def position_before(self, time_ns: int) -> Position:
+        """Return the start of the last stored part that begins before a time; 0 if there is none.
+
+        Raises:
+            SequencerError: No store has an intact copy of a part.
+        """
+        starts = [
+            max(part.first, one.first)
+            for one in self._route
+            for part in one.archive.chain(one.first, one.end)
+            if part.hash
+        ]
+        count = bisect_left(starts, time_ns, key=lambda at: first_time(next(self.parts(at)).frames, at))
+        return starts[count - 1] if count else Position(0)
 
     def parts(self, begin: Position, until: Position | None = None) -> Iterator[EarlierPart]:
         """Return the log from one position to another, and at most to `end`.

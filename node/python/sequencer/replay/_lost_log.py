@@ -10,6 +10,7 @@ from pathlib import Path
 
 from sequencer._native import Frame, decode_frames
 from sequencer._problems import Problem, Step
+from sequencer._records._log_files import cluster_of
 from sequencer.backup import ArchivedLog, LogArchive, LogPoint, Origin, core_state_at
 from sequencer.backup._origin import readable_origins
 from sequencer.backup._replacement import is_closed_for_good
@@ -18,7 +19,6 @@ from sequencer.backup._salvage_notes import SalvageNotes
 from sequencer.errors import ConfigError, FailedError, StorageError
 from sequencer.object_store import ObjectStore
 from sequencer.replay.log_directory import LogDirectory
-from sequencer.replay.log_records import cluster_of
 from sequencer.types import Position
 
 

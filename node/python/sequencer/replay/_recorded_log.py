@@ -10,12 +10,12 @@ from pathlib import Path
 
 from sequencer._native import read_log, scan_log
 from sequencer._problems import Problem, Step
+from sequencer._records._log_files import cluster_of, read_segments, read_start, read_watermark
 from sequencer._system import _paths
 from sequencer.errors import ConfigError, CorruptionError, StorageError
 from sequencer.replay._earlier_log import EarlierLog, EarlierPart
 from sequencer.replay._log_history import SURVEYED_KINDS, LogHistory, Scanned, Survey
 from sequencer.replay._segment_files import SegmentFiles
-from sequencer.replay.log_records import cluster_of, read_segments, read_start, read_watermark
 from sequencer.types import Position, Term
 
 PART_BYTES = 1 << 18

@@ -11,8 +11,8 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self
 
+from sequencer._records._log_files import FRAMES_AT, segment_path
 from sequencer.errors import StorageError
-from sequencer.replay.log_records import FRAMES_AT, segment_path
 from sequencer.types import Position
 
 

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from typing import Literal
 
 from sequencer._problems import Problem, Step
 from sequencer.errors import ConfigError, FailedError
@@ -67,7 +68,7 @@ def replay_service(
     since: int | None = None,
     state: Path | None = None,
     snapshot_at_most: int | None = None,
-    stored_snapshots: bool = False,
+    stored_snapshots: bool | Literal["nearest"] = False,
     bad_input: BadInputPolicy = BadInputPolicy.SKIP,
     previous: Sequence[str] = (),
     shadow: bool = False,
@@ -85,7 +86,8 @@ def replay_service(
         since: As for `Replayer.run`.
         state: State directory of a replica, whose snapshots may shorten the replay; see `choose_snapshot`.
         snapshot_at_most: Latest position of such a snapshot; the default is `begin`.
-        stored_snapshots: Without `state`, use a snapshot in the stores if the start of the log is missing.
+        stored_snapshots: Without `state`, use a snapshot in the stores if the start of the log is missing. With
+            `nearest`, prefer the newest one of this version at or before `snapshot_at_most` in any case.
         previous: Code of other versions, as VERSION=DIRECTORY.
         on_progress: Called with the step (`services`, `survey` or `replay`), and the position reached.
         bad_input, shadow, digests: As for `Replayer`.
@@ -127,6 +129,10 @@ def replay_service(
 
     if state is not None:
         return run(choose_snapshot(state, log, service=number, at_most=at_most))
+    if stored_snapshots == "nearest" and at_most is not None:
+        own = version or default_version
+        if nearest := stored_snapshot(log, service=number, version=own, at_most=at_most, is_oldest=False):
+            return run(nearest)
     if not stored_snapshots or log.earlier.first() == 0:
         return run(None)
     stored = partial(stored_snapshot, log, service=number, version=version)

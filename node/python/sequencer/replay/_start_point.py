@@ -84,7 +84,7 @@ def stored_snapshot(
     Raises:
         UnavailableError, NotAuthorizedError: A store does not answer.
     """
-    if not (archives := log.earlier.archives):
+    if not (archives := log.earlier.all_archives()):
         return None
     # The libraries of the stores load slowly.
     from sequencer.backup import Span, fetch_snapshot_within

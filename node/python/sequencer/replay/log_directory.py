@@ -15,10 +15,7 @@ from pathlib import Path
 
 from sequencer._native import Frame, decode_frames, read_log, scan_log
 from sequencer._problems import Problem, Step
-from sequencer._system import _paths
-from sequencer.errors import ConfigError, CorruptionError, FailedError, SequencerError
-from sequencer.replay._earlier_log import EarlierLog
-from sequencer.replay.log_records import (
+from sequencer._records._log_files import (
     Segment,
     Watermark,
     cluster_of,
@@ -26,6 +23,10 @@ from sequencer.replay.log_records import (
     read_start,
     read_watermark,
 )
+from sequencer._records._log_times import position_before
+from sequencer._system import _paths
+from sequencer.errors import ConfigError, CorruptionError, FailedError, SequencerError
+from sequencer.replay._earlier_log import EarlierLog
 from sequencer.types import Position, Term
 
 READ_BYTES = 1 << 20
@@ -154,6 +155,11 @@ class LogDirectory:
             yield from (part.decode() for part in self.earlier.parts(position) if part.frames)
         except ConfigError as error:
             raise FailedError(str(error)) from error
+
+    def _position_before(self, time_ns: int) -> Position:
+        """Return a position from which `frames_from` returns all frames from a time on, and few older ones."""
+        found = position_before(self.path, time_ns)
+        return self.earlier.position_before(time_ns) if found is None else found
 
     def walk_from_segment(self, position: Position) -> Walk:
         """Start at the segment that contains a position, or at the first one.

@@ -1,0 +1,229 @@
+"""`--since` and `--where` select exactly the frames that a plain filter does, and `replay --show` prints a state.
+
+Input: seeded logs in real segment files and stores, with runs of equal timestamps. No node runs.
+"""
+
+import json
+import random
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+from enum import Enum
+from itertools import pairwise
+from uuid import UUID
+
+import pytest
+import typer
+from msgspec import Struct
+from sequencer import MemoryLog, Request, Requests, StateMachine, Table, handles, message
+from sequencer._native import encode_frame, encode_new_term
+from sequencer._records import _log_times
+from sequencer.backup import LogArchive
+from sequencer.cli.app import run
+from sequencer.cli.times import parse_since
+from sequencer.monitoring._field_conditions import FieldCondition
+from sequencer.object_store import ObjectStore
+from sequencer.replay.log_directory import LogDirectory
+from sequencer.state_machine import ExpiringTable
+from sequencer.state_machine.log_time import to_datetime, to_ns
+from sequencer.types import FrameKind
+from support.logs.files import CLUSTER, LogWriter
+
+START_NS = 1_800_000_000 * 10**9
+
+
+def printed(capsys, *words):
+    code, said = run([*map(str, words), "-o", "json"]), capsys.readouterr()
+    assert code == 0, said.err
+    return list(map(json.loads, said.out.splitlines()))
+
+
+def write_timed(folder, seed, trimmed):
+    """Write a log whose first `trimmed` frames only a store has. Return the time of each frame by its position."""
+    dice, times, frames, at, now_ns = random.Random(seed), {}, [], 0, START_NS  # noqa: S311
+    for number in range(400):
+        now_ns += dice.choice((0, 0, 0, 1000, 10**9))
+        head = {"at": at, "term": 1, "source_id": 7, "source_sequence": number + 1, "epoch": 1}
+        if number:
+            frames.append(
+                encode_frame(FrameKind.MESSAGE, bytes(dice.randrange(400)), timestamp_ns=now_ns, **head)
+            )
+        else:
+            frames.append(encode_new_term(at=0, term=1, previous_term=0, leader=1, timestamp_ns=now_ns))
+        times[at], at = now_ns, at + len(frames[-1])
+    places = list(times)
+    (folder / "store").mkdir()
+    archive = LogArchive(ObjectStore(str(folder / "store")), cluster=str(UUID(bytes=CLUSTER)))
+    for first, end in pairwise(
+        [0, *sorted(dice.sample(range(1, trimmed), 9)), trimmed + 3] if trimmed else []
+    ):
+        archive.save(b"".join(frames[first:end]), places[first], min(first, 1))
+    log = LogWriter(folder / "node/log", places[trimmed], min(trimmed, 1))
+    for frame in frames[trimmed:]:
+        log._append(frame)
+        log.term = 1
+    log.write()
+    return times
+
+
+@pytest.mark.parametrize("trimmed", [0, 40, 300])
+def test_a_time_is_found_on_the_disk_and_in_the_stores(tmp_path, capsys, monkeypatch, trimmed):
+    monkeypatch.setattr(_log_times, "_STEP_BYTES", 2048)
+    times, store = write_timed(tmp_path, trimmed, trimmed), str(tmp_path / "store")
+    log, values = LogDirectory(tmp_path / "node", [store]), sorted({*times.values()})
+    for time_ns in (
+        1,
+        *values[::7],
+        *(one + 1 for one in values[::-7]),
+        times[log.start],
+        times[log.start] + 1,
+    ):
+        at = log._position_before(time_ns)
+        older = [place for place in times if times[place] < time_ns]
+        assert at in (older or [0])
+        # Only a stored part is longer than a step.
+        assert not older or at < log.start or older[-1] - at <= 2 * 2048
+    for time_ns in values[:: len(values) // 2]:
+        since = to_datetime(time_ns).isoformat()
+        found = printed(capsys, "log", "dump", "--log", tmp_path / "node", "--store", store, "--since", since)
+        assert [one["position"] for one in found] == [at for at in times if times[at] >= time_ns]
+
+
+def test_a_time_in_front_of_the_readable_log_is_refused(tmp_path, capsys):
+    write_timed(tmp_path, 1, 40)
+    assert run(["log", "dump", "--log", str(tmp_path / "node"), "--since", "2020-01-01"]) == 1
+    assert "--store" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("15m", "2027-01-31T09:45Z"),
+        ("9:30", "2027-01-31T09:30Z"),
+        ("10:15", "2027-01-30T10:15Z"),
+        ("10:15+01:00", "2027-01-31T09:15Z"),
+        ("2027-01-02", "2027-01-02T00:00Z"),
+        ("2027-01-02T03:04:05.000006Z", "2027-01-02T03:04:05.000006Z"),
+        ("1900-01-01", "1970-01-01T00:00Z"),
+        *((one, None) for one in ("", "81504", "20270102", "25:00", "yesterday", "9" * 12 + "h", "-5m")),
+    ],
+)
+def test_the_forms_of_a_time(text, expected):
+    now = datetime(2027, 1, 31, 10, tzinfo=UTC)
+    if expected is None:
+        with pytest.raises(typer.BadParameter):
+            parse_since(text, now)
+    else:
+        assert parse_since(text, now) == to_ns(datetime.fromisoformat(expected))
+
+
+class Side(Enum):
+    BUY = "buy"
+
+
+@dataclass(frozen=True)
+class Note:
+    text: str
+
+
+class Line(Struct, frozen=True, array_like=True):
+    price: Decimal
+    note: Note = Note("a=b")
+
+
+@message(schema=1)
+class Order(Struct, frozen=True):
+    request: Request
+    account: str
+    number: int = 2**53 + 1
+    lines: tuple[Line, ...] = (Line(Decimal("1.50")), Line(Decimal("NaN")))
+    side: Side = Side.BUY
+    is_open: bool = True
+    limit: float | None = None
+    sizes: dict[int, float] = {}
+
+
+@message(schema=2)
+class Taken(Struct, frozen=True):
+    account: str
+
+
+@pytest.mark.parametrize(
+    ("text", "holds"),
+    [
+        *((one, True) for one in ("account=7", f"number={2**53 + 1}", "lines.price=1.5", "lines.price=NaN")),
+        *(
+            (one, True)
+            for one in ("lines.note.text=a=b", "side=buy", "is_open=true", "limit=null", "sizes.3=0.1")
+        ),
+        *(
+            (one, False)
+            for one in ("account=7.0", f"number={2**53}", "number=x", "is_open=1", "limit=0", "x=null")
+        ),
+        *(
+            (one, False)
+            for one in ("account.upper=7", "lines.x=1", "sizes.4=0.1", "number=sNaN", "limit.x=null")
+        ),
+    ],
+)
+def test_a_condition_compares_what_json_shows(text, holds):
+    assert FieldCondition(text).holds(Order(Request("k"), "7", sizes={3: 0.1})) == holds
+
+
+class Desk(StateMachine, name="desk"):
+    requests: Requests[Taken]
+    lines: Table[tuple[str, int], Line]
+    recent: ExpiringTable[str, int]
+    accounts: set[str]
+
+    def __init__(self):
+        self.accounts = set()
+
+    @handles(Order, once=timedelta(days=1))
+    def order(self, order: Order, ctx):
+        self.lines[order.account, order.number] = order.lines[0]
+        self.recent.put(order.account, 1, ctx, keep=timedelta(seconds=15))
+        self.accounts.add(order.account)
+        if order.is_open:
+            self.requests.answer(order.request, Taken(order.account), ctx)
+
+
+@pytest.fixture
+def desk(tmp_path):
+    """Return the option that selects a log with three orders, and their positions."""
+    log, disk, places = MemoryLog(start_ns=START_NS), LogWriter(tmp_path / "node/log"), []
+    log.start(Desk)
+    for key, account in enumerate(("bob", "ann", "bob")):
+        log.advance(10)
+        places.append(log.publish(Order(Request(str(key)), account, is_open=key != 1)))
+    for frame in log.frames:
+        disk.frame(frame)
+    disk.write()
+    return f"--log={tmp_path / 'node'}", places
+
+
+def test_conditions_select_among_all_classes_and_name_what_they_cannot_search(desk, capsys):
+    dump = ("log", "dump", desk[0], f"--types={__name__}")
+    found = printed(capsys, *dump, "--where=account=bob")
+    assert [one["type"] for one in found] == ["Order", "Taken"] * 2
+    (one,) = printed(capsys, *dump, "--where=account=bob", "--where=request.key=2")
+    assert one["position"] == desk[1][2]
+    assert run([*dump, "--where=acount=bob"]) == 0
+    assert "has the field `acount`" in capsys.readouterr().err
+    assert run(["log", "dump", desk[0], f"--types={__name__}:Taken", "--where=account=ann"]) == 0
+    assert "3 messages were not searched" in capsys.readouterr().err
+    for wrong in (["--where=account"], ["--where=.a=1"], ["--since=5m", "--from=0"]):
+        assert run([*dump, *wrong]) == 2
+
+
+def test_the_state_in_front_of_a_message_is_shown(desk, capsys):
+    (shown,) = printed(capsys, "replay", f"{__name__}:Desk", desk[0], "--show", "--to", desk[1][2])
+    line = {"price": "1.50", "note": {"text": "a=b"}}
+    assert (shown["position"], shown["replayed_from"], shown["differs_at"]) == (desk[1][2], 0, None)
+    (waiting,) = shown["state"]["Desk"].pop("requests")["unanswered"]
+    assert waiting["key"] == "1"
+    assert shown["state"]["Desk"] == {
+        "accounts": ["ann", "bob"],
+        "lines": {f'["{one}",{2**53 + 1}]': line for one in ("ann", "bob")},
+        "recent": {"ann": 1},
+    }
