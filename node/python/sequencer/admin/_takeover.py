@@ -84,7 +84,7 @@ def replace_primary(
     elif unproved := _unproved(secondary, stores):
         text = f"Cluster {secondary.cluster} is the primary now, but a release has overtaken the check. {unproved}"
         step = Step("Start replicas with that code here; until then the service does not answer.")
-        raise Problem("secondary_not_ready", text, {"obstacles": [unproved]}, (step,)).error(FailedError)
+        raise Problem("taken_over_without_code", text, {"obstacles": [unproved]}, (step,)).error(FailedError)
     return origin
 
 

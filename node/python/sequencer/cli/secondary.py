@@ -5,6 +5,7 @@ from typing import Annotated
 
 import typer
 
+from sequencer._problems import Step
 from sequencer._text._units import duration_text
 from sequencer.admin._secondary import Secondary, judge_secondary, require_ready
 from sequencer.admin._selection import split_addresses
@@ -14,7 +15,7 @@ from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.old_spellings import without_variable
 from sequencer.cli.option_groups import Commands
-from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
+from sequencer.cli.output import Output, OutputOption, as_advice, print_json, print_note, print_text
 
 app = Commands(help="Check a secondary site, and let it replace the primary.", no_args_is_help=True)
 _LEADER_S = 60.0
@@ -139,6 +140,12 @@ def _replace(
         print_json({"cluster": found.cluster, "origin": origin, "warnings": warnings})
     else:
         print_text(f"Cluster {found.cluster} is the primary now. Move your clients to it.")
+        if warnings:
+            step = Step(
+                "Some services may lack the right code, as said above. Check them with {command}.",
+                "service status",
+            )
+            print_text(as_advice(step))
 
 
 def _lines(found: Secondary) -> list[str]:
