@@ -39,7 +39,7 @@ limits = {{ rate = "${{RATE:-100000}}", streams = 3, timeout_s = "${{TIMEOUT:-30
 class Issuer:
     """Signs tokens with one key."""
 
-    def __init__(self, name="first"):
+    def __init__(self, name: str = "first") -> None:
         self.name, self.key = name, ec.generate_private_key(ec.SECP256R1())
 
     @property
@@ -47,7 +47,7 @@ class Issuer:
         """Its entry in a key set."""
         return jwt.algorithms.ECAlgorithm.to_jwk(self.key.public_key(), as_dict=True) | {"kid": self.name}
 
-    def token(self, caller, **changes):
+    def token(self, caller: str, **changes: object) -> str:
         """Return a token. A claim that is None is left out."""
         claims = {"iss": ISSUER, "aud": AUDIENCE, "sub": caller, "exp": time.time() + 3600} | changes
         claims = {name: value for name, value in claims.items() if value is not None}

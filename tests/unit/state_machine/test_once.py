@@ -8,6 +8,7 @@ from msgspec import Meta, Struct
 from sequencer import MemoryLog, Reject, Request, Requests, StateMachine, handles, message, upcast
 from sequencer._native import PAYLOAD_BYTES_MAX
 from sequencer.canary.matching import Matching
+from sequencer.catalogue.changes import message_changes
 from sequencer.catalogue.contract import conflicts
 from sequencer.catalogue.declaring import service_part
 from sequencer.catalogue.forms import describe, read_form
@@ -53,7 +54,7 @@ def listener(once, *, has_keys=True, takes=Bid, **options):
     def count(self, bid, ctx):
         self.seen += 1
 
-    annotations = {"seen": int} | ({"requests": Requests[None]} if has_keys else {})
+    annotations = {"seen": int} | ({"requests": Requests[Won]} if has_keys else {})
     fields = {"__annotations__": annotations, "seen": 0, "count": handles(takes, once=once, **options)(count)}
     return type("Audit", (StateMachine,), fields)
 
@@ -67,7 +68,11 @@ def listener(once, *, has_keys=True, takes=Bid, **options):
         (lambda: listener(True), "lifetime"),
         (lambda: listener(timedelta(0)), "lifetime"),
         (lambda: listener(DAY, keys_max=0), "keys_max"),
-        (lambda: listener(2 * DAY), "the same `once`"),
+        (lambda: listener(DAY), "handle the other's answer"),
+        (
+            lambda: type("Mute", (StateMachine,), {"__annotations__": {"requests": Requests[None]}}),
+            "its answers",
+        ),
         (lambda: type("Bare", (StateMachine,), {"__annotations__": {"requests": Requests}}), "its answers"),
         (
             lambda: type("Odd", (StateMachine,), {"__annotations__": {"requests": Requests[int]}}),
@@ -82,15 +87,14 @@ def test_a_service_does_not_start_if_a_repeat_could_surprise_it(make, advice):
         log.start(make())
 
 
-@pytest.mark.parametrize(("once", "seen"), [(DAY, 1), (False, 3)])
-def test_a_listener_says_whether_it_sees_repeats_and_never_replies(once, seen):
-    log, audit = MemoryLog(), listener(once)
+def test_a_listener_sees_each_repeat_and_never_replies():
+    log, audit = MemoryLog(), listener(False)
     service = log.start(audit)
     for _ in range(3):
         with pytest.raises(NoAnswerError) as caught:
             log.call(service, Bid(Request("a")), Won)
         assert caught.value.kind == "no_reply"
-    assert service.machine(audit).seen == seen
+    assert service.machine(audit).seen == 3
     assert not [one for one in log.frames if one.kind is FrameKind.OUTPUT]
     assert not list(service.machine(audit).requests.unanswered())
 
@@ -161,11 +165,16 @@ def test_a_result_is_never_refused():
         log.publish(Plain(), cause=at)
 
 
-def test_the_contract_refuses_another_lifetime():
+def test_the_contract_refuses_a_second_service_with_once():
     deployed = Catalogue((service_part("auction", [Auction]),))
-    for once in (DAY, False):
-        assert not conflicts(service_part("audit", [listener(once)]), deployed)
-    (found,) = conflicts(service_part("audit", [listener(2 * DAY)]), deployed)
+    assert not conflicts(service_part("audit", [listener(False)]), deployed)
+    shorter = service_part("auction", [listener(DAY / 24)])
+    assert not conflicts(shorter, deployed)
+    (change,) = (
+        one for one in message_changes(deployed.parts[0], shorter, deployed) if one.name == "reads Bid"
+    )
+    assert [one.name for one in change.details] == ["(once)"]
+    (found,) = conflicts(service_part("audit", [listener(DAY)]), deployed)
     assert (found.message, found.other) == ("Bid", "service auction")
     forms = {one.form.name: one.form for one in deployed.parts[0].entries}
     assert read_form(forms["Bid"].to_text()).once_ns == 86_400 * 10**9
@@ -184,7 +193,7 @@ def test_a_canary_compares_answers_but_no_replies():
 
 def test_extremes_find_a_value_that_halts_a_service():
     class Divider(StateMachine):
-        requests: Requests[None]
+        requests: Requests[Won]
 
         @handles(Bid, once=DAY)
         def bid(self, bid: Bid, ctx):

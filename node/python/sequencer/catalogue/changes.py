@@ -5,6 +5,7 @@ from typing import Literal
 
 from msgspec import UNSET, Struct
 
+from sequencer._text._units import span_text
 from sequencer.catalogue.forms import Field, Form, shape_text
 from sequencer.catalogue.values import READS, WRITES, Catalogue, Entry, Part
 
@@ -66,7 +67,7 @@ def _versions(part: Part, catalogue: Catalogue) -> dict[tuple[str, int], dict[in
 
 
 def _description(form: Form) -> dict[str, str]:
-    found = {}
+    found = {"(once)": span_text(form.once_ns / 1e9)} if form.once_ns else {}
     for name, record in form.records.items():
         # The class of an earlier version has another name.
         label = "" if name == form.name else f"{name}."

@@ -15,13 +15,12 @@ import msgspec
 from msgspec import Struct
 
 from sequencer._problems import Step, as_sentences
-from sequencer._text._units import span_text
 from sequencer.catalogue.compatibility import differences
 from sequencer.catalogue.values import READS, WRITES, Catalogue, Entry, Part, Use
 
 CLIENTS: Final = "clients"
 _ONCE: Final = "once="
-"""Stands for the field in a conflict about the lifetime of keys."""
+"""Stands for the field in a conflict about the keys of requests."""
 
 
 class Conflict(Struct, frozen=True, kw_only=True):
@@ -55,7 +54,7 @@ class Conflict(Struct, frozen=True, kw_only=True):
     def text(self) -> str:
         """The conflict as a sentence without a full stop."""
         if self.field == _ONCE:
-            return f"{self.reader} and {self.other} would disagree on a late repeat of {self.message}: {self.reason}"
+            return f"{self.reader} and {self.other} would disagree on some repeats of {self.message}: {self.reason}"
         sends = f"{self.sender} may send" if self.sender == CLIENTS else f"{self.sender} sends"
         doubt = "might" if self.is_assumed and self.other == self.reader else "would"
         return f"{self.reader} {doubt} not read {self.message} as {sends} it: {self.reason}"
@@ -64,7 +63,7 @@ class Conflict(Struct, frozen=True, kw_only=True):
     def steps(self) -> tuple[Step, ...]:
         """Who must go first."""
         if self.field == _ONCE:
-            first = "Give both handlers the same `once`. If both change, the first one needs a consent."
+            first = "Let one of them handle the other's answer instead, which comes once."
         elif self.other == CLIENTS:
             first = f"Keep reading {self.message} as the active code does."
         elif self.is_switching:
@@ -210,7 +209,7 @@ def _breaks(part: Part, deployed: Part, catalogue: Catalogue) -> Iterator[Confli
         if str(other) != name and str(other) not in unknown:
             yield from _between(sent, name, other, str(other), other=str(other))
             yield from _between(_sent(other, catalogue), str(other), part, name, other=str(other))
-            yield from _other_lifetimes(part, other)
+            yield from _shared_keys(part, other)
     # No service reads the answer to a query.
     outputs = [one for one in _sent(deployed, catalogue) if one.uses & WRITES != Use.REPLIES]
     todays_reader = Part(
@@ -230,12 +229,11 @@ def _breaks(part: Part, deployed: Part, catalogue: Catalogue) -> Iterator[Confli
             yield from _between([entry], sender, part, name, other=sender, is_assumed=True)
 
 
-def _other_lifetimes(part: Part, other: Part) -> Iterator[Conflict]:
-    """Yield the requests of which a late repeat would run in only one of two services."""
+def _shared_keys(part: Part, other: Part) -> Iterator[Conflict]:
+    """Yield the requests whose keys two services would keep."""
     theirs = {one.schema: one.form.once_ns for one in other.current(Use.HANDLES)}
     for entry in {one.schema: one for one in part.current(Use.HANDLES)}.values():
-        own_ns, other_ns = entry.form.once_ns, theirs.get(entry.schema, 0)
-        if own_ns and other_ns and own_ns != other_ns:
+        if entry.form.once_ns and theirs.get(entry.schema):
             yield Conflict(
                 schema=entry.schema,
                 message=entry.form.name,
@@ -244,7 +242,7 @@ def _other_lifetimes(part: Part, other: Part) -> Iterator[Conflict]:
                 reader=str(part),
                 other=str(other),
                 field=_ONCE,
-                reason=f"it keeps a key for {span_text(own_ns / 1e9)}, and {other} for {span_text(other_ns / 1e9)}",
+                reason="both handle it with `once`",
             )
 
 

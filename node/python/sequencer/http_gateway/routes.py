@@ -24,8 +24,8 @@ from sequencer.reader import Reader
 from sequencer.reader.calls import results_of
 from sequencer.reader.dispatch import handlers_of
 from sequencer.service.machine_loader import load_machines, python_machines
-from sequencer.state_machine import StateMachine, schema_of
-from sequencer.state_machine._keys import check_lifetimes, declared_requests, keyed_messages
+from sequencer.state_machine import schema_of
+from sequencer.state_machine._keys import check_keepers, keyed_messages
 from sequencer.state_machine.messages import is_message
 
 DOCUMENT_PATH, PAGE_PATH = "/openapi.json", "/docs"
@@ -178,7 +178,7 @@ class _Code:
         self._machines = {
             one.name: python_machines(load_machines(one.entrypoints)) for one in project.services
         }
-        check_lifetimes(self._machines)
+        check_keepers(self._machines)
         self._parts = [service_part(name, machines) for name, machines in self._machines.items()]
         for entry in project.readers:
             if issubclass(code := load_class(entry.entrypoint, path=entry.path)[1], Reader):
@@ -215,9 +215,7 @@ class _Code:
             # Nothing waits for a service.
             found, advice = found[:1], f"mark a method with `@handles({name})`"
         else:
-            found = [
-                it for it, own in self._machines.items() if message in keyed_messages(own) and _replies(own)
-            ]
+            found = [it for it, own in self._machines.items() if message in keyed_messages(own)]
             advice = (
                 f"callers repeat a request that has had no answer. Give {name} the field `request: Request`, and its "
                 'handler `once`; or add repeats = "harmless"'
@@ -254,7 +252,3 @@ class _Code:
 
 def _sent(part: Part) -> list[int]:
     return [one.schema for one in part.current(WRITES) if one.uses & WRITES != Use.REPLIES]
-
-
-def _replies(machines: Sequence[type[StateMachine]]) -> bool:
-    return any(answers for _, _, answers in declared_requests(machines))

@@ -56,7 +56,7 @@ from sequencer.service.machine_loader import (
     python_machines,
 )
 from sequencer.state_machine import StateMachine
-from sequencer.state_machine._keys import check_lifetimes
+from sequencer.state_machine._keys import check_keepers
 from sequencer.state_machine.messages import is_message, schema_of
 from sequencer.state_machine.sent_messages import sent_schemas, shared_outputs
 
@@ -97,7 +97,7 @@ def project_manifests(
     check_name(cluster, "cluster")
     project, notes, resources = load_list(), list[str](), list[str]()
     machines = {one.name: load_machines(one.entrypoints) for one in project.services}
-    check_lifetimes({name: python_machines(own) for name, own in machines.items()})
+    check_keepers({name: python_machines(own) for name, own in machines.items()})
     found = (
         http_resources(project, one, image=image, cluster=cluster, secrets=secrets, notes=notes)
         for one in project.http

@@ -54,7 +54,7 @@ class FieldCondition:
             return any(
                 str(json_value(key)) == path[0] and self._has(one, path[1:]) for key, one in value.items()
             )
-        names = getattr(value, "__struct_fields__", None) or getattr(value, "__dataclass_fields__", ())
+        names = getattr(value, "__struct_fields__", ()) or getattr(value, "__dataclass_fields__", ())
         return path[0] in names and self._has(getattr(value, path[0]), path[1:])
 
     def _equals(self, value: object) -> bool:

@@ -4,7 +4,9 @@ Invariants:
 1. Within its lifetime, one key of one caller reaches validators and handlers at most once. The key is written after
    them, and so after an undo, and also for a message that the log skips.
 2. A repeat emits only a `Reply`, which no service or reader gets.
-3. All replies with an answer for one key have the same answer, and a key without an answer never expires.
+3. Only one service keeps the keys of a message. A second one would not know when the first has answered or refused,
+   and so would run some repeats.
+4. All replies with an answer for one key have the same answer, and a key without an answer never expires.
 """
 
 from collections.abc import Mapping, Sequence
@@ -25,13 +27,12 @@ if TYPE_CHECKING:
     from sequencer.state_machine._running_context import Shared
 
 _ENCODE: Final = Encoder().encode
-_NO_ANSWER: Final[Content] = 0, 0, b""
 
 
 def declared_requests(classes: Sequence[type]) -> list[tuple[type, str, tuple[Any, ...]]]:
     """Return class, name and the classes of the answers for each attribute of the type `Requests`."""
     return [
-        (cls, name, tuple(one for one in classes_in(get_args(it.annotation)[0]) if one is not type(None)))
+        (cls, name, tuple(classes_in(get_args(it.annotation)[0])))
         for cls in classes
         if issubclass(cls, StateMachine)
         for name, it in tables_of(cls).items()
@@ -53,7 +54,8 @@ def keyed_messages(classes: Sequence[type[StateMachine]]) -> dict[type[msgspec.S
             if once is None and request_field(struct):
                 raise MisuseError(
                     f"{name} has a Request, so its caller may repeat it; write `@handles({name}, "
-                    "once=timedelta(hours=24))`, or `once=False` if this handler may run for each repeat",
+                    "once=timedelta(hours=24))`. If another service answers it, handle that answer instead, or write "
+                    "`once=False` if this handler may run for each repeat",
                     path=path,
                 )
             if once is None or not once.keep_ns:
@@ -71,21 +73,20 @@ def keyed_messages(classes: Sequence[type[StateMachine]]) -> dict[type[msgspec.S
             if found.setdefault(struct, once) != once:
                 raise MisuseError(f"give all handlers of {name} the same `once` and `keys_max`", path=path)
     for cls, name, answers in tables:
-        if not all(map(is_message, answers)):
+        if not (answers and all(map(is_message, answers))):
             raise MisuseError("its answers must be message classes", path=f"{cls.__qualname__}.{name}")
     return found
 
 
-def check_lifetimes(services: Mapping[str, Sequence[type[StateMachine]]]) -> None:
-    """Raise a `MisuseError` if one of these services would forget a key that another still has."""
-    first: dict[int, tuple[str, int]] = {}
+def check_keepers(services: Mapping[str, Sequence[type[StateMachine]]]) -> None:
+    """Raise a `MisuseError` if two of these services would keep the keys of one message."""
+    keepers: dict[int, str] = {}
     for name, classes in services.items():
-        for struct, once in keyed_messages(classes).items():
-            other, keep_ns = first.setdefault(schema_of(struct, name).schema_id, (name, once.keep_ns))
-            if keep_ns != once.keep_ns:
+        for struct in keyed_messages(classes):
+            if (other := keepers.setdefault(schema_of(struct, name).schema_id, name)) != name:
                 raise MisuseError(
-                    f"service {other} keeps the keys of {struct.__qualname__} for another time, so a late repeat "
-                    "would run in only one of both; give both handlers the same `once`",
+                    f"service {other} answers {struct.__qualname__} with `once` too, and both would disagree on some "
+                    "repeats; let one of them handle the other's answer instead, which comes once",
                     path=f"service {name}",
                 )
 
@@ -98,13 +99,13 @@ class Keys:
     """
 
     __slots__ = (
-        *("_count", "_digest", "_field", "_hash", "_is_listening", "_keep_ns", "_keys_max", "_name"),
+        *("_count", "_digest", "_field", "_hash", "_keep_ns", "_keys_max", "_name"),
         *("_now_ns", "_schema_id", "_shared", "_state", "answer", "caller", "key"),
     )
 
     def __init__(self, struct: type[msgspec.Struct], once: Once, shared: "Shared") -> None:
-        ((cls, self._name, answers),) = declared_requests(list(shared.machines))
-        self._shared, self._state, self._is_listening = shared, vars(shared.machines[cls]), not answers
+        ((cls, self._name, _),) = declared_requests(list(shared.machines))
+        self._shared, self._state = shared, vars(shared.machines[cls])
         self._field, self._schema_id = request_field(struct), schema_of(struct, "").schema_id
         self._hash = blake2b(self._schema_id.to_bytes(2, "little"), digest_size=DIGEST_BYTES)
         self._keep_ns, self._keys_max = once
@@ -128,7 +129,7 @@ class Keys:
                 self._digest, self._now_ns, self._shared.running = hashed.digest(), now_ns, self
                 return None
             reply = Reply(caller, key, "too_many_keys")
-        return b"" if self._is_listening else self._shared.encode_reply(reply)
+        return self._shared.encode_reply(reply)
 
     def end(self, refusal: Content | None) -> bytes:
         """Store the key, with the answer of a `Reject` or a notice, or else with that of a handler."""
@@ -138,13 +139,11 @@ class Keys:
         self._shared.running, table, caller, key = None, self._state[self._name], self.caller, self.key
         if caller:
             table._set_count(caller, self._keep_ns, self._count[0] + 1, self._count[1])
-        if (answer := _NO_ANSWER if self._is_listening else refusal or self.answer) is None:
+        if (answer := refusal or self.answer) is None:
             table._open(caller, key, self._digest, self._now_ns, self._keep_ns)
             return self._shared.encode_reply(Reply(caller, key, "in_progress"))
         table._close(caller, key, self._digest, answer, self._now_ns, self._keep_ns)
-        return (
-            b"" if self._is_listening else self._shared.encode_reply(Reply(caller, key, "answered", answer))
-        )
+        return self._shared.encode_reply(Reply(caller, key, "answered", answer))
 
     def skip(self, version: int) -> bytes:
         """Store the key of a message that the log skips, so that its repeats do not halt the service again."""

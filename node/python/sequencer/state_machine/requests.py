@@ -81,7 +81,6 @@ class Requests(BaseTable, Generic[A]):
     """State that keeps the keys and the answers of the messages whose handlers have `once`.
 
     Declare it with the classes of the answers, as in `requests: Requests[Booked | Refused]`. A service has at most one.
-    A service that only listens to such messages declares `Requests[None]`, and answers nothing.
     """
 
     def __init__(self) -> None:

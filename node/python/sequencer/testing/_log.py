@@ -20,7 +20,7 @@ from sequencer.state_machine import (
     StateMachine,
     schema_of,
 )
-from sequencer.state_machine._keys import check_lifetimes
+from sequencer.state_machine._keys import check_keepers
 from sequencer.state_machine._machine import START
 from sequencer.state_machine.inputs import CAUSE, PAYLOAD, SCHEMA_ID, SCHEMA_VERSION, SOURCE_ID
 from sequencer.state_machine.log_time import duration_ns
@@ -192,7 +192,7 @@ class MemoryLog(MemoryLeader):
             name=name,
         )
         others = {one.kernels[0].name: one.machines for one in self._services if one.service != service}
-        check_lifetimes({**others, added.kernels[0].name: machines})
+        check_keepers({**others, added.kernels[0].name: machines})
         if start not in ("registration", "history"):
             raise MisuseError(f"start is {start!r}, but must be registration or history", path="start")
         if start == "history" and service not in self._ids:
