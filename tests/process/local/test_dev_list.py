@@ -390,3 +390,16 @@ def test_other_code_replaces_a_restored_state_only_on_request():
     with running(Path("copy"), "--reload") as copy:
         events = copy.events_until("ready")
         assert "billing" in named(events, "serving") and named(events, "state_kept") == ["door"]
+
+
+def test_a_second_service_with_once_is_refused_and_the_first_goes_on():
+    shutil.copy(ROOT / "tests/support/machines/club.py", "club.py")
+    gym, fee = (
+        f'[tool.sequencer.services.{one.lower()}]\nentrypoints = ["club:{one}"]\n' for one in ("Gym", "Fee")
+    )
+    save("pyproject.toml", gym)
+    with running(Path(".sequencer"), "--nodes=1", "--reload") as cluster:
+        cluster.event("ready")
+        save("pyproject.toml", gym + fee)
+        assert "gym answers Book with `once` too" in cluster.event("rejected")["text"]
+        assert cluster.event("not_ready")["text"].startswith("Not ready: fee.")

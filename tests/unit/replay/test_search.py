@@ -175,9 +175,11 @@ class Desk(StateMachine, name="desk"):
     lines: Table[tuple[str, int], Line]
     recent: ExpiringTable[str, int]
     accounts: set[str]
+    untouched: int = 0
+    mixed: dict[int | str, int]
 
     def __init__(self):
-        self.accounts = set()
+        self.accounts, self.mixed = set(), {1: 1, "1": 2}
 
     @handles(Order, once=timedelta(days=1))
     def order(self, order: Order, ctx):
@@ -210,6 +212,9 @@ def test_conditions_select_among_all_classes_and_name_what_they_cannot_search(de
     assert one["position"] == desk[1][2]
     assert run([*dump, "--where=acount=bob"]) == 0
     assert "has the field `acount`" in capsys.readouterr().err
+    for nothing, note in (("--where=is_open=True", "No message matches"), ("--since=2099-01-01", "2099")):
+        assert run([*dump, nothing]) == 0
+        assert note in capsys.readouterr().err
     assert run(["log", "dump", desk[0], f"--types={__name__}:Taken", "--where=account=ann"]) == 0
     assert "3 messages were not searched" in capsys.readouterr().err
     for wrong in (["--where=account"], ["--where=.a=1"], ["--since=5m", "--from=0"]):
@@ -225,5 +230,7 @@ def test_the_state_in_front_of_a_message_is_shown(desk, capsys):
     assert shown["state"]["Desk"] == {
         "accounts": ["ann", "bob"],
         "lines": {f'["{one}",{2**53 + 1}]': line for one in ("ann", "bob")},
+        "mixed": [[1, 1], ["1", 2]],
         "recent": {"ann": 1},
+        "untouched": 0,
     }

@@ -51,9 +51,14 @@ class Conflict(Struct, frozen=True, kw_only=True):
     is_switching: bool = False
 
     @property
+    def is_about_keys(self) -> bool:
+        """Whether both programs would handle the message with `once`."""
+        return self.field == _ONCE
+
+    @property
     def text(self) -> str:
         """The conflict as a sentence without a full stop."""
-        if self.field == _ONCE:
+        if self.is_about_keys:
             return f"{self.reader} and {self.other} would disagree on some repeats of {self.message}: {self.reason}"
         sends = f"{self.sender} may send" if self.sender == CLIENTS else f"{self.sender} sends"
         doubt = "might" if self.is_assumed and self.other == self.reader else "would"
@@ -62,7 +67,7 @@ class Conflict(Struct, frozen=True, kw_only=True):
     @property
     def steps(self) -> tuple[Step, ...]:
         """Who must go first."""
-        if self.field == _ONCE:
+        if self.is_about_keys:
             first = "Let one of them handle the other's answer instead, which comes once."
         elif self.other == CLIENTS:
             first = f"Keep reading {self.message} as the active code does."

@@ -52,15 +52,22 @@ def print_selected(
         step = Step("{command} prints the fields of a message.", "schema show")
         print_note(f"No known message has the field `{field}`. {as_advice(step)}")
     print_headline(output)
-    left = count
+    left, has_printed = count, False
     for frames in batches:
         types = wanted.types = learn_types(frames, types)
         shown = list(filter(wanted.matches, frames))[:left]
         print_frames(shown, output, types)
+        has_printed = has_printed or bool(shown)
         if left is not None and not (left := left - len(shown)):
             return
     for service in wanted.unseen_services():
         print_note(f"This part of the log has no frame of service {service}. Check its name.")
+    if wanted.has_conditions and not has_printed:
+        print_note(
+            "No message matches. Write fields and values as `-o json` prints them, without quotes: vip=true."
+        )
+    elif wanted.since_ns and not has_printed:
+        print_note(f"No such frame is from {time_text(wanted.since_ns)} or later.")
     if wanted.undecodable:
         print_note(
             f"{wanted.undecodable} messages were not searched: no known class reads them. Name it with --types."

@@ -26,6 +26,7 @@ from sequencer.replay._native_replay import AnyKernel
 from sequencer.replay.catalogues import catalogue_on_disk
 from sequencer.service import load_machines
 from sequencer.service.machine_loader import client_schemas_of, default_name, input_names, python_machines
+from sequencer.state_machine._keys import keyed_schemas
 from sequencer.state_machine._machine import START
 from sequencer.state_machine.inputs import BadInputPolicy, BadInputReason
 from sequencer.state_machine.lint import lint_warning
@@ -58,6 +59,7 @@ def check(
         outputs=sent_schemas(python_machines(classes)),
         has_timers=any(name != START for cls in python_machines(classes) for name in cls._spec.timers),
         lint=lint_warning(python_machines(classes)),
+        keyed=keyed_schemas(python_machines(classes)),
     )
     service, log = service_id(record.name), RecordedLog(data)
     kernels: list[AnyKernel] = []

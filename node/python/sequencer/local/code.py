@@ -19,6 +19,7 @@ class CodeRecord(msgspec.Struct, frozen=True, kw_only=True):
         digest: Digest of their content.
         inputs: Class names, by schema id, of the messages that the code handles and does not emit itself.
         outputs: Likewise of the messages that it visibly emits. None in a record of an earlier release.
+        keyed: Likewise of the messages that it handles with `once`.
         has_timers: Whether a state machine has a method marked with `@on_timer`.
         lint: What the linter has found, as lines for people.
     """
@@ -32,6 +33,7 @@ class CodeRecord(msgspec.Struct, frozen=True, kw_only=True):
     outputs: dict[int, str] | None = None
     has_timers: bool = False
     lint: str = ""
+    keyed: dict[int, str] = {}
 
     def is_current(self) -> bool:
         """Return whether the files still have this content, and the record is complete."""

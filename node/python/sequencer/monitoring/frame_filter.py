@@ -43,6 +43,7 @@ class FrameFilter:
     Attributes:
         schemas: Schema ids of the classes.
         types: Classes with which the conditions decode messages.
+        has_conditions: Whether there are any.
         undecodable: Number of messages that only the conditions have refused, because no class could read them.
 
     Raises:
@@ -60,6 +61,7 @@ class FrameFilter:
         since_ns: int = 0,
     ) -> None:
         self.types, self.since_ns, self.undecodable = types, since_ns, 0
+        self.has_conditions = bool(conditions)
         self._conditions: list[FieldCondition] = []
         if conditions:
             # Import the SDK only here, because it loads slowly.

@@ -7,19 +7,26 @@ from typing import Any
 
 import msgspec
 
-from sequencer.state_machine import ExpiringMap, ExpiringTable, Kernel, Requests
+from sequencer.state_machine import ExpiringMap, ExpiringTable, Kernel, Requests, StateMachine
+from sequencer.state_machine._codec._state import StateCodec
 from sequencer.state_machine.json_values import json_value
 
 
-def shown_state(kernel: Kernel) -> dict[str, dict[str, object]]:
+def shown_state(kernel: Kernel) -> dict[str, object]:
     """Return the attributes of each state machine, by the name of its class."""
     running = kernel._machines
     return {
-        type(machine).__name__: {
-            name: _shown(value, kernel, ()) for name, value in sorted(codec.values(machine).items())
-        }
+        type(machine).__name__: _shown(dict(sorted(_attributes(machine, codec).items())), kernel, ())
         for machine, codec in zip(kernel.machines, running.codecs, strict=True)
     }
+
+
+def _attributes(machine: StateMachine, codec: StateCodec) -> dict[str, Any]:
+    """Return the state, with the attributes that still have the default of their class."""
+    declared = () if codec.has_hooks else codec.types
+    return {name: getattr(machine, name) for name in declared if hasattr(machine, name)} | codec.values(
+        machine
+    )
 
 
 def _shown(value: Any, kernel: Kernel, outer: tuple[int, ...]) -> object:  # noqa: ANN401  # any state
@@ -50,7 +57,10 @@ def _shown(value: Any, kernel: Kernel, outer: tuple[int, ...]) -> object:  # noq
         return [_shown(one, kernel, outer) for one in value]
     else:
         return json_value(value)
-    return {_key(_shown(key, kernel, outer)): _shown(one, kernel, outer) for key, one in pairs}
+    rows = [(_shown(key, kernel, outer), _shown(one, kernel, outer)) for key, one in pairs]
+    named = {_key(key): one for key, one in rows}
+    # Keys such as 1 and "1" have the same text.
+    return named if len(named) == len(rows) else rows
 
 
 def _key(shown: object) -> str:

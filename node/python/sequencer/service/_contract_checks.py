@@ -80,10 +80,28 @@ class ContractChecks:
         if check is not None and check.conflicts:
             first = check.conflicts[0]
             trouble = f"This code may not answer yet, because {first.text}. {first.advice} {_OTHER_WAY}"
+        return self._note(trouble) and check is not None
+
+    def permits_first(self, version: int) -> bool:
+        """Return whether a new service may register. Only keys that another service keeps prevent that.
+
+        Other conflicts of a first deployment halt a service, or give a notice. This one would run repeats in silence.
+        """
+        part = self._parts.get(version)
+        if self.found is None or part is None or not any(one.form.once_ns for one in part.entries):
+            return True
+        if (check := self.of(version)) is None:
+            return False
+        shared = next((one for one in check.conflicts if one.is_about_keys), None)
+        return self._note(
+            f"This service may not begin, because {shared.text}. {shared.advice}" if shared else ""
+        )
+
+    def _note(self, trouble: str) -> bool:
         if trouble not in ("", self.trouble):
             _LOG.warning("%s", trouble)
         self.trouble = trouble
-        return check is not None and not trouble
+        return not trouble
 
     def _on_page(self, page: Reply, now_s: float) -> None:
         self._due_s = now_s + (_AGAIN_S if page.get("is_retryable") else _EVERY_S)

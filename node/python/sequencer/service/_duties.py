@@ -82,12 +82,13 @@ class Duties:
         self._outflow.send(mode, now_s)
         is_permitted = self._check_contract(now_s)
         if follower.stage.has_state and reader.is_confirmed:
+            answers_already = host.kernel.is_registered and mode is not Mode.CHECKING
             self.reports.turn(
                 host.kernel,
                 mode,
                 follower.stage,
                 now_s,
-                has_read_all=reader.has_read_all and (is_permitted or mode is not Mode.CHECKING),
+                has_read_all=reader.has_read_all and (is_permitted or answers_already),
                 may_stay=self._recovery.may_stay or self._past.is_waiting,
                 may_digest=host.snapshots.may_digest,
             )
@@ -137,7 +138,7 @@ class Duties:
                 self._declaration.turn(kernel, now_s)
 
     def _check_contract(self, now_s: float) -> bool:
-        """Return False while the code of the active version must wait for other programs, if it has changed."""
+        """Return False while the code of the active version must wait for other programs, if it is new or changed."""
         host = self._host
         kernel = host.kernel
         is_active = isinstance(kernel, Kernel) and kernel.is_registered and kernel.is_in_charge
@@ -145,6 +146,8 @@ class Duties:
         is_new = host.snapshots.code.is_new
         if host.reader.has_read_all and host.term > 0:
             host.contract.turn(now_s, active=active, is_new=is_new)
+        if not kernel.is_registered:
+            return host.contract.permits_first(host.settings.version)
         if active is None or not is_new:
             return True
         if self._declaration.meet_catalogue(active):

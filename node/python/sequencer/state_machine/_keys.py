@@ -78,17 +78,27 @@ def keyed_messages(classes: Sequence[type[StateMachine]]) -> dict[type[msgspec.S
     return found
 
 
+def keyed_schemas(classes: Sequence[type[StateMachine]]) -> dict[int, str]:
+    """Return the names of `keyed_messages`, by schema id."""
+    return {schema_of(one, "").schema_id: one.__qualname__ for one in keyed_messages(classes)}
+
+
+def shared_keys(services: Mapping[str, Mapping[int, str]]) -> dict[str, str]:
+    """Return the services that have one of the `keyed_schemas` of an earlier one, each with a clause."""
+    first: dict[int, str] = {}
+    return {
+        name: f"service {first[schema]} answers {message} with `once` too, and both would disagree on some repeats; "
+        "let one of them handle the other's answer instead, which comes once"
+        for name, keyed in services.items()
+        for schema, message in keyed.items()
+        if first.setdefault(schema, name) != name
+    }
+
+
 def check_keepers(services: Mapping[str, Sequence[type[StateMachine]]]) -> None:
     """Raise a `MisuseError` if two of these services would keep the keys of one message."""
-    keepers: dict[int, str] = {}
-    for name, classes in services.items():
-        for struct in keyed_messages(classes):
-            if (other := keepers.setdefault(schema_of(struct, name).schema_id, name)) != name:
-                raise MisuseError(
-                    f"service {other} answers {struct.__qualname__} with `once` too, and both would disagree on some "
-                    "repeats; let one of them handle the other's answer instead, which comes once",
-                    path=f"service {name}",
-                )
+    for name, text in shared_keys({name: keyed_schemas(own) for name, own in services.items()}).items():
+        raise MisuseError(text, path=f"service {name}")
 
 
 class Keys:

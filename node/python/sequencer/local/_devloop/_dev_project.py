@@ -102,7 +102,7 @@ class ProjectSupervisor:
         for service in services:
             service.look(leader, may_be_edited=may_be_edited)
         for service in services:
-            service.record(leader, {one.code.name: one.outputs for one in services if one is not service})
+            service.record(leader, {one.code.name: one.newest for one in services if one is not service})
         is_checking = any(
             one.checking_s is not None and one.checking_s < _CHECK_PATIENCE_S for one in services
         )

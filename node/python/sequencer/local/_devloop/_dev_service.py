@@ -86,9 +86,9 @@ class ServiceSupervisor:
         return None if self._check is None else time.monotonic() - self._check.started_s
 
     @property
-    def outputs(self) -> Mapping[int, str]:
-        """The messages that the newest code that has passed its check visibly emits."""
-        return (self.code if self._passed is None else self._passed[0]).outputs or {}
+    def newest(self) -> CodeRecord:
+        """The newest code that has passed its check."""
+        return self.code if self._passed is None else self._passed[0]
 
     @property
     def is_ready(self) -> bool:
@@ -133,18 +133,21 @@ class ServiceSupervisor:
         else:
             self._begin_check(leader)
 
-    def record(self, leader: NodeStatus, others: Mapping[str, Mapping[int, str]]) -> None:
-        """Make checked code the next version, unless it adds one of the `outputs` of the other services."""
+    def record(self, leader: NodeStatus, others: Mapping[str, CodeRecord]) -> None:
+        """Make checked code the next version, unless it adds an output, or `once` for a message, of another service."""
         if self._passed is None:
             return
         # The SDK loads slowly, and a cluster without a service does not need it.
+        from sequencer.state_machine._keys import shared_keys
         from sequencer.state_machine.sent_messages import shared_outputs
 
         code, replayed = self._passed
-        added = {
-            schema: name for schema, name in self.outputs.items() if schema not in (self.code.outputs or ())
+        outputs = {name: one.outputs or {} for name, one in others.items()}
+        outputs[code.name] = _added(code.outputs or {}, self.code.outputs or {})
+        keyed = {name: one.keyed for name, one in others.items()} | {
+            code.name: _added(code.keyed, self.code.keyed)
         }
-        if text := shared_outputs({**others, code.name: added}).get(code.name):
+        if text := shared_outputs(outputs).get(code.name) or shared_keys(keyed).get(code.name):
             if not self.is_rejected:
                 self._reject(str(self.entry.error(text)))
             return
@@ -405,3 +408,7 @@ class _Check:
         self._process.wait()
         for file in self._files:
             file.close()
+
+
+def _added(new: Mapping[int, str], old: Mapping[int, str]) -> dict[int, str]:
+    return {schema: name for schema, name in new.items() if schema not in old}
