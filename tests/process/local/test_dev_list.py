@@ -403,3 +403,5 @@ def test_a_second_service_with_once_is_refused_and_the_first_goes_on():
         save("pyproject.toml", gym + fee)
         assert "gym answers Book with `once` too" in cluster.event("rejected")["text"]
         assert cluster.event("not_ready")["text"].startswith("Not ready: fee.")
+        save("pyproject.toml", gym + fee.replace("Fee", "FeeOnAnswer"))
+        assert cluster.event("ready")["text"].startswith("Ready: gym, fee.")

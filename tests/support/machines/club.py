@@ -1,4 +1,4 @@
-"""Three services that handle one request. Two of them would keep its keys."""
+"""Services around one request. Two of them would keep its keys."""
 
 from datetime import timedelta
 
@@ -51,3 +51,12 @@ class Audit(StateMachine):
     @handles(Book, once=False)
     def book(self, book: Book, ctx):
         """Do nothing."""
+
+
+class FeeOnAnswer(StateMachine):
+    """Follows the advice."""
+
+    @handles(Booked)
+    def booked(self, booked: Booked, ctx):
+        """Charge."""
+        ctx.emit(Charged())

@@ -147,7 +147,8 @@ class Duties:
         if host.reader.has_read_all and host.term > 0:
             host.contract.turn(now_s, active=active, is_new=is_new)
         if not kernel.is_registered:
-            return host.contract.permits_first(host.settings.version)
+            host.snapshots.is_refused = not host.contract.permits_first(host.settings.version)
+            return not host.snapshots.is_refused
         if active is None or not is_new:
             return True
         if self._declaration.meet_catalogue(active):

@@ -101,7 +101,9 @@ class SchemaKeeper:
     def _release(self, services: Sequence[ServiceSupervisor]) -> None:
         catalogue = self._read_catalogue(services)
         names = {
-            schema: name for one in services for schema, name in (one.code.inputs | dict(one.outputs)).items()
+            schema: name
+            for one in services
+            for schema, name in (one.code.inputs | (one.newest.outputs or {})).items()
         }
         for schema, is_refused in list(self._taken.items()):
             message = f"{names.get(schema, 'A message')} (schema {schema})"

@@ -72,6 +72,7 @@ class ReplicaSnapshots:
         failures: Files of the directory that could not be saved.
         schemas: Owners of schemas, according to the log read so far; each snapshot contains them.
         inherited: Position up to which another version has computed the state; 0 if there is none.
+        is_refused: Whether the service may not begin with this code, whose snapshot would only hinder the next one.
         unseen: Anchors of the snapshots ahead of the kernel's start, until the log has shown these frames.
         applying: The last frames that the kernel was given, and their position.
         marked: Progress of this replica at the last marker; None if it has passed none since the kernel's start.
@@ -128,6 +129,7 @@ class ReplicaSnapshots:
         self.applying = b"", Position(0)
         self._loaded: Anchor | None = None
         self.unseen: list[Anchor] = []
+        self.is_refused = False
         self._migrations: dict[int, int] = {}
         """`SnapshotHead.migrations` of the loaded snapshots, by epoch."""
         self.marked: Progress | None = None
@@ -453,6 +455,8 @@ class ReplicaSnapshots:
         mode = mode_of(kernel, is_code_new=self.code.is_new, replicas=self._settings.replicas)
         # A replica that halts may also have stopped, with a state that is half changed.
         if not mode.takes_snapshots or kernel.stopped is not None or kernel.position <= self.position:
+            return None
+        if self.is_refused and not kernel.is_registered:
             return None
         # Invariant: state that may differ from the log is never saved where a restart would trust it. The code in the
         # record would trust the snapshots of code that has not passed its check.
