@@ -99,7 +99,8 @@ class CallsHistory(History):
         """Let the leader refuse results for a while."""
         await self.pay(dice)
         self.cluster.fill_disk(seconds := dice.choice((0.01, 1, 9)))
-        await asyncio.sleep(seconds + 0.1)
+        # The node looks at its disk once a second.
+        await asyncio.sleep(seconds + 1.2)
 
     async def _settle(self):
         self.hangs.clear()
