@@ -24,6 +24,7 @@ jobs:
           - life
           - life-application
           - life-backups
+          - life-calls
           - life-fix
           - life-operator
           - life-readers

@@ -71,8 +71,8 @@ def test_midnight_follows_daylight_saving_time(month: int, day: int, hours: int)
     with pytest.raises(NoAnswerError, match=r"service ledger answered Transfer.* which is not Booked"):
         log.call(service, Transfer(Request("b"), "ann", "bob", 1), Booked)
     log.advance(ns=1)
-    answer = log.call(service, Transfer(Request("b"), "ann", "bob", 1), Booked | Refused)
-    assert assert_type(answer, Booked | Refused) == Booked("b", "ann", 8999)
+    answer = log.call(service, Transfer(Request("c"), "ann", "bob", 1), Booked | Refused)
+    assert assert_type(answer, Booked | Refused) == Booked("c", "ann", 8999)
     log.check()
 
 

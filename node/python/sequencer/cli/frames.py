@@ -49,7 +49,7 @@ def print_selected(
 ) -> None:
     """Print the frames that pass a filter, and stop after `count` of them."""
     for field in wanted.unknown_fields():
-        step = Step("{command} prints the fields of a message.", "schema show")
+        step = Step("{command} prints the fields of a message.", "schema show", ("MESSAGE",))
         print_note(f"No known message has the field `{field}`. {as_advice(step)}")
     print_headline(output)
     left, has_printed = count, False

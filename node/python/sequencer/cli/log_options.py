@@ -83,23 +83,22 @@ class FilterOptions:
             help="Print only messages with this value, such as `account=ann`; if repeated, with all of them.",
         ),
     ] = None
-    since_ns: Annotated[
-        int | None,
+    since: Annotated[
+        str | None,
         typer.Option(
             "--since",
-            metavar="TIME",
-            parser=parse_since,
+            metavar="DURATION|TIME",
             help="Begin at this time: `15m` ago, the last `10:15` in UTC, or `2027-01-31T10:15+01:00`.",
         ),
     ] = None
 
     def check_start(self, *others: object) -> None:
         """Raise `typer.BadParameter` if another option says where to begin too."""
-        if self.since_ns is not None and any(one is not None and one is not False for one in others):
+        if self.since is not None and any(one is not None and one is not False for one in others):
             raise typer.BadParameter("--since says where to begin. Leave out --from and --from-end.")
 
     def filter(self, types: "MessageTypes | None") -> FrameFilter:
-        """Return the filter, or raise `typer.BadParameter` for an unknown class."""
+        """Return the filter, or raise `typer.BadParameter` for an unknown class, or a wrong value."""
         try:
             return FrameFilter(
                 self.kind or (),
@@ -107,7 +106,7 @@ class FilterOptions:
                 self.services or (),
                 types,
                 conditions=self.conditions or (),
-                since_ns=self.since_ns or 0,
+                since_ns=0 if self.since is None else parse_since(self.since),
             )
         except ConfigError as error:
             raise typer.BadParameter(str(error)) from error

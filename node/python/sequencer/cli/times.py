@@ -45,6 +45,6 @@ def parse_since(text: str, now: datetime | None = None) -> int:
         span = moment.replace(tzinfo=moment.tzinfo or UTC) - _EPOCH
     except (ValueError, OverflowError):
         raise typer.BadParameter(
-            f"{text!r} is no time. Write 15m, 10:15 or 2027-01-31T10:15+01:00."
+            f"--since {text!r} is no time. Write 15m, 10:15 or 2027-01-31T10:15+01:00."
         ) from None
     return max(0, span // timedelta(microseconds=1) * 1000)

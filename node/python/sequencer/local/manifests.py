@@ -97,7 +97,6 @@ def project_manifests(
     check_name(cluster, "cluster")
     project, notes, resources = load_list(), list[str](), list[str]()
     machines = {one.name: load_machines(one.entrypoints) for one in project.services}
-    check_keepers({name: python_machines(own) for name, own in machines.items()})
     found = (
         http_resources(project, one, image=image, cluster=cluster, secrets=secrets, notes=notes)
         for one in project.http
@@ -196,6 +195,7 @@ def _client_schemas(project: Project, machines: dict[str, Machines]) -> dict[str
         uses[entry.name] = SchemaUse(inputs, sent_schemas(python_machines(own)), entry.client_schemas)
     for name, text in shared_outputs({name: use.outputs for name, use in uses.items()}).items():
         raise project.service(name).error(text)
+    check_keepers({name: python_machines(own) for name, own in machines.items()})
     return choose_client_schemas(uses, project_emitters())
 
 
