@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import re
 import signal
 import socket
 import time
@@ -19,6 +20,7 @@ from sequencer._records._bodies import replaced_body
 from sequencer.client.blocking import Client
 from sequencer.errors import NoAnswerError
 from sequencer.types import FrameKind
+from support.alert_series import rules
 from support.exchange.browser import chromium_running, shot
 from support.http.shop import OPENING, Booked, Transfer
 from support.http.site import GATEWAY, ROUTES, SERVICE, Issuer, Site, write_shop
@@ -84,7 +86,10 @@ def test_refusals_failures_and_open_requests_are_told_apart(site, gateways):
     assert (waiting.status_code, waiting.headers["retry-after"]) == (503, "1")
     assert first.client.post("/touch", headers=first.headers("b")).status_code == 202
     assert first.balance("b") == OPENING
-    assert 'route="POST /transfers",status="500"} 2' in first.probe("/metrics").text
+    metrics = first.probe("/metrics").text
+    assert 'route="POST /transfers",status="500"} 2' in metrics
+    alerted = {name for rule in rules().values() for name in re.findall(r"sequencer_http_\w+", rule["expr"])}
+    assert alerted and all(f"\n{name}{{" in metrics for name in alerted)
 
 
 def test_a_program_waits_for_its_own_key(site):

@@ -126,11 +126,12 @@ def check(directory: Path, operator: Scrape) -> None:
                 # A healthy system has other reasons; a test of the operator compares them with its code.
                 # It also has no verdicts, which test_slow_handler.py causes; no reader, for which see
                 # readers/test_orders.py; and no FIX gateway, for which see fix/test_operation.py. The series of
-                # a secondary site are in docs/test_secondary_site.py.
+                # a secondary site are in docs/test_secondary_site.py, and those of HTTP in http/test_gateway.py.
                 elsewhere = (
                     "sequencer_verdict{",
                     "sequencer_reader_",
                     "sequencer_fix_",
+                    "sequencer_http_",
                     "sequencer_secondary_",
                 )
                 if not selector.startswith(elsewhere):

@@ -16,6 +16,7 @@ from typing import Final
 import uvicorn
 
 from sequencer._project import HttpEntry, Project
+from sequencer._system._platform import HAS_SHORTCUTS
 from sequencer._system._stop_requests import stop_requests
 from sequencer.client import Client
 from sequencer.errors import ConfigError, NotAuthorizedError, StartError
@@ -144,7 +145,7 @@ class HttpProcess:
             raise StartError(f"{text} Free the port, or change `port` in its table.") from error
         # Connections inherit both. Without the first, the body of an answer would wait 40 ms behind its headers.
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if (option := getattr(socket, "TCP_USER_TIMEOUT", None)) is not None:
+        if HAS_SHORTCUTS and (option := getattr(socket, "TCP_USER_TIMEOUT", None)) is not None:
             listener.setsockopt(socket.IPPROTO_TCP, option, _STALLED_MS)
         _LOG.info("listening", extra={"facts": {"port": listener.getsockname()[1], "wanted": port}})
         return listener
