@@ -62,7 +62,7 @@ def print_selected(
             return
     for service in wanted.unseen_services():
         print_note(f"This part of the log has no frame of service {service}. Check its name.")
-    if wanted.has_conditions and not has_printed:
+    if wanted.conditions and not has_printed:
         print_note(
             "No message matches. Write fields and values as `-o json` prints them, without quotes: vip=true."
         )

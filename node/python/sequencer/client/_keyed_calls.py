@@ -41,7 +41,7 @@ class _ReplyRoute(Route):
         return (reply, position) if isinstance(reply, Reply) and not reply.is_late else None
 
     def read_notice(self, answer: "CallAnswer") -> None:
-        """A notice speaks of one attempt. Only the reply behind it knows whether an earlier one has taken effect."""
+        """A notice speaks of one attempt. Only the reply knows whether an earlier one has taken effect."""
 
     def unanswered(self, error: SequencerError, position: Position | None) -> SequencerError:
         if isinstance(error, RejectedError) and error.kind in ("unknown_query", "unexpected_answer"):

@@ -45,9 +45,9 @@ class Stream:
     """The events that one client has not been sent yet.
 
     Attributes:
-        position: It has, or has had, all its events before this position.
+        position: The buffer has received all events of the stream before this position.
         is_over: Whether it gets no further events.
-        is_blocked: Whether it is over because of an undecodable event, with no event of its own in front of that.
+        is_blocked: Whether an undecodable event has ended the stream while its buffer was empty.
         changed: Set when it has something to send, or is over.
     """
 
@@ -135,7 +135,7 @@ class Events:
 
     @contextlib.asynccontextmanager
     async def join(self, route: Route, caller: str, after: int | None) -> AsyncIterator[Stream]:
-        """Provide a stream from a position on, or from now on.
+        """Provide a stream that begins at the position `after`, or at the end of the log.
 
         Raises:
             Refusal: The log does not continue from there.

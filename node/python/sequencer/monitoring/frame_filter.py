@@ -43,7 +43,7 @@ class FrameFilter:
     Attributes:
         schemas: Schema ids of the classes.
         types: Classes with which the conditions decode messages.
-        has_conditions: Whether there are any.
+        conditions: The parsed conditions.
         undecodable: Number of messages that only the conditions have refused, because no class could read them.
 
     Raises:
@@ -61,13 +61,12 @@ class FrameFilter:
         since_ns: int = 0,
     ) -> None:
         self.types, self.since_ns, self.undecodable = types, since_ns, 0
-        self.has_conditions = bool(conditions)
-        self._conditions: list[FieldCondition] = []
+        self.conditions: list[FieldCondition] = []
         if conditions:
             # Import the SDK only here, because it loads slowly.
             from sequencer.monitoring import _field_conditions
 
-            self._conditions = list(map(_field_conditions.FieldCondition, conditions))
+            self.conditions = list(map(_field_conditions.FieldCondition, conditions))
         self._kinds = frozenset(kinds)
         self.schemas = {schema for name in classes for schema in _schemas_of(name, types)}
         self._services = {parse_service(one): one for one in services}
@@ -79,22 +78,19 @@ class FrameFilter:
             return False
         if (self._services or self.schemas or self._kinds) and not self._is_selected(frame):
             return False
-        if not self._conditions:
+        if not self.conditions:
             return True
         if (message := message_of(frame, self.types)) is None:
             self.undecodable += frame.schema_id != 0 and frame.kind in WITH_MESSAGES
             return False
-        for condition in self._conditions:  # noqa: SIM110  # twice as fast as `all`
-            if not condition.holds(message):
-                return False
-        return True
+        return all(one.holds(message) for one in self.conditions)
 
     def unknown_fields(self) -> list[str]:
         """Return the fields of the conditions that no known class has, among the selected ones."""
         classes = {} if self.types is None else self.types.classes
         selected = [one for schema, one in classes.items() if not self.schemas or schema in self.schemas]
         known = {name for one in selected for name in one.__struct_fields__}
-        return [one.field for one in self._conditions if one.field not in known]
+        return [one.field for one in self.conditions if one.field not in known]
 
     def _is_selected(self, frame: Frame) -> bool:
         if self._services:

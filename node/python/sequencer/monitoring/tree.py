@@ -65,7 +65,7 @@ class Hop(msgspec.Struct, kw_only=True):
         is_heartbeat: Whether the frame is a heartbeat of a gateway.
         record: Name of the record in the frame, such as `take_over`; None for an ordinary frame.
         notice: Fields of a notice, with `reason` and a sentence in `text`; None for any other frame.
-        reply: The same for the reply to a request with a key.
+        reply: Caller, key, state and `text` of a reply; None for any other frame.
         effects: Direct effects of the frame, in the order of the log.
     """
 
