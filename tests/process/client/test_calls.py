@@ -260,12 +260,13 @@ def test_the_first_call_of_a_session_learns_that_the_service_has_sent_nothing(tm
             schemas=(801,),
         ),
     ):
-        # The first call must precede the replica's first progress: an equal state brings no second one.
         wait_for(lambda: read_page(probes, "/readyz"), "a ready replica")
         for name in ("before-any-output", "behind-an-output"):
             with connect(cluster) as client, client.open_session(name) as session:
-                with pytest.raises(NoAnswerError, match="The service sent nothing for the input"):
-                    session.call("picky", Divide(1, 0), Quotient, timeout_s=WAIT_S)
+                # The second call finds a progress with the same state and the same outputs in the log.
+                for _ in range(2):
+                    with pytest.raises(NoAnswerError, match="The service sent nothing for the input"):
+                        session.call("picky", Divide(1, 0), Quotient, timeout_s=WAIT_S)
                 assert session.call("picky", Divide(6, 2), Quotient, timeout_s=WAIT_S) == Quotient(3)
 
 

@@ -78,11 +78,12 @@ impl<P: Program> Engine<P> {
         Ok(Some(found))
     }
 
-    /// Returns whether progress is newer than all reported one. After a silence, it must also differ.
+    /// Returns whether progress is newer than all reported one. After a silence, it must also differ, or a handler must have run since.
     fn is_news(&self, found: Progress, after_silence: bool) -> bool {
         !self.told.iter().chain(&self.state.progress_seen).any(|known| {
-            // A progress frame makes the log longer, which alone is not worth another one.
-            let is_same = (known.k, known.digest) == (found.k, found.digest);
+            // A progress frame makes the log longer, which alone is not worth another one. But if a handler has sent nothing, its caller waits for one.
+            let is_same =
+                (known.k, known.digest) == (found.k, found.digest) && self.acting.at < known.applied;
             known.epoch == found.epoch && (known.applied >= found.applied || after_silence && is_same)
         })
     }
