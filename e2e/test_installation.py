@@ -49,7 +49,7 @@ def run_the_example(package: str, tmp_path: Path) -> None:
             wait_for(lambda: "of ledger answers" in printed.read_text() or None, "the service")
             assert "Balance(cents=250)" in run(python, "pay.py", "250", cwd=project)
             wait_for(lambda: "ledger   Booked(" in printed.read_text() or None, "the answer in the live view")
-            assert "2 passed" in run(python, "-m", "pytest", cwd=project)
+            assert "3 passed" in run(python, "-m", "pytest", cwd=project)
         finally:
             dev.terminate()
     assert dev.returncode == 0
