@@ -30,7 +30,7 @@ def resume(
     Args:
         facts: From a lookup that began after `stored` was read, and has confirmed the role. So no later instance of
             this cluster has written the checkpoint.
-        cursor: The start of a reader without a checkpoint.
+        cursor: The instance's own cursor, and the start of a reader without a checkpoint.
 
     Raises:
         StopReading: The checkpoint does not belong to this history, or is missing.
@@ -44,15 +44,17 @@ def resume(
 
     if facts.rewind and not facts.data and (stored is None or not _includes_rewind(stored, facts)):
         return Resumption(_over_gaps(begin(facts.rewind_to), facts), clears=True)
+    # The log may not have the newest cursor yet. The record of a stop stores it, and so releases the log before it.
+    reached = max(facts.cursor, cursor)
     if stored is None:
         if facts.data and not _can_clear(reader):
-            text = f"The target has no checkpoint, although the reader has come to position {facts.cursor}."
-            anew = f"For a new one, run {{command}}, with --from {facts.cursor} to leave out the earlier messages."
+            text = f"The target has no checkpoint, although the reader has come to position {reached}."
+            anew = f"For a new one, run {{command}}, with --from {reached} to leave out the earlier messages."
             steps = (
                 Step("Check that the configuration names the right target."),
                 Step(anew, "reader rebuild", (facts.name,)),
             )
-            raise Problem("checkpoint_missing", text, {"cursor": facts.cursor}, steps).error(StopReading)
+            raise Problem("checkpoint_missing", text, {"cursor": reached}, steps).error(StopReading)
         first = Checkpoint.from_text(facts.data).since if facts.data else cursor
         return Resumption(_over_gaps(begin(first), facts), clears=False)
 
@@ -67,7 +69,7 @@ def resume(
     if stored.token > token or stored.position > facts.end:
         raise lost_history(reader, facts, stored.position)
     if facts.data and max(stored.token, stored.rewind) < facts.rewind and not _can_clear(reader):
-        raise _left_behind(reader, stored, facts)
+        raise _left_behind(reader, stored, facts, reached)
     continued = msgspec.structs.replace(
         stored, cluster=cluster, token=token, rewind=facts.rewind, restores=restores
     )
@@ -79,17 +81,17 @@ def resume(
     return Resumption(continued, clears=False)
 
 
-def _left_behind(reader: Reader, stored: Checkpoint, facts: ReaderFacts) -> StopReading:
+def _left_behind(reader: Reader, stored: Checkpoint, facts: ReaderFacts, reached: int) -> StopReading:
     """Return the error for a target that has missed a rebuild. A mirror may have brought it the later effects."""
     text = (
         f"The checkpoint in the target, at position {stored.position}, is older than the last rebuild. Since then the "
-        f"reader has come to position {facts.cursor}, in another target or in a later state of this one."
+        f"reader has come to position {reached}, in another target or in a later state of this one."
     )
     steps = (
-        _rebuild("If this target has those effects too, as from a mirror,", reader, facts, facts.cursor),
+        _rebuild("If this target has those effects too, as from a mirror,", reader, facts, reached),
         Step(f"If it lacks them, use --from {stored.position} instead."),
     )
-    found = {"cursor": facts.cursor, "checkpoint": stored.position}
+    found = {"cursor": reached, "checkpoint": stored.position}
     return Problem("target_behind", text, found, steps).error(StopReading)
 
 
