@@ -117,9 +117,9 @@ def key_bytes(count: int = 300_000) -> int:
     before = psutil.Process().memory_info().rss
     for number in range(count):
         key, caller = str(uuid.uuid4()), str(number % 1000)
-        table._close(
-            caller, key, bytes(16), (2, 1, msgspec.msgpack.encode(parts.Booked(key, caller, number))), 1, 9
-        )
+        # The digest, the mark and the schema of an answer have 21 bytes.
+        row = bytes(21) + msgspec.msgpack.encode(parts.Booked(key, caller, number))
+        table._put_until((0, caller, key), row, 9, 1)
     return (psutil.Process().memory_info().rss - before) // count
 
 

@@ -4,6 +4,7 @@
 
 mod freeing;
 mod keys;
+pub(crate) mod requests;
 mod rows;
 mod samples;
 pub(crate) mod writes;
@@ -57,6 +58,14 @@ pub(crate) struct TableCore {
 fn split_expiring(row: &[u8]) -> (u64, &[u8]) {
     let found = row.strip_prefix(&EXPIRING).and_then(<[u8]>::split_first_chunk);
     found.map_or((u64::MAX, row), |(end, value)| (u64::from_be_bytes(*end), value))
+}
+
+/// Returns the start of an expiring row; its value follows.
+fn expiring_row(end_ns: u64) -> Vec<u8> {
+    let mut row = Vec::with_capacity(USUAL_ROW_BYTES);
+    row.extend_from_slice(&EXPIRING);
+    row.extend_from_slice(&end_ns.to_be_bytes());
+    row
 }
 
 /// Returns the error that a method of the Python class makes.
@@ -156,6 +165,14 @@ impl TableCore {
         existed
     }
 
+    /// Sets an expiring row. With the time of the input, also frees some rows that have ended.
+    fn put(slf: &Bound<'_, Self>, key: Vec<u8>, row: &[u8], now_ns: Option<u64>) {
+        if let Some(now_ns) = now_ns {
+            Self::sweep(slf, now_ns);
+        }
+        Self::set(slf, key, Some(row));
+    }
+
     /// Frees the expired rows among the next few, and moves the cursor behind them.
     fn sweep(slf: &Bound<'_, Self>, now_ns: u64) {
         let (mut expired, mut next) = (Vec::new(), Vec::new());
@@ -248,14 +265,9 @@ impl TableCore {
         end_ns: u64,
         now_ns: Option<u64>,
     ) -> PyResult<()> {
-        let mut row = Vec::with_capacity(USUAL_ROW_BYTES);
-        row.extend_from_slice(&EXPIRING);
-        row.extend_from_slice(&end_ns.to_be_bytes());
+        let mut row = expiring_row(end_ns);
         let key = Self::encode(slf, key, value, &mut row)?;
-        if let Some(now_ns) = now_ns {
-            Self::sweep(slf, now_ns);
-        }
-        Self::set(slf, key, Some(&row));
+        Self::put(slf, key, &row, now_ns);
         Ok(())
     }
 }

@@ -1,32 +1,23 @@
-"""Runs the methods of a message once for each key. `kernel/keys.rs` of the native module calls `Keys`.
+"""Checks which messages run once for each key, and describes them for `kernel/keys.rs` of the native module.
 
-Invariants:
-1. Within its lifetime, one key of one caller reaches validators and handlers at most once. The key is written after
-   them, and so after an undo, and also for a message that the log skips.
-2. A repeat emits only a `Reply`, which no service or reader gets.
-3. Only one service keeps the keys of a message. A second one would not know when the first has answered or refused,
-   and so would run some repeats.
-4. All replies with an answer for one key have the same answer, and a key without an answer never expires.
+Invariant: only one service keeps the keys of a message. A second one would not know when the first has answered or
+refused, and so would run some repeats.
 """
 
-from collections.abc import Mapping, Sequence
-from hashlib import blake2b
-from typing import TYPE_CHECKING, Any, Final, get_args
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple, get_args
 
 import msgspec
-from msgspec.msgpack import Encoder
 
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._machine import Once, StateMachine
 from sequencer.state_machine._table_types import tables_of
 from sequencer.state_machine.messages import classes_in, is_message, schema_of
-from sequencer.state_machine.notices import Content, Notice, Reply
-from sequencer.state_machine.requests import DIGEST_BYTES, Requests, request_field
+from sequencer.state_machine.notices import Notice
+from sequencer.state_machine.requests import Requests, request_field
 
 if TYPE_CHECKING:
     from sequencer.state_machine._running_context import Shared
-
-_ENCODE: Final = Encoder().encode
 
 
 def declared_requests(classes: Sequence[type]) -> list[tuple[type, str, tuple[Any, ...]]]:
@@ -101,60 +92,31 @@ def check_keepers(services: Mapping[str, Sequence[type[StateMachine]]]) -> None:
         raise MisuseError(text, path=f"service {name}")
 
 
-class Keys:
-    """The keys of one message class in a running service. Each method returns the payload of a reply, or no bytes.
+class Keys(NamedTuple):
+    """The keys of one message class in a running service.
 
     Attributes:
-        caller, key, answer: Of the message whose methods are running, while `Shared.running` is this object.
+        state: Attributes of the state machine that has the `Requests`.
+        table: Name of that attribute.
+        field: Name of the message's field with the `Request`.
+        encode_skip: Returns the notice for a skipped message, by its schema id and version.
     """
 
-    __slots__ = (
-        *("_count", "_digest", "_field", "_hash", "_keep_ns", "_keys_max", "_name"),
-        *("_now_ns", "_schema_id", "_shared", "_state", "answer", "caller", "key"),
-    )
+    state: dict[str, Any]
+    table: str
+    field: str
+    keep_ns: int
+    keys_max: int
+    encode_reply: Callable[..., bytes]
+    encode_skip: Callable[[int, int], bytes]
 
-    def __init__(self, struct: type[msgspec.Struct], once: Once, shared: "Shared") -> None:
-        ((cls, self._name, _),) = declared_requests(list(shared.machines))
-        self._shared, self._state = shared, vars(shared.machines[cls])
-        self._field, self._schema_id = request_field(struct), schema_of(struct, "").schema_id
-        self._hash = blake2b(self._schema_id.to_bytes(2, "little"), digest_size=DIGEST_BYTES)
-        self._keep_ns, self._keys_max = once
-        self.caller = self.key = ""
-        self.answer: Content | None = None
-        self._digest, self._now_ns, self._count = b"", 0, (0, 0)
 
-    def begin(self, message: msgspec.Struct, payload: bytes, now_ns: int) -> bytes | None:
-        """Return None if the key is new. This writes nothing to the state, so an undo cannot touch it."""
-        request, table, hashed = getattr(message, self._field), self._state[self._name], self._hash.copy()
-        caller, key = request.caller, request.key
-        hashed.update(request.digest.encode() or payload)
-        if not key:
-            reply = Reply(caller, key, "key_missing")
-        elif (row := table._get_at((0, caller, key), now_ns)) is not None:
-            reply = table._reply_to_repeat(caller, key, hashed.digest(), row)
-        else:
-            self._count = table._count(caller, now_ns, self._keep_ns) if caller else (0, 0)
-            if self._count[0] < self._keys_max:
-                self.caller, self.key, self.answer = caller, key, None
-                self._digest, self._now_ns, self._shared.running = hashed.digest(), now_ns, self
-                return None
-            reply = Reply(caller, key, "too_many_keys")
-        return self._shared.encode_reply(reply)
+def keys_of(struct: type[msgspec.Struct], once: Once, shared: "Shared") -> Keys:
+    """Return the keys of one of the `keyed_messages`."""
+    ((cls, name, _),) = declared_requests(list(shared.machines))
+    state, keys_max = vars(shared.machines[cls]), min(once.keys_max, 2**63)
+    return Keys(state, name, request_field(struct), once.keep_ns, keys_max, shared.encode_reply, _encode_skip)
 
-    def end(self, refusal: Content | None) -> bytes:
-        """Store the key, with the answer of a `Reject` or a notice, or else with that of a handler."""
-        if self._shared.running is not self:
-            # An upcaster has failed, so the message has no key.
-            return b""
-        self._shared.running, table, caller, key = None, self._state[self._name], self.caller, self.key
-        if caller:
-            table._set_count(caller, self._keep_ns, self._count[0] + 1, self._count[1])
-        if (answer := refusal or self.answer) is None:
-            table._open(caller, key, self._digest, self._now_ns, self._keep_ns)
-            return self._shared.encode_reply(Reply(caller, key, "in_progress"))
-        table._close(caller, key, self._digest, answer, self._now_ns, self._keep_ns)
-        return self._shared.encode_reply(Reply(caller, key, "answered", answer))
 
-    def skip(self, version: int) -> bytes:
-        """Store the key of a message that the log skips, so that its repeats do not halt the service again."""
-        return self.end((0, 0, _ENCODE(Notice("skipped", self._schema_id, version))))
+def _encode_skip(schema_id: int, version: int) -> bytes:
+    return msgspec.msgpack.encode(Notice("skipped", schema_id, version))

@@ -10,7 +10,7 @@ from sequencer._annotations import signature_of
 from sequencer._native import FlatCodec
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._flat import flat_codec
-from sequencer.state_machine._keys import Keys, keyed_messages
+from sequencer.state_machine._keys import Keys, keyed_messages, keys_of
 from sequencer.state_machine._machine import StateMachine, check_methods
 from sequencer.state_machine._running_context import RunningContext
 from sequencer.state_machine.messages import Schema, check_fields, schema_of
@@ -122,7 +122,7 @@ def make_routes(
         )
     for struct, once in keyed_messages([type(machine) for machine in machines]).items():
         schema_id = schema_of(struct, struct.__qualname__).schema_id
-        messages[schema_id] = messages[schema_id]._replace(keys=Keys(struct, once, contexts[0]._shared))
+        messages[schema_id] = messages[schema_id]._replace(keys=keys_of(struct, once, contexts[0]._shared))
     return Routes(messages, queries, timers)
 
 

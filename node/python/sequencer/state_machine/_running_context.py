@@ -15,12 +15,11 @@ from sequencer._problems import Problem, Step
 from sequencer.state_machine._context import Source
 from sequencer.state_machine._errors import MisuseError, OutputRefused
 from sequencer.state_machine._flat import flat_codec
-from sequencer.state_machine._keys import Keys
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._random import Random
 from sequencer.state_machine.log_time import to_datetime, to_ns
 from sequencer.state_machine.messages import check_fields, schema_of
-from sequencer.state_machine.notices import Reply
+from sequencer.state_machine.notices import Content, Reply, ReplyState
 from sequencer.types import FrameKind, Position
 
 M = TypeVar("M", bound=StateMachine)
@@ -36,20 +35,20 @@ encode = Encoder().encode
 class Shared:
     """Data that the contexts of one service share."""
 
-    __slots__ = ("bytes_max", "machines", "running", "schemas")
+    __slots__ = ("bytes_max", "machines", "schemas")
 
     def __init__(self) -> None:
         self.schemas: dict[type[msgspec.Struct], tuple[int, int]] = {}
         """Schema id and version of the messages emitted so far."""
         self.machines: dict[type, StateMachine] = {}
-        self.running: Keys | None = None
-        """The request whose methods are running."""
         self.bytes_max = PAYLOAD_BYTES_MAX
         """Largest output that the leader admits."""
 
-    def encode_reply(self, reply: Reply) -> bytes:
+    def encode_reply(
+        self, caller: str, key: str, state: ReplyState, answer: Content | None, is_late: bool = False
+    ) -> bytes:
         """Return the payload of a reply, or stop in front of an input whose reply the leader would refuse."""
-        if len(payload := encode(reply)) > self.bytes_max:
+        if len(payload := encode(Reply(caller, key, state, answer, is_late))) > self.bytes_max:
             raise _too_large("the answer and its key make a reply", len(payload), self.bytes_max)
         return payload
 

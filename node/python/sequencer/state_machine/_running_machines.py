@@ -71,7 +71,8 @@ class RunningMachines:
         """Replace the running state machines; those without a saved random state start with a new one."""
         shared, service = self.shared, self._service
         self.machines = machines
-        shared.machines, shared.running = {type(machine): machine for machine in machines}, None
+        shared.machines = {type(machine): machine for machine in machines}
+        self.clock.forget_request()
         self.contexts = []
         for index, machine in enumerate(machines):
             name, path = machine._spec.name, type(machine).__qualname__

@@ -78,6 +78,9 @@ Content: TypeAlias = tuple[int, int, bytes]
 """Schema id, schema version and payload."""
 
 
+ReplyState: TypeAlias = Literal["answered", "in_progress", "key_reused", "key_missing", "too_many_keys"]
+
+
 class Reply(msgspec.Struct, frozen=True, tag="reply", omit_defaults=True, gc=False):
     """What a service says to the caller of a request with a key, for each attempt, and at a later answer.
 
@@ -88,7 +91,7 @@ class Reply(msgspec.Struct, frozen=True, tag="reply", omit_defaults=True, gc=Fal
 
     caller: str
     key: str
-    state: Literal["answered", "in_progress", "key_reused", "key_missing", "too_many_keys"] = "answered"
+    state: ReplyState = "answered"
     answer: Content | None = None
     is_late: bool = False
 

@@ -11,6 +11,9 @@ use pyo3::types::{PyBytes, PyType};
 use sequencer_service::{Head, Ids, NEVER_NS, Outbox, Schema, Source, Timer, Timers};
 
 use super::FlatCodec;
+use super::keys::Running;
+use crate::table::TableCore;
+use crate::table::requests::RequestRows;
 
 /// Number, due time, kind and payload.
 type PyTimer<'py> = (u64, u64, u32, Bound<'py, PyBytes>);
@@ -31,6 +34,7 @@ pub(crate) struct ServiceClock {
     output_bytes_max: AtomicUsize,
     /// One bit for each schema, which is set if somebody else owns it.
     foreign: Box<[AtomicU64; 1024]>,
+    pub(super) request: Running,
 }
 
 pub(crate) fn locked<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -88,6 +92,7 @@ impl ServiceClock {
             is_strict: AtomicBool::new(false),
             output_bytes_max: AtomicUsize::new(sequencer_wire::PAYLOAD_BYTES_MAX),
             foreign: Box::new([const { AtomicU64::new(0) }; 1024]),
+            request: Running::default(),
         }
     }
 
@@ -107,6 +112,11 @@ impl ServiceClock {
         all.sort_by_key(|timer| timer.number);
         let shown = all.iter().map(|it| (it.number, it.due_ns, it.kind, PyBytes::new(py, &it.payload)));
         (shown.collect(), next)
+    }
+
+    /// Forget the request whose methods have failed.
+    fn forget_request(&self) {
+        self.request.forget();
     }
 
     fn count_timers(&self) -> usize {
@@ -287,6 +297,14 @@ impl MachineContext {
         }
         self.outbox.push(Schema { id: schema_id, version }, self.position, payload);
         Ok(())
+    }
+
+    /// Make the last output the answer of a request. Return whether the request is an earlier one, and so needs a reply now.
+    fn _answer(&self, table: &Bound<'_, TableCore>, caller: &str, key: &str) -> PyResult<bool> {
+        self.clock
+            .get()
+            .request
+            .answer(&RequestRows { table, caller, key, now_ns: self.time_ns }, &self.outbox)
     }
 
     /// Return the number of pending outputs, including those of earlier inputs.

@@ -1,61 +1,173 @@
-//! Calls `Keys` of `sequencer.state_machine._keys` around a message whose handlers run once for each key, and emits its replies.
+//! Runs the methods of a message once for each key, and emits the replies. `sequencer.state_machine._keys` checks the declarations.
+//!
+//! Invariants:
+//! 1. Within its lifetime, one key of one caller reaches validators and handlers at most once. The key is written after them, and so after an undo, and also
+//!    for a message that the log skips.
+//! 2. A repeat emits only a reply, which no service or reader gets.
+//! 3. All replies with an answer for one key have the same answer, and a key without an answer never expires.
+
+use std::sync::Mutex;
 
 use pyo3::intern;
 use pyo3::prelude::*;
-use pyo3::types::PyBytes;
+use pyo3::types::{PyBytes, PyString};
 use sequencer_service::{Head, Outbox, Schema};
+
+use super::locked;
+use crate::table::TableCore;
+use crate::table::requests::{Answer, Count, Digest, Known, RequestRows};
 
 pub(super) const NO_SCHEMA: Schema = Schema { id: 0, version: 0 };
 
-/// The keys of one message class.
+/// A request with a new key, which the table does not have yet.
+struct NewRequest {
+    caller: String,
+    key: String,
+    digest: Digest,
+    /// `None` without a caller, whose keys have no limit.
+    count: Option<Count>,
+    answer: Option<Answer>,
+}
+
+/// The request of a service whose methods are running.
+#[derive(Default)]
+pub(super) struct Running(Mutex<Option<NewRequest>>);
+
+impl Running {
+    pub(super) fn forget(&self) {
+        *locked(&self.0) = None;
+    }
+
+    /// Makes the last output the answer of a request, unless that has one. Returns whether the request is an earlier one, and so needs a reply now.
+    pub(super) fn answer(&self, rows: &RequestRows<'_, '_>, outbox: &Outbox) -> PyResult<bool> {
+        let Some(answer) = last_output(outbox) else { return Ok(false) };
+        if let Some(new) =
+            locked(&self.0).as_mut().filter(|it| it.key == rows.key && it.caller == rows.caller)
+        {
+            new.answer.get_or_insert(answer);
+            return Ok(false);
+        }
+        rows.close_if_open(&answer)
+    }
+}
+
+/// The keys of one message class; see `Keys` of `sequencer.state_machine._keys`.
 #[derive(FromPyObject)]
-pub(super) struct Keys(Py<PyAny>);
+pub(super) struct Keys {
+    state: Py<PyAny>,
+    table: Py<PyString>,
+    field: Py<PyString>,
+    keep_ns: u64,
+    keys_max: u64,
+    encode_reply: Py<PyAny>,
+    encode_skip: Py<PyAny>,
+}
 
 impl Keys {
-    /// Returns whether the key is new. Then [`Self::end`] must follow, unless the service halts.
+    /// Returns whether the key is new. Then [`Self::end`] must follow, unless the service halts. This writes nothing to the state, so an undo cannot touch it.
     pub(super) fn begin(
         &self,
+        running: &Running,
         message: &Bound<'_, PyAny>,
         head: &Head<'_>,
         outbox: &mut Outbox,
     ) -> PyResult<bool> {
         let py = message.py();
-        let facts = (message, PyBytes::new(py, head.payload), head.time_ns);
-        Ok(!emit(&self.0.bind(py).call_method1(intern!(py, "begin"), facts)?, head, outbox)?)
+        let request = message.getattr(&self.field)?;
+        let caller: String = request.getattr(intern!(py, "caller"))?.extract()?;
+        let key: String = request.getattr(intern!(py, "key"))?.extract()?;
+        let digest = digest_of(head, request.getattr(intern!(py, "digest"))?.extract()?);
+        let rows = RequestRows { table: &self.table(py)?, caller: &caller, key: &key, now_ns: head.time_ns };
+        let (state, answer) = match rows.find()? {
+            _ if key.is_empty() => ("key_missing", None),
+            Some((first, _)) if first != digest => ("key_reused", None),
+            Some((_, Known::Open { .. })) => ("in_progress", None),
+            Some((_, Known::Answered(answer))) => ("answered", Some(answer)),
+            None => {
+                let count = (!caller.is_empty()).then(|| rows.count(self.keep_ns)).transpose()?;
+                if count.is_none_or(|it| it.keys < self.keys_max) {
+                    *locked(&running.0) = Some(NewRequest { caller, key, digest, count, answer: None });
+                    return Ok(true);
+                }
+                ("too_many_keys", None)
+            }
+        };
+        self.reply(&rows, state, answer.as_ref(), head, outbox).map(|()| false)
     }
 
-    /// Stores the key. The answer to a refused message is the last output.
+    /// Stores the key, with the answer of a handler or else with a refusal: the event of a `Reject`, or a notice.
     pub(super) fn end(
         &self,
         py: Python<'_>,
-        is_refused: bool,
+        running: &Running,
+        refusal: Option<Answer>,
         head: &Head<'_>,
         outbox: &mut Outbox,
     ) -> PyResult<()> {
-        let last = is_refused.then(|| outbox.record(outbox.len() - 1)).flatten();
-        let refusal = last.map(|it| (it.schema_id, it.schema_version, PyBytes::new(py, it.payload)));
-        emit(&self.0.bind(py).call_method1(intern!(py, "end"), (refusal,))?, head, outbox).map(|_| ())
+        // If an upcaster has failed, the message has no key.
+        let Some(NewRequest { caller, key, digest, count, answer }) = locked(&running.0).take() else {
+            return Ok(());
+        };
+        let rows = RequestRows { table: &self.table(py)?, caller: &caller, key: &key, now_ns: head.time_ns };
+        if let Some(count) = count {
+            rows.add_to(count, self.keep_ns)?;
+        }
+        let Some(answer) = refusal.or(answer) else {
+            rows.open(&digest, self.keep_ns)?;
+            return self.reply(&rows, "in_progress", None, head, outbox);
+        };
+        rows.close(&digest, &answer, self.keep_ns)?;
+        self.reply(&rows, "answered", Some(&answer), head, outbox)
     }
 
-    /// Stores the key of a message that the log skips.
+    /// Stores the key of a message that the log skips, so that its repeats do not halt the service again.
     pub(super) fn skip(
         &self,
+        running: &Running,
         message: &Bound<'_, PyAny>,
         head: &Head<'_>,
         outbox: &mut Outbox,
     ) -> PyResult<()> {
-        if self.begin(message, head, outbox)? {
-            emit(&self.0.bind(message.py()).call_method1("skip", (head.schema.version,))?, head, outbox)?;
+        let py = message.py();
+        if self.begin(running, message, head, outbox)? {
+            let notice = self.encode_skip.bind(py).call1((head.schema.id, head.schema.version))?;
+            let notice = notice.cast::<PyBytes>()?.as_bytes().to_vec();
+            self.end(py, running, Some((NO_SCHEMA, notice)), head, outbox)?;
         }
+        Ok(())
+    }
+
+    fn table<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, TableCore>> {
+        Ok(self.state.bind(py).get_item(&self.table)?.cast_into()?)
+    }
+
+    fn reply(
+        &self,
+        rows: &RequestRows<'_, '_>,
+        state: &str,
+        answer: Option<&Answer>,
+        head: &Head<'_>,
+        outbox: &mut Outbox,
+    ) -> PyResult<()> {
+        let py = rows.table.py();
+        let answer = answer.map(|(schema, payload)| (schema.id, schema.version, PyBytes::new(py, payload)));
+        let reply = self.encode_reply.bind(py).call1((rows.caller, rows.key, state, answer))?;
+        outbox.push(NO_SCHEMA, head.at, reply.extract()?);
         Ok(())
     }
 }
 
-/// Emits a reply, unless it is empty. Returns false for `None`.
-fn emit(reply: &Bound<'_, PyAny>, head: &Head<'_>, outbox: &mut Outbox) -> PyResult<bool> {
-    let reply: Option<&[u8]> = reply.extract()?;
-    if let Some(payload) = reply.filter(|it| !it.is_empty()) {
-        outbox.push(NO_SCHEMA, head.at, payload);
-    }
-    Ok(reply.is_some())
+pub(super) fn last_output(outbox: &Outbox) -> Option<Answer> {
+    let last = outbox.record(outbox.len().checked_sub(1)?)?;
+    Some((Schema { id: last.schema_id, version: last.schema_version }, last.payload.to_vec()))
+}
+
+/// Hashes the schema id with the digest that the request names, or else with the whole message.
+fn digest_of(head: &Head<'_>, named: &str) -> Digest {
+    let mut digest = Digest::default();
+    let mut state = blake2b_simd::Params::new().hash_length(digest.len()).to_state();
+    state.update(&head.schema.id.to_le_bytes());
+    state.update(if named.is_empty() { head.payload } else { named.as_bytes() });
+    digest.copy_from_slice(state.finalize().as_bytes());
+    digest
 }

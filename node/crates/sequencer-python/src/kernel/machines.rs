@@ -11,7 +11,7 @@ use sequencer_service::{BadInputReason, Epoch, Head, Ids, Outbox, Program, Schem
 use sequencer_wire::FrameKind;
 
 use super::atomic::{Before, Undoable};
-use super::keys::{Keys, NO_SCHEMA};
+use super::keys::{Keys, NO_SCHEMA, last_output};
 use super::nesting::{DEPTH_MAX, is_too_deep};
 use super::{FlatCodec, MachineContext, ServiceClock, records};
 use crate::table::writes::{Journal, read_only};
@@ -190,7 +190,7 @@ impl Machines {
     ) -> Result<Handled, Trouble<PyErr>> {
         let message = self.decode(py, head, route, head.payload)?;
         if let Some(keys) = &route.keys
-            && !keys.begin(&message, head, outbox).map_err(Trouble::Failed)?
+            && !keys.begin(&self.clock.get().request, &message, head, outbox).map_err(Trouble::Failed)?
         {
             return Ok(Handled::Repeat);
         }
@@ -240,7 +240,8 @@ impl Machines {
             };
             match &route.keys {
                 Some(keys) if handled != Handled::Repeat => {
-                    keys.end(py, handled == Handled::Refused, head, outbox).map_err(Trouble::Failed)
+                    let refusal = (handled == Handled::Refused).then(|| last_output(outbox)).flatten();
+                    keys.end(py, &self.clock.get().request, refusal, head, outbox).map_err(Trouble::Failed)
                 }
                 _ => Ok(()),
             }
@@ -384,7 +385,7 @@ impl Program for Machines {
         let route = &self.routes.messages[usize::from(place)];
         let Some(keys) = &route.keys else { return Ok(()) };
         Python::attach(|py| match self.decode(py, head, route, head.payload) {
-            Ok(message) => keys.skip(&message, head, outbox),
+            Ok(message) => keys.skip(&self.clock.get().request, &message, head, outbox),
             Err(Trouble::Failed(error)) if !self.is_of_input(py, &error) => Err(error),
             // The message has no key that this code could read.
             Err(_) => Ok(()),
