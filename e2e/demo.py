@@ -7,7 +7,10 @@ leaves everything running for inspection. A second `up` continues with the exist
 """
 
 import argparse
+import contextlib
 import functools
+import os
+import signal
 import subprocess
 import sys
 import time
@@ -17,6 +20,7 @@ from e2e.bring_up import bring_up
 from e2e.canaries import try_images, try_versions
 from e2e.cluster import ClusterError, Kubectl, Provider, choose_provider, default_name, programs
 from e2e.cluster.__main__ import install_packages
+from e2e.cluster.cache import REPOSITORY
 from e2e.cluster.provider import DEFAULT_NODES
 from e2e.cluster.requirements import may_install
 from e2e.exchange import GATEWAY, NAMESPACE, SERVICES, TRADERS, Exchange, Trading
@@ -24,13 +28,21 @@ from e2e.exchange_loss import lose_and_restore
 from e2e.images import IMAGES, image_named
 from e2e.installation import Installation
 from e2e.object_store import ObjectStorage
-from e2e.plugin import run_plugin
+from e2e.plugin import run_plugin, start_console
 
 RATE_PER_S = 50
 """Rate of commands for each trading account."""
 STORE_NAMESPACE = "exchange-backup"
 CALM = 500
 """Number of decisions that are measured before the first kill."""
+
+CODE = (
+    "risk=exchange.risk:Risk",
+    "matching=exchange.matching:Matching",
+    "matching=exchange.market_data:MarketData",
+)
+"""The state machines with which the console computes past states."""
+CONSOLE_PID = REPOSITORY / ".cache" / "demo-console.pid"
 
 say = functools.partial(print, flush=True)
 _BEGAN_S = time.monotonic()
@@ -149,16 +161,28 @@ def show(kubectl: Kubectl) -> None:
 
 
 def say_how_to_look_further(kubectl: Kubectl, exchange: Exchange) -> None:
-    """Print the address of the web page, and useful commands for this cluster."""
+    """Start a console. Print its address, that of the web page, and useful commands for this cluster."""
+    console, address = start_console(exchange.namespace, *CODE, log=CONSOLE_PID.with_suffix(".log"))
+    CONSOLE_PID.write_text(str(console.pid), encoding="ascii")
     say(
         f"\nThe exchange is still running. Web page: {exchange.pages[0]} (log in with demo-3)\n"
+        f"The console is at {address}\n"
         "Useful commands:\n"
         f"  export KUBECONFIG={kubectl.kubeconfig} PATH={Path(kubectl.program).parent}:$PATH\n"
         f"  kubectl --namespace {NAMESPACE} describe seq main      # conditions and events, with the next steps\n"
         f"  kubectl --namespace {NAMESPACE} logs {GATEWAY}-0\n"
         f"  kubectl --namespace {NAMESPACE} scale sms/risk --replicas 3\n"
-        "`make demo-down` removes the cluster."
+        "`make demo-down` removes the cluster, and stops the console."
     )
+
+
+def stop_console() -> None:
+    """Stop the console of the last run, unless another process has its id by now."""
+    with contextlib.suppress(OSError, ValueError):
+        pid = int(CONSOLE_PID.read_text(encoding="ascii"))
+        CONSOLE_PID.unlink()
+        if CODE[0] in Path(f"/proc/{pid}/cmdline").read_text(encoding="utf-8"):
+            os.kill(pid, signal.SIGTERM)
 
 
 def main() -> int:
@@ -168,6 +192,7 @@ def main() -> int:
     )
     parser.add_argument("verb", nargs="?", choices=("up", "down"), default="up")
     verb = parser.parse_args().verb
+    stop_console()
     try:
         if verb == "up":
             up()

@@ -27,6 +27,36 @@ def run_plugin(namespace: Namespace, *words: str, kubeconfig: Path | None = None
     return _run(kubectl, command, kubeconfig or kubectl.kubeconfig, stdin)
 
 
+def start_console(
+    namespace: Namespace, *words: str, log: Path, kubeconfig: Path | None = None
+) -> tuple[subprocess.Popen[bytes], str]:
+    """Start `kubectl sequencer console`, which outlives this process. Return it with its address.
+
+    Args:
+        log: File for its errors.
+
+    Raises:
+        ClusterError: The command has ended without an address.
+    """
+    kubectl = namespace.kubectl
+    with log.open("wb") as errors:
+        process = subprocess.Popen(
+            [kubectl.program, "sequencer", "console", *words, "--namespace", namespace.name, "-o", "json"],
+            env=_environment(kubectl, kubeconfig or kubectl.kubeconfig),
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=errors,
+            start_new_session=True,
+        )
+    assert process.stdout is not None
+    with process.stdout:
+        address = json.loads(process.stdout.readline() or "{}").get("console")
+    if address is None:
+        process.wait()
+        raise ClusterError(f"kubectl sequencer console: {log.read_text(encoding='utf-8')}")
+    return process, address
+
+
 def new_administrator(namespace: Namespace, folder: Path) -> Path:
     """Return the kubeconfig of a new user who has only the chart's role for administrators, in this namespace."""
     namespace.run("create", "serviceaccount", "ada")
@@ -68,11 +98,15 @@ def run_line(namespace: Namespace, line: str, folder: Path) -> str:
     return _run(kubectl, ["sh", "-c", f"cd {shlex.quote(str(folder))} && {line}"], config)
 
 
-def _run(kubectl: Kubectl, command: list[str | Path], kubeconfig: Path, stdin: str = "") -> str:
+def _environment(kubectl: Kubectl, kubeconfig: Path) -> dict[str, str]:
     folders = (str(Path(sys.executable).parent), str(Path(kubectl.program).parent), os.environ["PATH"])
+    return {**os.environ, "KUBECONFIG": str(kubeconfig), "PATH": os.pathsep.join(folders)}
+
+
+def _run(kubectl: Kubectl, command: list[str | Path], kubeconfig: Path, stdin: str = "") -> str:
     done = subprocess.run(
         command,
-        env={**os.environ, "KUBECONFIG": str(kubeconfig), "PATH": os.pathsep.join(folders)},
+        env=_environment(kubectl, kubeconfig),
         input=stdin,
         capture_output=True,
         text=True,

@@ -26,7 +26,7 @@ from sequencer.node import Timing
 from exchange.fault_driver import NODES
 from exchange.fix.processes import COMP_ID, COUNTERPARTIES, fix_gateway
 from exchange.opening import ACCOUNTS, open_for_trade
-from exchange.processes import running, start, wait_for
+from exchange.processes import SERVICES, running, start, wait_for
 from exchange.ws.config import token_hash
 
 NAMES: Final = ("east", "west")
@@ -98,6 +98,24 @@ def bot(directory: Path, account: int, rate: float, ports: Sequence[int]) -> Pro
     )
 
 
+def console(directory: Path) -> tuple[Process, str]:
+    """Start the console with the code of the services, and return it with its address."""
+    code = [f"{name}={machine}" for name, machines in SERVICES.items() for machine in machines]
+    arguments = [
+        "sequencer.cli",
+        "console",
+        *code,
+        "--dir",
+        str(directory),
+        "-o",
+        "json",
+        "--stop-with-stdin",
+    ]
+    events: list[dict[str, str]] = []
+    process = start("console", arguments, directory / "console.log", events.append)
+    return process, wait_for(lambda: events[0]["console"] if events else None, "the console", process.check)
+
+
 def serve(directory: Path, wishes: argparse.Namespace, stopping: threading.Event) -> None:
     """Run all processes until `stopping` is set, and restart killed ones.
 
@@ -123,13 +141,16 @@ def serve(directory: Path, wishes: argparse.Namespace, stopping: threading.Event
             *bots,
             *(one for two in replicas.values() for one in two),
         ]
+        children = [*bots, *gateways]
         try:
+            viewer, address = console(directory)
+            children.append(viewer)
             wait_for_all(ports, processes)
             wait_for_all(probes, processes, "/role")
-            _tell(wishes, directory, ports, fix_ports, processes)
+            _tell(wishes, directory, ports, fix_ports, processes, address)
             _restart_ended(processes, stopping)
         finally:
-            for child in (*bots, *gateways):
+            for child in children:
                 child.stop()
 
 
@@ -177,6 +198,7 @@ def _tell(
     ports: Sequence[int],
     fix_ports: Sequence[int],
     processes: Sequence[Process],
+    address: str,
 ) -> None:
     pages = [f"http://127.0.0.1:{port}/" for port in ports]
     tokens = [token(account) for account in ACCOUNTS if account not in BOTS]
@@ -184,10 +206,11 @@ def _tell(
     if wishes.output == "json":
         fix = {"ports": fix_ports, "comp_id": COMP_ID, "counterparties": COUNTERPARTIES}
         event = {"event": "serving", "pages": pages, "tokens": tokens, "fix": fix, "pids": pids}
-        sys.stdout.write(json.dumps(event) + "\n")
+        sys.stdout.write(json.dumps(event | {"console": address}) + "\n")
     else:
         sys.stdout.write(
             f"The exchange is open at {pages[0]} and {pages[1]}. Log in with the token {' or '.join(tokens)}.\n"
+            f"The console is at {address}\n"
             f"FIX clients connect to 127.0.0.1, port {fix_ports[0]} or {fix_ports[1]}, with TargetCompID {COMP_ID}:\n"
             + "".join(
                 f"  {one['version']:<8}  SenderCompID {one['comp_id']}  account {one['account']}\n"

@@ -6,10 +6,12 @@ that site together with its store. The books of the service and of the gateway m
 
 import json
 import re
+from dataclasses import replace
 from uuid import uuid4
 
 from sequencer.node.config import Timing
 from support.alert_series import rules
+from support.console import serving
 from support.processes.dev_cluster import wait_for
 from support.processes.probes import read_json, read_page
 from support.processes.site import CODE, Site
@@ -92,6 +94,9 @@ def test_the_cluster_switches_over_and_comes_back_by_a_failover(tmp_path_factory
         assert (copy := west.host("replica") / "state/prefetched-snapshot").exists()
         assert read_json(west.probes["gateway"], "/secondary")["primary"] == east.cluster
         check_series_of_alerts(west)
+        with serving(replace(west.admin.connection, replica_addresses=[west.probes["replica"]])) as console:
+            assert f"of {east.cluster} is ready. A failover would lose" in console.text("/parts/secondary")
+            assert "until it takes over" in console.text("/parts/programs")
         findings = json.loads(west.run("sequencer doctor -o json").stdout.splitlines()[0])["findings"]
         assert [one["code"] for one in findings] == ["secondary"]
         east.deposit(300)

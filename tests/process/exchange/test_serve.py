@@ -1,4 +1,4 @@
-"""`sequencer dev --example exchange` as a new user runs it: pages, tokens, killed processes, Ctrl-C.
+"""`sequencer dev --example exchange` as a new user runs it: pages, tokens, console, killed processes, Ctrl-C.
 
 Input: the command, one client, a page in a browser, and QuickFIX/J, which validates each message with its
 standard dictionaries. Everything is real. The command starts nodes, services, gateways and trading accounts
@@ -17,7 +17,7 @@ from typing import Any
 
 import pytest
 from exchange.fix.messages import ListSymbol
-from exchange.messages import BookDepth, Deposit, Depth, OpenInstrument
+from exchange.messages import CASH, BookDepth, Deposit, Depth, Kind, NewOrder, OpenInstrument, Side
 from exchange.serve import state_at
 from exchange.wire import publish
 from exchange.ws.client import WsClient
@@ -26,6 +26,7 @@ from exchange.ws.load import WsLoad
 from playwright.async_api import Page, expect
 from sequencer.cli.exits import ExitCode
 from sequencer.client import Client
+from support.console import check_page
 from support.exchange.browser import chromium_running, log_in, shot
 from support.exchange.processes import until
 from support.fix.quickfix import Initiator, Session, Terms
@@ -115,6 +116,57 @@ def test_the_page_goes_on_at_the_other_gateway_when_its_own_is_killed(served: Se
             await expect(page.locator("#gateway")).to_contain_text(str(served.ports[1 - before]))
             await expect(page.locator("#orders tbody tr")).to_have_count(2)
             await shot(page, "served")
+
+    with chromium_running() as chromium:
+        chromium.run(story())
+
+
+def test_the_mouse_finds_an_order_its_trade_and_the_book_before_it(served: Served) -> None:
+    async def trade() -> None:
+        # The automatic accounts do not trade this instrument.
+        async with (
+            Client.from_directory(served.directory) as client,
+            await client.open_session("abc") as session,
+        ):
+            for command in (
+                OpenInstrument(7, "ABC", 1000),
+                Deposit(77, 7, 50),
+                Deposit(78, CASH, 10_000),
+                NewOrder(77, 1, 7, Side.SELL, Kind.LIMIT, 12, 431, 1),
+                NewOrder(78, 1, 7, Side.BUY, Kind.LIMIT, 5, 440, 1),
+            ):
+                await publish(session, command)
+            await client.query("matching", BookDepth(7, 1), Depth)
+
+    async def story() -> None:
+        await trade()
+        async with chromium.page(served.said["console"]) as page:
+            await page.get_by_role("link", name="NewOrder").first.click()
+            await (
+                page.get_by_role("listitem")
+                .filter(has_text="account=78")
+                .get_by_role("link", name="78", exact=True)
+                .click()
+            )
+            await expect(page.get_by_role("list", name="Messages").get_by_role("listitem")).to_have_count(1)
+            await page.get_by_role("link", name="NewOrder").click()
+
+            hops = page.get_by_role("list", name="Causes and effects").get_by_role("listitem")
+            await expect(hops.filter(has_text="why=TRADED").filter(has_text="last_price=431")).to_have_count(
+                2
+            )
+            await check_page(page, "console-why")
+            await hops.get_by_role("link", name="State of matching").click()
+
+            level = page.get_by_role("row").filter(has_text="books / 7 / asks / levels / -431 / quantity")
+            await expect(level.get_by_role("cell")).to_have_text(["12", "7"])
+            await level.get_by_role("link").click()
+            await (
+                page.get_by_role("navigation", name="Path").get_by_role("link", name="7", exact=True).click()
+            )
+            await expect(page.get_by_role("list", name="State")).to_contain_text("431: {quantity: 12,")
+            await expect(page.get_by_text("outputs up to here match the log")).to_be_visible()
+            await shot(page, "console-book")
 
     with chromium_running() as chromium:
         chromium.run(story())

@@ -20,6 +20,7 @@ from sequencer.admin.endpoint import AdminClient
 from sequencer.errors import FailedError
 from sequencer.local.setup import free_ports
 from sequencer.node.config import Credential, CredentialRole, Timing
+from support.console import started
 from support.operator.plugin_stage import WAIT_S, member, plugin_stage
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import wait_for
@@ -101,6 +102,14 @@ def test_commands_use_a_cluster_with_tls_and_the_classes_of_this_host(stage, tmp
                 [None] * 3,
             )
             assert "127.0.0.21:9464" in dialed(stage)
+
+            with started(
+                stage.command("console", f"till={CLASSES}:Echo", "--types", CLASSES), stage.environment
+            ) as console:
+                asked = console.search("from=0&where=number%3D2&class=Ask")[0]
+                assert [str(one) for one in asked] == done.stdout.split()[1:]
+                assert "kubectl sequencer trace" in console.text(f"/messages/{asked[0]}")
+                assert "count 1 2" in console.text(f"/parts/changes?service=till&at={asked[0]}")
 
             # Advice names commands that work on this host.
             done = stage.run("service", "skip", "till", "7", "--cluster", "main", "-n", "trading")

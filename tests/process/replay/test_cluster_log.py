@@ -4,25 +4,29 @@ Nodes, a replica, the archiver and the store are real. The commands know only th
 """
 
 import json
+import re
+from dataclasses import replace
 
 import msgspec
 import pyarrow.parquet
 import pytest
+from sequencer._project import ServiceEntry
 from sequencer.admin import Admin, Connection
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import UnavailableError
 from sequencer.replay import ClusterLog
 from sequencer.state_machine.log_time import to_datetime
+from support.console import serving
 from support.processes.archiver import CopyProcess
 from support.processes.cluster import SMALL, Cluster
 from support.processes.dev_cluster import wait_for
-from support.processes.services import Asker, ReplicaProcess
+from support.processes.services import TESTS, Asker, ReplicaProcess
 
 MACHINES = "support.machines.services"
 
 
-def test_the_log_is_read_without_access_to_a_disk(tmp_path, capsys):
+def test_the_log_is_read_without_access_to_a_disk(tmp_path, capsys, monkeypatch):
     def printed(*arguments, code=ExitCode.OK):
         assert run([*map(str, arguments), "-o", "json"]) == code, capsys.readouterr().err
         out, err = capsys.readouterr()
@@ -74,6 +78,8 @@ def test_the_log_is_read_without_access_to_a_disk(tmp_path, capsys):
             later = [one for one in whole if one["timestamp_ns"] >= time_ns]
             for way in ("--follow", "--no-follow"):
                 assert printed("subscribe", *stored, *since, way, "-n", len(later)) == later
+        monkeypatch.setenv("PYTHONPATH", str(TESTS))
+        check_console(connection, url, whole, asker.answers[0][1])
         log = ClusterLog(connection)
         assert max(log._hints(2**62)) >= log.start and not list(log._hints(1))
         (report,) = printed("replay", f"{MACHINES}:Echo", *stored)
@@ -94,6 +100,21 @@ def test_the_log_is_read_without_access_to_a_disk(tmp_path, capsys):
         cluster.close()
         with pytest.raises(UnavailableError, match="--log reads the disk"):
             ClusterLog(resolved, timeout_s=0.1)
+
+
+def check_console(connection, url, whole, answer):
+    """The console reads what only the store has, and says so where it has no store."""
+    code = {"echo": ServiceEntry(name="echo", entrypoints=(f"{MACHINES}:Echo",))}
+    with serving(replace(connection, stores=[url]), code) as console:
+        assert console.search("all=1&from=0")[0] == [one["position"] for one in whole[:100]]
+        assert f"position {answer.at}" in console.text(f"/messages/{answer.at}")
+        assert "Replayed from position 0" in console.text(f"/parts/state?service=echo&at={answer.cause}")
+        state = console.text(f"/parts/state?service=echo&at={ClusterLog(connection).committed}")
+        assert int(re.search(r"Replayed from position (\d+)", state)[1]) > answer.at
+        assert "It can be restored to any time from" in console.text("/parts/backup")
+    with serving(connection) as console:
+        assert "have no log before position" in console.text("/parts/search?from=0")
+        assert "--store" in console.text(f"/messages/{answer.at}", status=409)
 
 
 def trim(connection, least):

@@ -26,14 +26,15 @@ class Chromium:
         self._runner.run(story)
 
     @contextlib.asynccontextmanager
-    async def page(self, place: int | Path, width: int = 1200) -> AsyncIterator[Page]:
-        """Open the page at a port or in a file, for the duration of the body. An error in the page fails the test."""
+    async def page(self, place: int | Path | str, width: int = 1200) -> AsyncIterator[Page]:
+        """Open the page at a port, in a file or at a URL, during the body. An error in the page fails the test."""
         page = await self._browser.new_page(viewport={"width": width, "height": 800})
         faults: list[str] = []
         page.on("pageerror", lambda error: faults.append(str(error)))
         page.set_default_timeout(WAIT_MS)
         try:
-            await page.goto(place.as_uri() if isinstance(place, Path) else f"http://127.0.0.1:{place}/")
+            url = place.as_uri() if isinstance(place, Path) else place
+            await page.goto(f"http://127.0.0.1:{url}/" if isinstance(url, int) else url)
             yield page
         finally:
             await page.close()

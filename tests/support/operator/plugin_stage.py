@@ -71,10 +71,14 @@ class PluginStage:
             "PYTHONUNBUFFERED": "1",
         }
 
+    def command(self, *words: str) -> list[str]:
+        """Return the command line of the plugin."""
+        return [sys.executable, "-W", "error", "-c", _PLUGIN, *words]
+
     def run(self, *words: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
         """Run the plugin, and wait until it ends."""
         return subprocess.run(
-            [sys.executable, "-W", "error", "-c", _PLUGIN, *words],
+            self.command(*words),
             env=self.environment,
             input=stdin,
             capture_output=True,
@@ -101,7 +105,7 @@ class PluginStage:
     def started(self, *words: str) -> Iterator[subprocess.Popen[str]]:
         """Run the plugin during the block."""
         process = subprocess.Popen(
-            [sys.executable, "-W", "error", "-c", _PLUGIN, *words],
+            self.command(*words),
             env=self.environment,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,

@@ -47,6 +47,7 @@ class DevCluster:
     Attributes:
         directory: Directory of the cluster.
         process: The process of `sequencer dev`.
+        console: Address of its console.
         pids: Process ids of the nodes, by node id.
     """
 
@@ -68,6 +69,7 @@ class DevCluster:
         self._reader = threading.Thread(target=self._read)
         self._reader.start()
         started = self.event("started")
+        self.console: str = started["console"]
         self.pids: dict[int, int] = {node["id"]: node["pid"] for node in started["nodes"]}
 
     def event(self, name: str) -> dict[str, Any]:

@@ -20,8 +20,8 @@ from sequencer.errors import SequencerError
 
 _COMMANDS = (
     *("new", "manifests", "plan"),
-    *("node", "dev", "status", "doctor", "publish", "subscribe", "top", "trace", "query", "gateway", "http"),
-    *("lint", "bench", "stat", "trim", "finalize", "replay", "analyze"),
+    *("node", "dev", "status", "doctor", "publish", "subscribe", "top", "trace", "console", "query"),
+    *("gateway", "http", "lint", "bench", "stat", "trim", "finalize", "replay", "analyze"),
 )
 """Commands without subcommands, in the order of the help text."""
 _GROUPS = {

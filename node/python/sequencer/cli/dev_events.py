@@ -4,12 +4,16 @@ import contextlib
 import io
 import subprocess
 import sys
+from dataclasses import replace
 from pathlib import Path
 from typing import assert_never
 
+from sequencer._project import ServiceEntry, read_project
+from sequencer.admin import Connection
 from sequencer.cli.output import Output, make_table, print_json, print_table, print_text
 from sequencer.cli.replay_report import print_difference
 from sequencer.cli.verdict_text import verdict_lines
+from sequencer.cli.web.server import ConsoleServer
 from sequencer.local import (
     ClusterStarted,
     ClusterStopped,
@@ -24,13 +28,14 @@ from sequencer.local import (
     ServiceNotice,
     VerdictChanged,
 )
+from sequencer.local._devloop._dev_service import directory_option
 from sequencer.local.cluster import config_path, log_path
 
 _DIFFERENCES_SHOWN = 3
 
 
 class EventPrinter:
-    """Prints events, and in text mode also runs the live view of the services' messages.
+    """Prints events, serves the console, and in text mode also runs the live view of the services' messages.
 
     Args:
         is_listed: Whether the list of a project runs, which reports its readiness itself.
@@ -42,6 +47,8 @@ class EventPrinter:
         self._first_position: int | None = None
         self._is_json = output is Output.JSON
         self._view: subprocess.Popen[bytes] | None = None
+        self._console: ConsoleServer | None = None
+        self._code = {one.name: one for one in read_project().services} if is_listed else {}
 
     def print(self, event: DevEvent) -> None:
         """Print one event."""
@@ -83,12 +90,20 @@ class EventPrinter:
                 self._print_verdict(event)
             case ReplicasStarted(service=service, machines=machines, position=position):
                 self._machines[service] = machines
+                known = self._code.get(service) or ServiceEntry(name=service, entrypoints=machines)
+                self._code[service] = replace(known, entrypoints=machines)
                 self._restart_view(position)
             case _:
                 assert_never(event)
 
     def close(self) -> None:
-        """End the live view."""
+        """End the console and the live view."""
+        if self._console is not None:
+            self._console.close()
+            self._console = None
+        self._end_view()
+
+    def _end_view(self) -> None:
         if self._view is not None:
             self._view.kill()
             self._view.communicate()
@@ -118,7 +133,11 @@ class EventPrinter:
         text = (
             f"Cluster {cluster.cluster} in {directory}. It is insecure: clients need no credentials or TLS."
         )
-        self._say("started", text, dir=str(directory), cluster=cluster.cluster, nodes=nodes)
+        connection, flags = Connection.from_directory(directory), directory_option(directory)
+        self._console = console = ConsoleServer(connection, self._code, flags=flags)
+        self._say(
+            "started", text, dir=str(directory), cluster=cluster.cluster, nodes=nodes, console=console.url
+        )
         if not self._is_json:
             rows = [
                 (
@@ -134,10 +153,11 @@ class EventPrinter:
             print_table(
                 make_table(("node", "pid", "clients", "admin", "configuration", "log"), rows, right=("pid",))
             )
+            print_text(f"The console is at {console.url}")
 
     def _restart_view(self, position: int) -> None:
         """Show the messages in a new process, which imports the message classes as they are now."""
-        self.close()
+        self._end_view()
         if not self._is_json:
             self._first_position = position if self._first_position is None else self._first_position
             places = map(str, (self._directory, self._first_position, position))

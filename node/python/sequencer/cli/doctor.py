@@ -1,12 +1,14 @@
 """`sequencer doctor`: checks a cluster, and says what to do about each finding."""
 
 from collections import Counter
+from collections.abc import Sequence
 from typing import Annotated
 
 import typer
 from msgspec.structs import replace
 
 from sequencer._problems import Step, as_sentences, in_shell
+from sequencer.admin import Connection
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import ExitCode
 from sequencer.cli.output import Output, OutputOption, Platform, current_platform, print_json, print_text
@@ -15,7 +17,8 @@ from sequencer.monitoring.doctor._services import REMEDIED
 
 _COLORS = {Verdict.UNKNOWN: "yellow", Verdict.WARNING: "yellow", Verdict.FAILED: "red"}
 _VERDICT_WIDTH = 9
-_STORE_LAG_S = Thresholds().store_lag_s
+_THRESHOLDS = Thresholds()
+_TIMEOUT_S = 5.0
 
 
 def doctor(
@@ -26,13 +29,13 @@ def doctor(
     timeout_s: Annotated[
         float,
         typer.Option("--timeout", metavar="SECONDS", help="Longest wait for a node or a store.", min=0.1),
-    ] = 5.0,
+    ] = _TIMEOUT_S,
     store_lag_s: Annotated[
         float,
         typer.Option(
             "--store-lag", metavar="SECONDS", help="Longest time by which a store may lag behind the log."
         ),
-    ] = _STORE_LAG_S,
+    ] = _THRESHOLDS.store_lag_s,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Check connection, certificates, versions, clocks, disks, stores and services, and say what to do.
@@ -42,23 +45,30 @@ def doctor(
 
     Example: sequencer doctor --node 10.0.0.1:7401 --store s3://backups/main
     """
-    found = diagnose(
-        options.connection(),
-        checks=checks or (),
-        timeout_s=timeout_s,
-        thresholds=Thresholds(store_lag_s=store_lag_s),
-        command_options=options.flags(),
-    )
-    if (platform := current_platform()) is not None:
-        found = replace(
-            found, findings=tuple(_adapted(one, platform, options.flags()) for one in found.findings)
-        )
+    thresholds = Thresholds(store_lag_s=store_lag_s)
+    found = diagnose_here(options.connection(), options.flags(), checks or (), timeout_s, thresholds)
     if output is Output.JSON:
         print_json(found)
     else:
         _print_findings(found)
     if not found.is_healthy:
         raise typer.Exit(ExitCode.FAILED)
+
+
+def diagnose_here(
+    connection: Connection,
+    flags: str,
+    checks: Sequence[Check] = (),
+    timeout_s: float = _TIMEOUT_S,
+    thresholds: Thresholds = _THRESHOLDS,
+) -> Diagnosis:
+    """Return the diagnosis, with advice for the users of this program; `flags` select the cluster in its commands."""
+    found = diagnose(
+        connection, checks=checks, timeout_s=timeout_s, thresholds=thresholds, command_options=flags
+    )
+    if (platform := current_platform()) is None:
+        return found
+    return replace(found, findings=tuple(_adapted(one, platform, flags) for one in found.findings))
 
 
 def _adapted(finding: Finding, platform: Platform, flags: str = "") -> Finding:

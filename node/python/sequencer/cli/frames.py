@@ -87,7 +87,7 @@ def print_frames(frames: Iterable[Frame], output: Output, types: "MessageTypes |
 
 def to_text(frame: Frame, types: "MessageTypes | None" = None) -> str:
     """Format a frame as a line of text."""
-    content = _content_text(frame, types)
+    content = content_text(frame, types)
     source = service_name(frame, types) or frame.source_id
     # Typed records only borrow this kind. The content begins with their name.
     kind = (
@@ -102,7 +102,8 @@ def to_text(frame: Frame, types: "MessageTypes | None" = None) -> str:
     )
 
 
-def _content_text(frame: Frame, types: "MessageTypes | None") -> str:
+def content_text(frame: Frame, types: "MessageTypes | None") -> str:
+    """Describe the payload of a frame."""
     if (record := read_record(frame)) is not None:
         return str(record)
     if heartbeat := heartbeat_text(frame):

@@ -94,8 +94,8 @@ def as_advice(step: Step, flags: str = "") -> str:
     )
 
 
-def _rewrite(text: str) -> str:
-    # Any line may quote a node, a replica or a reader, whose advice arrives as text.
+def adapt_advice(text: str) -> str:
+    """Adapt the commands in a text. Any line may quote a node, a replica or a reader, whose advice arrives as text."""
     return text if _platform is None else _platform.adapt(text)
 
 
@@ -123,20 +123,20 @@ def holding_json(*, is_held: bool) -> Iterator[list[bytes]]:
 
 def print_text(*lines: str, color: str | None = None) -> None:
     """Print each argument as one line. A line end within an argument is escaped."""
-    text = "\n".join(printable(_rewrite(line)) for line in lines)
+    text = "\n".join(printable(adapt_advice(line)) for line in lines)
     typer.echo(text if color is None else typer.style(text, fg=color))
 
 
 def print_note(text: str) -> None:
     """Print an error or a remark on standard error. Its further lines are indented."""
-    sys.stderr.write(f"{printable_lines(_rewrite(text))}\n")
+    sys.stderr.write(f"{printable_lines(adapt_advice(text))}\n")
 
 
 def make_line(text: str, style: str = "") -> "Text":
     """Return one line of a view."""
     from rich.text import Text
 
-    return Text(printable(_rewrite(text)), style=style)
+    return Text(printable(adapt_advice(text)), style=style)
 
 
 def make_table(

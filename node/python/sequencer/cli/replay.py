@@ -6,7 +6,6 @@ from typing import Annotated
 
 import typer
 
-from sequencer._problems import Problem, Step
 from sequencer._project import ServiceEntry, listed_services
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import EPILOG
@@ -21,10 +20,9 @@ from sequencer.cli.log_options import (
 )
 from sequencer.cli.output import Output, OutputOption, print_note
 from sequencer.cli.progress import byte_progress
-from sequencer.cli.replay_inspection import Inspection
+from sequencer.cli.replay_inspection import Inspection, state_at
 from sequencer.cli.replay_report import print_replay, print_replays
 from sequencer.cli.service.options import PreviousOption, policy_of
-from sequencer.errors import FailedError
 from sequencer.hosting.garbage_collection import collect_rarely
 from sequencer.local.code import CodeRecord, read_code_record
 
@@ -154,7 +152,6 @@ def replay(
         is_single = True
     # Import the SDK only here: it loads slowly, and other commands do not need it.
     from sequencer.replay import ServiceReplay, replay_service
-    from sequencer.state_machine import Kernel
 
     disk = None if stored else disk_of(log, options)
     history = open_stored(log, options) if stored else open_history(disk, options)
@@ -198,22 +195,7 @@ def replay(
     if not inspection.is_wanted:
         print_replay(found, output)
         return
-    if not isinstance(found.kernel, Kernel):
-        text = f"The state of {found.name} cannot be shown: its state machine is in Rust."
-        raise Problem("state_not_shown", text, {"service": found.name}).error(FailedError)
-    if until is not None and found.kernel.stopped is None and found.kernel.position != until:
-        text = (
-            f"The replay ends at {found.kernel.position}, where the version of {found.name} changes, and not at "
-            f"{until}."
-        )
-        step = Step(
-            "Use the code and the --version of the epoch there, and a position outside of the switch."
-        )
-        raise Problem("state_not_shown", text, {"service": found.name}, (step,)).error(FailedError)
-    if found.report.difference is not None:
-        print_note(f"This code differs from the log at {found.report.difference.position}.")
-    elif not found.is_active or not (
-        found.report.is_from_export or all(one.is_own for one in found.report.epochs)
-    ):
-        print_note("Another version answered a part of this log, so it may have had another state.")
-    inspection.run(found.kernel, found.report, history, output)
+    kernel, doubt = state_at(found, until)
+    if doubt:
+        print_note(doubt)
+    inspection.run(kernel, found.report, history, output)

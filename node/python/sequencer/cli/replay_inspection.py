@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import msgspec
 import typer
 
-from sequencer._problems import Problem
+from sequencer._problems import Problem, Step
 from sequencer.cli.exits import ExitCode
 from sequencer.cli.json_messages import parse_message
 from sequencer.cli.output import Output, holding_json, print_json, print_note, print_text
@@ -15,7 +15,7 @@ from sequencer.cli.typed_messages import load_message_class, machine_types
 from sequencer.errors import FailedError
 
 if TYPE_CHECKING:
-    from sequencer.replay import LogHistory, ReplayReport
+    from sequencer.replay import LogHistory, ReplayReport, ServiceReplay
     from sequencer.state_machine import Kernel
 
 
@@ -82,9 +82,6 @@ class Inspection:
         """Examine the kernel at the end of the replay."""
         from sequencer.replay.inspection import debug_input, write_failing_test
 
-        if kernel.stopped is not None:
-            text = f"The replay ends early: {kernel.stopped}."
-            raise Problem("state_not_shown", text).error(FailedError)
         if self.show:
             with holding_json(is_held=False):
                 _show(kernel, report)
@@ -99,6 +96,46 @@ class Inspection:
             print_text(f"Wrote {test} and {data}, which contains the whole state of the service.")
         if self.diverged is not None:
             _compare(kernel, self.diverged, output)
+
+
+def state_at(found: "ServiceReplay", until: int | None) -> "tuple[Kernel, str]":
+    """Return the kernel of a replay that should end at a position, and why the service may have had another state.
+
+    Raises:
+        FailedError: The replay has ended elsewhere, or its state cannot be examined.
+    """
+    from sequencer.state_machine import Kernel
+
+    kernel, report, facts = found.kernel, found.report, {"service": found.name}
+    if not isinstance(kernel, Kernel):
+        text = f"The state of {found.name} cannot be shown: its state machine is in Rust."
+        raise Problem("state_not_shown", text, facts).error(FailedError)
+    if kernel.stopped is not None:
+        raise Problem("state_not_shown", f"The replay ends early: {kernel.stopped}.").error(FailedError)
+    if until is not None and kernel.position != until:
+        text = f"The replay ends at {kernel.position}, where the version of {found.name} changes, and not at {until}."
+        step = Step(
+            "Use the code and the --version of the epoch there, and a position outside of the switch."
+        )
+        raise Problem("state_not_shown", text, facts, (step,)).error(FailedError)
+    if report.difference is not None:
+        return kernel, f"This code differs from the log at {report.difference.position}."
+    if not found.is_active or not (report.is_from_export or all(one.is_own for one in report.epochs)):
+        return kernel, "Another version answered a part of this log, so it may have had another state."
+    return kernel, ""
+
+
+def ask_state(kernel: "Kernel", query: msgspec.Struct) -> tuple[str, object, str]:
+    """Return the answer of a state to a query: the name of its class, its JSON value, and its text."""
+    from sequencer.client.messages import encode_message
+    from sequencer.state_machine.json_values import json_fields, json_value
+
+    schema_id, version, _, payload = kernel.answer(*encode_message(query))
+    types = machine_types([type(one).__module__ for one in (query, *kernel.machines)])
+    text = types.show(schema_id, version, payload)
+    if (known := types.decode(schema_id, version, payload)) is None:
+        return f"schema {schema_id}", json_value(msgspec.Raw(payload)), text
+    return type(known).__qualname__, json_fields(known), text
 
 
 def _show(kernel: "Kernel", report: "ReplayReport") -> None:
@@ -116,20 +153,16 @@ def _show(kernel: "Kernel", report: "ReplayReport") -> None:
 
 
 def _ask(kernel: "Kernel", message: str, fields: str, output: Output) -> None:
-    from sequencer.client.messages import encode_message
-    from sequencer.state_machine.json_values import json_fields, json_value
     from sequencer.state_machine.log_time import to_datetime
 
-    query = encode_message(parse_message(load_message_class(message), fields))
-    schema_id, version, position, payload = kernel.answer(*query)
-    types = machine_types([message.partition(":")[0], *(type(one).__module__ for one in kernel.machines)])
+    _, value, text = ask_state(kernel, parse_message(load_message_class(message), fields))
     if output is Output.JSON:
-        known = types.decode(schema_id, version, payload)
-        value = json_value(msgspec.Raw(payload)) if known is None else json_fields(known)
-        print_json({"answer": value, "position": position, "time_ns": kernel.time_ns})
+        print_json({"answer": value, "position": kernel.position, "time_ns": kernel.time_ns})
     else:
-        print_text(types.show(schema_id, version, payload))
-        print_note(f"State before position {position}, as of {to_datetime(kernel.time_ns).isoformat()}.")
+        print_text(text)
+        print_note(
+            f"State before position {kernel.position}, as of {to_datetime(kernel.time_ns).isoformat()}."
+        )
 
 
 def _compare(kernel: "Kernel", path: Path, output: Output) -> None:

@@ -210,16 +210,17 @@ def print_difference(difference: "Difference", title: str) -> None:
             f"  this code: {difference.computed_digest:#018x}   the log: {difference.logged_digest:#018x}"
         )
     if difference.what.value == "output":
-        _print_answers(difference.computed, difference.logged)
+        rows = answer_rows(difference.computed, difference.logged)
+        print_table(make_table(("", "field", "this code", "the log"), rows))
 
 
-def _print_answers(computed: "Answer | None", logged: "Answer | None") -> None:
+def answer_rows(computed: "Answer | None", logged: "Answer | None") -> list[tuple[str, str, str, str]]:
+    """Return each field of two answers: `*` if it differs, its path, and both values."""
     own, other = _rows(computed), _rows(logged)
-    rows = [
+    return [
         ("" if own.get(path) == other.get(path) else "*", path, own.get(path, "-"), other.get(path, "-"))
         for path in dict.fromkeys((*own, *other))
     ]
-    print_table(make_table(("", "field", "this code", "the log"), rows))
 
 
 def _rows(answer: "Answer | None") -> dict[str, str]:

@@ -6,7 +6,7 @@ Invariant: all passes read one history, because each one looks for the newest fr
 """
 
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import suppress
 from itertools import chain
 
@@ -53,22 +53,26 @@ class ClusterLog(LogHistory):
         self._admin, self._timeout_s = Admin(connection, environment), timeout_s
         self.cluster = self._admin.resolved().cluster
         self.place = f"of cluster {self.cluster}"
-        self.start = Position(0)
         self._newest: Anchor | None = None
-        while True:
-            try:
-                _, self.committed = next(self._subscribe(self.start, stores=()))
-                break
-            except SubscriptionEndedError as error:
-                if error.reason != "trimmed" or error.position <= self.start:
-                    raise
-                self.start = error.position
+        self._at, self._asked = "leader", tuple(connection.admin_endpoints)
+        """The node that sends the log, and the endpoints that find a time in it."""
+        self.start, self.committed = self._find_ends()
         self.synced = self.committed
         self.earlier = EarlierLog(
             self.place, cluster=self.cluster, end=self.start, stores=lambda: connection.stores
         )
 
-    def frames_from(self, position: Position) -> Iterator[list[Frame]]:
+    def _find_ends(self) -> tuple[Position, Position]:
+        start = Position(0)
+        while True:
+            try:
+                return start, next(self._subscribe(start, stores=()))[1]
+            except SubscriptionEndedError as error:
+                if error.reason != "trimmed" or error.position <= start:
+                    raise
+                start = error.position
+
+    def frames_from(self, position: Position) -> Generator[list[Frame], None, None]:
         """Return the frames from a position to `committed`.
 
         Raises:
@@ -93,7 +97,7 @@ class ClusterLog(LogHistory):
         return self.earlier.position_before(time_ns)
 
     def _hints(self, time_ns: int) -> Iterator[Position]:
-        for url in self._admin.connection.admin_endpoints:
+        for url in self._asked:
             # Without a hint, the reader merely takes longer.
             with suppress(SequencerError):
                 answer = self._admin.endpoint(url).send("GET", f"/v1/log-position?time_ns={time_ns}", None)
@@ -169,13 +173,15 @@ class ClusterLog(LogHistory):
             admin.log_client(),
             admin.resolved().addresses,
             admin.environment.clock.monotonic,
+            at=self._at,
             stores=stored_log(stores, admin.resolved().cluster, admin.environment),
         )
         try:
             yield from feed.read(begin, self._newest, timeout_s=self._timeout_s)
         finally:
             self._newest = max(filter(None, (self._newest, feed.subscription.newest)), default=None)
-        text = f"The leader {self.place} has sent no log for {self._timeout_s:g} s: {feed.errors.describe()}."
+        sender = "The leader" if self._at == "leader" else f"The node at {self._at}"
+        text = f"{sender} {self.place} has sent no log for {self._timeout_s:g} s: {feed.errors.describe()}."
         step = Step(
             "{command} looks for the reason; --log reads the disk of a node, and needs no leader.", "doctor"
         )

@@ -31,11 +31,12 @@ def print_findings(name: str, found: "CanaryStatus") -> None:
         print_text("")
         print_table(make_table(_COUNTS, counts, right=_COUNTS[2:]))
     print_text("")
-    for line in () if found.verdict is None else _describe_switch(found.verdict):
+    for line in () if found.verdict is None else describe_switch(found.verdict):
         print_text(line)
 
 
-def _describe_switch(verdict: "Verdict") -> Iterator[str]:
+def describe_switch(verdict: "Verdict") -> Iterator[str]:
+    """Yield sentences about the pause and the losses of a switch."""
     if verdict.is_halted:
         yield f"Version {verdict.continues} has halted. This version would continue in front of that message."
     if verdict.pause_s is not None:

@@ -1,0 +1,102 @@
+"""Keeps the one child process that has a past state, so that the code of a service cannot harm the console."""
+
+import subprocess
+import sys
+import threading
+from multiprocessing.connection import Connection as Channel
+from multiprocessing.connection import Pipe
+from typing import Any, Final, NamedTuple
+
+from sequencer._project import ServiceEntry
+from sequencer.admin import Connection
+from sequencer.errors import FailedError
+
+ANSWER_S: Final = 300
+"""Longest time for one answer, which may include the replay."""
+_IDLE_S: Final = 600.0
+_ADVICE: Final = "`sequencer replay --show` has no limits, and prints any error."
+
+
+class Moment(NamedTuple):
+    """The state of a service before a position, by the code and the version of an entry."""
+
+    connection: Connection
+    entry: ServiceEntry
+    position: int
+
+
+class PastState:
+    """Starts the process of `replaying` for a moment, and ends the one for any other moment at once."""
+
+    def __init__(self) -> None:
+        self._lock = threading.RLock()
+        self._child: _Child | None = None
+
+    def ask(self, moment: Moment, method: str, *arguments: object) -> Any:  # noqa: ANN401  # as the method returns
+        """Call a method of `replaying.Replayed`.
+
+        Raises:
+            FailedError: The replay or the method has failed, or the process has exceeded a limit.
+        """
+        with self._lock:
+            if self._child is None or self._child.moment != moment or self._child.has_ended:
+                self.close()
+                self._child = _Child(moment)
+            child = self._child
+        return child.ask(method, arguments)
+
+    def close(self) -> None:
+        """End the process."""
+        with self._lock:
+            if self._child is not None:
+                self._child.end(
+                    "The console has turned to another state. It keeps one at a time; reload this page."
+                )
+
+
+class _Child:
+    def __init__(self, moment: Moment) -> None:
+        self.moment, self._lock, self._why_ended = moment, threading.Lock(), ""
+        self._channel, other = Pipe()
+        with other:
+            self._process = subprocess.Popen(  # noqa: S603  # this package
+                [
+                    sys.executable,
+                    "-P",
+                    "-m",
+                    "sequencer.cli.web.replaying",
+                    str(other.fileno()),
+                    str(_IDLE_S),
+                ],
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.DEVNULL,
+                pass_fds=[other.fileno()],
+                process_group=0,
+            )
+
+    @property
+    def has_ended(self) -> bool:
+        return self._process.poll() is not None
+
+    def end(self, why: str) -> str:
+        """End the process, and return the first reason for that."""
+        self._why_ended = self._why_ended or why
+        self._process.kill()
+        self._process.wait()
+        return self._why_ended
+
+    def ask(self, method: str, arguments: tuple[object, ...]) -> object:
+        channel: Channel = self._channel
+        with self._lock:
+            try:
+                channel.send((self.moment, method, arguments))
+                if not channel.poll(ANSWER_S):
+                    raise FailedError(self.end(f"The replay has taken more than {ANSWER_S} s. {_ADVICE}"))
+                error, result = channel.recv()
+            except (EOFError, OSError):
+                why = f"The replay has ended without an answer; it may use half of this host's memory. {_ADVICE}"
+                raise FailedError(self.end(why)) from None
+        if error:
+            raise FailedError(error)
+        return result

@@ -1,0 +1,400 @@
+"""The console of `sequencer dev`: in Chromium, and request by request beside the commands that print the same values.
+
+Everything is real. One cluster serves all tests but the one for an empty cluster; the last test halts its service.
+Each page is checked with axe, in both colour schemes and at two widths. PAGE_SCREENSHOTS gets the pictures.
+"""
+
+import asyncio
+import http.server
+import json
+import os
+import signal
+import sys
+import threading
+from pathlib import Path
+from urllib.parse import urlencode
+
+import pytest
+from playwright.async_api import expect
+from sequencer._project import ServiceEntry
+from sequencer.admin import Admin, Connection
+from sequencer.cli.web import messages, past_state
+from sequencer.client import Client
+from support.console import Console, check_page, serving, started
+from support.exchange.browser import chromium_running
+from support.machines.wallets import Paid, Pay, Way
+from support.processes.dev_cluster import running, wait_for
+from support.processes.program import Program
+from support.processes.services import TESTS
+
+CODE = "support.machines.wallets"
+HOSTILE = (
+    '<img src=x onerror="document.title=1337"></code><script>document.title=1337</script>`{{7*7}}`\u202e&lt;'
+)
+SHOWN = HOSTILE.replace("\u202e", "\\u202e")
+BIG = 2**63 - 25
+MANY = 250
+
+
+@pytest.fixture(scope="module")
+def chromium():
+    with chromium_running() as one:
+        yield one
+
+
+@pytest.fixture(scope="module")
+def dev(tmp_path_factory):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PYTHONPATH", str(TESTS))
+        patch.chdir(tmp_path_factory.mktemp("console"))
+        with running(
+            Path("cluster").absolute(), f"{CODE}:Wallets", "--replicas=1", "--client-schema=901"
+        ) as dev:
+            dev.event("serving")
+            pay(dev, *(Pay(number, f"w{number % 120:03}", 1) for number in range(MANY)))
+            pay(dev, Pay(1, HOSTILE, 5), Pay(BIG - 1, "ann", 1))
+            pay(dev, Pay(BIG, "ann", BIG - 1, Way.CARD))
+            yield dev
+
+
+@pytest.fixture
+def console(dev):
+    return Console(dev.console)
+
+
+def pay(dev, *payments):
+    async def send():
+        async with (
+            Client.from_directory(dev.directory) as client,
+            await client.open_session("till") as session,
+        ):
+            return await asyncio.gather(*(session.call("wallets", one, Paid) for one in payments))
+
+    return asyncio.run(send())
+
+
+def frames(dev, *options):
+    done = dev.run("subscribe", "--no-follow", "-o", "json", *options)
+    assert done.returncode == 0, done.stderr
+    return [json.loads(line) for line in done.stdout.splitlines()]
+
+
+def position_of(dev, number):
+    return frames(dev, "--class", "Pay", "--where", f"id={number}")[-1]["position"]
+
+
+def test_a_request_without_the_token_or_for_another_origin_gets_nothing(console):
+    own, target = {"Authorization": f"Bearer {console.token}"}, "/parts/search?from=0"
+    assert "w007" in console.send(target, own)[2]
+    for headers, status in (
+        ({}, 200),
+        ({"Authorization": "Bearer "}, 401),
+        ({"Authorization": f"Bearer {console.token[:-1]}"}, 401),
+        ({"Authorization": "Bearer \xe4"}, 401),
+        (own | {"Host": f"bank.example:{console.port}"}, 403),
+        (own | {"Host": f"127.0.0.1.bank.example:{console.port}"}, 403),
+        (own | {"Origin": f"http://127.0.0.1:{console.port + 1}"}, 403),
+        (own | {"Origin": "null"}, 403),
+    ):
+        found, answer, body = console.send(target, headers)
+        assert (found, "w007" in body, "Access-Control-Allow-Origin" in answer) == (status, False, False), (
+            headers
+        )
+    assert [console.send(target, own, method)[0] for method in ("POST", "OPTIONS")] == [501, 501]
+
+
+def test_a_page_of_another_origin_reads_nothing_and_a_link_needs_the_token(console, chromium):
+    class Other(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            seen.append(str(self.headers))
+            self.send_response(200)
+            self.send_header("Content-Type", "text/html")
+            self.end_headers()
+            self.wfile.write(f'<iframe src="{origin}/messages?from=0"></iframe>'.encode())
+
+    async def story():
+        async with chromium.page(f"{origin}/messages?from=0") as page:
+            await expect(page.get_by_role("alert")).to_contain_text("does not have the token")
+            await page.goto(console.url)
+            await expect(page.get_by_role("heading", name="Overview")).to_be_visible()
+            await page.goto(f"{origin}/messages?from=0")
+            await expect(page.get_by_text("wallet=w007").first).to_be_visible()
+            assert console.token not in page.url
+
+            await page.goto(f"http://127.0.0.1:{other.server_port}/")
+            read = "([url, init]) => fetch(url, init).then((it) => it.text(), () => 'refused')"
+            for init in (
+                {"credentials": "include"},
+                {"headers": {"Authorization": f"Bearer {console.token}"}},
+            ):
+                assert await page.evaluate(read, [f"{origin}/parts/search?from=0", init]) == "refused"
+            assert not page.frames[1].url.startswith(origin)
+
+    origin, seen = f"http://127.0.0.1:{console.port}", []
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Other) as other:
+        threading.Thread(target=other.serve_forever, daemon=True).start()
+        try:
+            chromium.run(story())
+        finally:
+            other.shutdown()
+    assert seen and console.token not in "".join(seen)
+
+
+def test_hostile_text_stays_text_and_large_ids_stay_exact(dev, console, chromium):
+    async def story():
+        async with chromium.page(console.at("/messages?class=Pay")) as page:
+            requested = []
+            page.on("request", lambda request: requested.append(request.url))
+            await page.get_by_role("link", name=str(BIG), exact=True).click()
+            rows = page.get_by_role("list", name="Messages").get_by_role("listitem")
+            await expect(rows).to_have_count(1)
+            await expect(rows).to_contain_text(f"id={BIG}wallet=anncents={BIG - 1}way=CARD")
+            await check_page(page, "messages")
+            await rows.get_by_role("link", name="Pay").click()
+            await expect(page.get_by_text(f"balance={BIG}")).to_be_visible()
+            await page.get_by_role("link", name="State of wallets").click()
+            change = page.get_by_role("row").filter(has_text="balances / ann")
+            await expect(change.get_by_role("cell")).to_have_text(["1", str(BIG)])
+
+            await page.get_by_role("link", name="State after it").click()
+            await page.get_by_label("wallet", exact=True).fill(HOSTILE)
+            await page.keyboard.press("Enter")
+            await expect(page.get_by_role("list", name="Answer")).to_contain_text("cents: 5")
+            await check_page(page, "state")
+            at, search = position_of(dev, 1), urlencode({"where": f"wallet={HOSTILE}", "from": 0})
+            for target in (
+                f"/messages?{search}",
+                f"/messages/{at}",
+                f"/state?service=wallets&at={at}",
+                f"/messages?{urlencode({'class': HOSTILE})}",
+            ):
+                await page.goto(console.at(target))
+                await expect(page.locator("main")).to_contain_text(SHOWN[:58])
+                await expect(page.locator(".loading")).to_have_count(0)
+                await expect(page.locator("main :is(img, script)")).to_have_count(0)
+                assert "\u202e" not in await page.locator("main").inner_text()
+            assert all(one.startswith(f"http://127.0.0.1:{console.port}/") for one in requested)
+
+    chromium.run(story())
+
+
+def test_the_keyboard_reaches_a_message_that_arrives_live(dev, console, chromium):
+    async def story():
+        async with chromium.page(console.url) as page:
+            await expect(page.get_by_role("row").filter(has_text="wallets")).to_contain_text("up")
+            await expect(page.get_by_role("listitem").filter(has_text="Pay")).to_contain_text(
+                "clients →wallets"
+            )
+            await check_page(page, "overview")
+            await tab_to(page, "Messages")
+            await page.get_by_label("Field").press_sequentially("wallet=zoe\n")
+            await expect(page.get_by_text("No such message since")).to_be_visible()
+            await asyncio.to_thread(pay, dev, Pay(777, "zoe", 3))
+            await expect(page.get_by_role("link", name="Paid")).to_be_visible()
+            await tab_to(page, "Paid")
+            await expect(page.get_by_role("heading", level=1)).to_have_text("Paid")
+
+    async def tab_to(page, text):
+        for _ in range(40):
+            await page.keyboard.press("Tab")
+            if await page.evaluate("document.activeElement.textContent") == text:
+                async with page.expect_navigation():
+                    return await page.keyboard.press("Enter")
+        raise AssertionError(f"Tab does not reach {text}")
+
+    chromium.run(story())
+
+
+def test_a_search_finds_what_subscribe_prints_within_its_budget(dev, console, monkeypatch):
+    def whole(console, query):
+        found, further = console.search(query)
+        sizes = [len(found)]
+        while further:
+            more, further = console.search(further)
+            found += more
+            sizes.append(len(more))
+        return found, sizes
+
+    paid = frames(dev, "--class", "Paid")
+    found, sizes = whole(console, "from=0&class=Paid")
+    assert (found, sizes[:2]) == ([one["position"] for one in paid], [100, 100])
+    since = dev.run("subscribe", "--from", str(paid[-2]["position"]), "-n", "1").stdout.split()[1]
+    for query, options in (
+        ({"from": 0, "where": "wallet=w007"}, ("--where", "wallet=w007")),
+        ({"from": 0, "where": ["wallet=ann", "way=2"]}, ("--where", "wallet=ann", "--where", "way=2")),
+        (
+            {"since": since, "service": "wallets"},
+            ("--since", since, "--service", "wallets", "--kind", "output"),
+        ),
+    ):
+        expected = [one["position"] for one in frames(dev, *options)]
+        assert whole(console, urlencode(query, doseq=True))[0] == expected != []
+    last = console.text("/parts/search?from=0&where=walet%3Dann")
+    assert "No known message has the field walet" in last and "(positions 0 to " in last
+    assert f"at node {min(set(dev.pids) - {dev.leader()})}." in last
+
+    monkeypatch.setattr(messages, "ROWS_MAX", 7)
+    with serving(Connection.from_directory(dev.directory)) as limited:
+        assert whole(limited, "from=0&class=Paid")[0] == found
+        assert "left out here" in limited.text("/parts/live?next=0")
+
+
+def test_bad_input_gets_a_sentence(dev, console):
+    for target, status, text in (
+        ("/nothing", 404, "no such page"),
+        ("/messages?from=-1", 400, "is no position"),
+        ("/parts/search?since=yesterday", 400, "is no time"),
+        ("/parts/search?from=0&where=ann", 400, "FIELD=VALUE"),
+        ("/messages/9", 409, "No frame begins at 9"),
+        (f"/messages/{'9' * 19}", 409, "ends at"),
+        ("/messages/0?cluster=0123abcd", 409, "This link is for cluster 0123abcd"),
+        ("/parts/state?service=other&at=0", 409, "other=MODULE:CLASS"),
+    ):
+        assert text in console.text(target, status), target
+    refused = dev.run("console", "--port", str(console.port))
+    assert (refused.returncode != 0, "another --port" in refused.stderr) == (True, True)
+
+
+def test_a_past_state_is_that_of_replay_and_nothing_is_written(dev, console):
+    def written():
+        return [one["position"] for one in frames(dev) if one["kind"] not in ("tick", "progress")]
+
+    at, before = position_of(dev, BIG), written()
+    moment = f"service=wallets&at={at}"
+    shown = dev.ask("replay", f"{CODE}:Wallets", "--to", str(at), "--show")["state"]["Wallets"]
+    table = console.text(f"/parts/state?{moment}&path=Wallets&path=balances&key=w1")
+    assert " ".join(f"{key} : {cents}" for key, cents in shown["balances"].items() if key >= "w1") in table
+    assert f"All {MANY + 2} outputs up to here match" in table
+    assert '["w007",7] : 1 ["w007",127] : 1' in console.text(
+        f"/parts/state?{moment}&path=Wallets&path=payments&key=w007"
+    )
+    assert "is no key of the type int" in console.text(
+        f"/parts/state?{moment}&path=Wallets&path=recent&key=x", 409
+    )
+    ask = f"/parts/answer?{moment}&query=GetBalance"
+    assert "cents : 1 " in console.text(f"{ask}&field.wallet=ann")
+    assert "KeyError" in console.text(f"{ask}&field.wallet=123", 409)
+    assert "wallet" in console.text(ask, 409)
+    for part in (
+        "problems",
+        "programs",
+        "flows",
+        "backup",
+        "secondary",
+        "live",
+        "releases",
+        f"changes?{moment}",
+    ):
+        console.html(f"/parts/{part}")
+    assert written() == before
+
+    command = [
+        sys.executable,
+        "-m",
+        "sequencer.cli",
+        "console",
+        f"wallets={CODE}:Dearer",
+        "--dir",
+        dev.directory,
+    ]
+    with started(command) as other:
+        first = frames(dev, "--class", "Paid", "-n", "1")[0]["position"]
+        assert f"matches the log only up to position {first} " in other.text(f"/parts/state?{moment}")
+
+
+def test_one_limited_process_has_the_past_state(dev, monkeypatch):
+    def children():
+        pids = " ".join(one.read_text() for one in Path("/proc/self/task").glob("*/children")).split()
+        return [int(pid) for pid in pids if b"replaying" in Path(f"/proc/{pid}/cmdline").read_bytes()]
+
+    first, second = (f"/parts/state?service=wallets&at={position_of(dev, one)}" for one in (5, 6))
+    code = {"wallets": ServiceEntry(name="wallets", entrypoints=(f"{CODE}:Wallets",))}
+    with serving(Connection.from_directory(dev.directory), code) as console:
+        console.html(first)
+        (before,) = children()
+        console.html(second)
+        (child,) = set(children()) - {before}
+        assert children() == [child]
+        limits = Path(f"/proc/{child}/limits").read_text().splitlines()
+        assert not [
+            line for line in limits if line.startswith(("Max data", "Max cpu")) and "unlimited" in line
+        ]
+        os.kill(child, signal.SIGSTOP)
+        with monkeypatch.context() as patch:
+            patch.setattr(past_state, "ANSWER_S", 0.1)
+            assert "has taken more than" in console.text(second, 409)
+        assert "State before position" in console.text(second)
+    assert not children()
+
+
+def test_an_empty_cluster_says_so_and_a_stopped_one_too(tmp_path, chromium):
+    async def story():
+        for target, text in (
+            ("/", "No service is registered yet."),
+            ("/messages", "No such message"),
+            ("/state", "No service is known"),
+            ("/releases", "nothing was released"),
+        ):
+            async with chromium.page(console.at(target)) as page:
+                await expect(page.get_by_text(text)).to_be_visible()
+                await check_page(page, f"empty-{target[1:]}")
+        async with chromium.page(console.url) as page:
+            await expect(page.get_by_text("All checks hold")).to_be_visible()
+            os.kill(dev.pids[1], signal.SIGSTOP)
+            try:
+                await expect(page.get_by_text("The cluster needs attention")).to_be_visible()
+            finally:
+                os.kill(dev.pids[1], signal.SIGCONT)
+            assert await asyncio.to_thread(dev.stop) == 0
+            await expect(page.get_by_text("The console does not answer").first).to_be_visible()
+            await expect(page.get_by_text("All checks hold")).to_have_count(0)
+
+    with running(tmp_path / "cluster", "--nodes", "1") as dev:
+        dev.event("leader")
+        console = Console(dev.console)
+        chromium.run(story())
+
+
+def test_a_canary_shows_its_differences_and_a_halt_its_remedies(dev, console, chromium, tmp_path):
+    async def canary():
+        async with chromium.page(console.at("/releases")) as page:
+            await expect(page.get_by_role("heading", name="Version 2 runs beside it")).to_be_visible()
+            await expect(page.get_by_text("Not ready for its promotion")).to_be_visible()
+            row = page.get_by_role("row").filter(has_text="balance").first
+            await expect(row.get_by_role("cell")).to_have_text(["10", "9"])
+            await expect(page.get_by_text("A build began to answer")).to_be_visible()
+            await check_page(page, "releases")
+
+    async def halt():
+        async with (
+            Client.from_directory(dev.directory) as client,
+            await client.open_session("bad") as session,
+        ):
+            at = await session.publish(Pay(666, HOSTILE, -1))
+        async with chromium.page(console.url) as page:
+            await expect(page.get_by_text(f"sequencer service skip wallets {at}")).to_be_visible()
+            await expect(page.get_by_role("row").filter(has_text="wallets")).to_contain_text(
+                f"halted at {at}"
+            )
+            await check_page(page, "halted")
+            await page.goto(console.at(f"/state?service=wallets&at={at}"))
+            await expect(page.get_by_text("has a negative amount")).to_be_visible()
+            await expect(page.locator("main img")).to_have_count(0)
+            await check_page(page, "halted-state")
+
+    words = ["service", "canary", "start", f"{CODE}:Dearer", "--name=wallets", "--version=2", "--replica=7"]
+    words += ["--dir", str(dev.directory), "--state", str(tmp_path / "state")]
+    service, numbers = (
+        Admin(Connection.from_directory(dev.directory)).service("wallets"),
+        iter(range(1000, 9000)),
+    )
+
+    def has_difference():
+        number = next(numbers)
+        pay(dev, Pay(number, f"new{number}", 10))
+        return (bool(service.health().standbys) and any(service.canary(2).differences().values())) or None
+
+    with Program(words, tmp_path / "canary.log"):
+        wait_for(has_difference, "a difference")
+        chromium.run(canary())
+    chromium.run(halt())
