@@ -8,7 +8,6 @@ import asyncio
 import contextlib
 import json
 import os
-import random
 import subprocess
 import sys
 import tempfile
@@ -43,21 +42,15 @@ _RATE_PER_S: Final = 2000
 @contextlib.contextmanager
 def cluster(*options: str) -> Iterator[tuple[DevCluster, Console]]:
     """Run a cluster, and a console in a process of its own."""
-    with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
-        with running(Path(folder, "cluster"), *options) as dev:
-            dev.event("serving" if _CODE in options else "leader")
-            with started(
-                [
-                    sys.executable,
-                    "-m",
-                    "sequencer.cli",
-                    "console",
-                    f"wallets={_CODE}",
-                    "--dir",
-                    str(dev.directory),
-                ]
-            ) as console:
-                yield dev, console
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        contextlib.chdir(folder),
+        running(Path(folder, "cluster"), *options) as dev,
+    ):
+        dev.event("serving" if _CODE in options else "leader")
+        command = [sys.executable, "-m", "sequencer.cli", "console", f"wallets={_CODE}"]
+        with started([*command, "--dir", str(dev.directory)]) as console:
+            yield dev, console
 
 
 def timed(work: Callable[[], object], count: int = 1) -> Figures:
@@ -78,10 +71,10 @@ async def fill(dev: DevCluster, size: int) -> list[int]:
 
 
 def find_times(rounds: int) -> None:
-    """Compare the first answer of searches from random times, in a large and in a small log."""
+    """Compare the first answer of searches from 20 evenly spread times, in a large and in a small log."""
 
     def search(console: Console, times: list[int]) -> Figures:
-        moments = [to_datetime(random.randrange(*times)).isoformat() for _ in range(20)]
+        moments = [to_datetime(one).isoformat() for one in range(*times, (times[1] - times[0]) // 21)[1:21]]
         found = timed(
             lambda: [console.html(f"/parts/search?{urlencode({'since': one})}") for one in moments], 20
         )

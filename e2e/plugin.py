@@ -7,7 +7,10 @@ import shlex
 import shutil
 import subprocess
 import sys
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from e2e.cluster import ClusterError, Kubectl
 from e2e.namespaces import Namespace
@@ -55,6 +58,16 @@ def start_console(
         process.wait()
         raise ClusterError(f"kubectl sequencer console: {log.read_text(encoding='utf-8')}")
     return process, address
+
+
+def read_console(address: str, target: str) -> str:
+    """Return a part of a console's page, on one line."""
+    parts = urlsplit(address)
+    with closing(HTTPConnection(parts.netloc, timeout=_LIMIT_S)) as connection:
+        connection.request(
+            "GET", target, headers={"Authorization": f"Bearer {parts.fragment.removeprefix('token=')}"}
+        )
+        return " ".join(connection.getresponse().read().decode().split())
 
 
 def new_administrator(namespace: Namespace, folder: Path) -> Path:

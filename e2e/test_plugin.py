@@ -2,8 +2,8 @@
 
 Everything is real: `kubectl`, the operator, and the tunnel through a member's pod. As a user with only the role for
 administrators, the test checks the status, messages across a transfer of the leadership, live figures, logs,
-the console and `doctor`. Then it runs all commands of the guide for members. The long tests run those of the guide for upgrades, and
-slow a handler down until `kubectl get sms` and the plugin name it.
+the console and `doctor`. Then it runs all commands of the guide for members. The long tests run those of the guide for
+upgrades, and slow a handler down until `kubectl get sms` and the plugin name it.
 """
 
 import json
@@ -12,7 +12,6 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
-from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
 
@@ -22,7 +21,7 @@ from e2e.cluster.cache import REPOSITORY
 from e2e.installation import Installation
 from e2e.namespaces import POD_WAIT_S, Namespace
 from e2e.operated_cluster import OperatedCluster, new_cluster
-from e2e.plugin import new_administrator, run_guide, run_plugin, start_console
+from e2e.plugin import new_administrator, read_console, run_guide, run_plugin, start_console
 
 
 def test_a_cluster_is_operated_with_the_plugin(
@@ -53,15 +52,8 @@ def test_a_cluster_is_operated_with_the_plugin(
     console, address = start_console(namespace, log=tmp_path / "console.log", kubeconfig=kubeconfig)
     with console:
         try:
-            root, _, token = address.partition("#token=")
-
-            def part(target: str) -> str:
-                request = Request(f"{root}parts/{target}", headers={"Authorization": f"Bearer {token}"})
-                with build_opener(ProxyHandler({})).open(request, timeout=POD_WAIT_S) as answer:
-                    return " ".join(answer.read().decode().split())
-
-            assert re.search(r"before.*after.* at node \d", part("search?from=0"))
-            assert f"node {successor}" in part("programs")
+            assert re.search(r"before.*after.* at node \d", read_console(address, "/parts/search?from=0"))
+            assert f"node {successor}" in read_console(address, "/parts/programs")
         finally:
             console.terminate()
 

@@ -48,7 +48,7 @@ def test_a_record_of_a_reader_is_shown_and_selected_by_its_name() -> None:
     (record,) = decode_frames(data, previous_term=Term(3), at=Position(800))
     assert to_text(record).split()[2::4][:2] == ["record", "reader_order"]
     assert json.loads(to_json(record))["kind"] == "cluster_version"
-    assert FrameFilter([Kind("reader_order")], [], [], None).matches(record)
+    assert FrameFilter([Kind("reader_order")], [], [], None).select([record]) == [record]
 
 
 def test_a_frame_as_a_line_for_people() -> None:

@@ -289,4 +289,4 @@ def test_gateways_and_subscribers_see_a_restore(group):
     asyncio.run(story())
     frames = Batch(0, 0, group.log.end, group.log.data).frames()
     assert list(filter(None, map(Restore.from_frame, frames))) == [expected]
-    assert [one.at for one in frames if FrameFilter([Kind.restored], (), (), None).matches(one)] == [at]
+    assert [one.at for one in FrameFilter([Kind.restored], (), (), None).select(frames)] == [at]

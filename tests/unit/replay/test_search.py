@@ -16,7 +16,7 @@ import pytest
 import typer
 from msgspec import Struct
 from sequencer import MemoryLog, Request, Requests, StateMachine, Table, handles, message
-from sequencer._native import encode_frame, encode_new_term
+from sequencer._native import HEADER_BYTES, encode_frame, encode_new_term, scan_log
 from sequencer._records import _log_times
 from sequencer.backup import LogArchive
 from sequencer.cli.app import run
@@ -87,6 +87,45 @@ def test_a_time_is_found_on_the_disk_and_in_the_stores(tmp_path, capsys, monkeyp
         since = to_datetime(time_ns).isoformat()
         found = printed(capsys, "log", "dump", "--log", tmp_path / "node", "--store", store, "--since", since)
         assert [one["position"] for one in found] == [at for at in times if times[at] >= time_ns]
+
+
+@pytest.mark.parametrize("has_forgeries", [False, True])
+def test_a_long_segment_is_not_scanned_and_no_payload_passes_as_frames(tmp_path, monkeypatch, has_forgeries):
+    def frame(at, time_ns, payload):
+        return encode_frame(
+            FrameKind.MESSAGE, payload, at=at, term=log.term, timestamp_ns=time_ns, source_id=7
+        )
+
+    def counting(directory, at, *others):
+        found = scan_log(directory, at, *others)
+        scanned.append(found[2][-1] - at if found[2] else 0)
+        return found
+
+    monkeypatch.setattr("support.logs.files.SEGMENT_BYTES", 16 << 20)
+    monkeypatch.setattr(_log_times, "scan_log", counting)
+    dice, log, times, now_ns = random.Random(5), LogWriter(tmp_path), {}, START_NS  # noqa: S311
+    while log.end < 30 << 20:
+        now_ns += dice.choice((0, 1000, 10**9))
+        times[log.end] = now_ns
+        if log.end >= log.term * (7 << 20):
+            log.new_term(log.term + 1, now_ns)
+            continue
+        payload = dice.randbytes(dice.choice((0, 8, 4096, 40_000)))
+        if has_forgeries and dice.random() < 0.2:
+            # These frames have the right checksums for their places, and any times.
+            payload, false_ns = b"", dice.choice((START_NS, now_ns, now_ns + 10**12))
+            for _ in range(dice.randrange(1, 200)):
+                payload += frame(log.end + HEADER_BYTES + len(payload), false_ns, bytes(4096))
+        log._append(frame(log.end, now_ns, payload))
+    log.write()
+    for time_ns in dice.sample(sorted({*times.values()})[1:], 40):
+        scanned = []
+        at, last = (
+            _log_times.position_before(tmp_path, time_ns),
+            max(one for one in times if times[one] < time_ns),
+        )
+        assert at in times and 0 <= last - at <= 1 << 20
+        assert has_forgeries or sum(scanned) < 5 << 20
 
 
 def test_a_time_in_front_of_the_readable_log_is_refused(tmp_path, capsys):

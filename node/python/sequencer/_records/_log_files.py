@@ -59,20 +59,27 @@ def read_segments(directory: Path) -> list[Segment]:
     Raises:
         OSError: The directory or a file cannot be read.
     """
-    found = []
-    for path in sorted(directory.iterdir()):
-        base = _base(path.name)
-        if base is not None:
-            with path.open("rb") as file:
-                fields = _fields(file.read(_SECTOR_BYTES), b"sqsegmnt")
-            room_end = Position(base + max(0, path.stat().st_size - FRAMES_AT))
-            term = cluster = None
-            if fields is not None:
-                said_cluster, said_base, term_before = struct.unpack_from("<16sQQ", fields)
-                if said_base == base:
-                    term, cluster = Term(term_before), said_cluster
-            found.append(Segment(base, room_end, term, cluster))
-    return found
+    return [read_segment(directory, base) for base in segment_bases(directory)]
+
+
+def segment_bases(directory: Path) -> list[Position]:
+    """Return the positions at which the segments begin, in order. Raises as `read_segments`."""
+    return sorted(
+        base for base in map(_base, (path.name for path in directory.iterdir())) if base is not None
+    )
+
+
+def read_segment(directory: Path, base: Position) -> Segment:
+    """Read the header of one segment. Raises as `read_segments`."""
+    path = segment_path(directory, base)
+    with path.open("rb") as file:
+        fields = _fields(file.read(_SECTOR_BYTES), b"sqsegmnt")
+    room_end = Position(base + max(0, path.stat().st_size - FRAMES_AT))
+    if fields is not None:
+        cluster, said_base, term_before = struct.unpack_from("<16sQQ", fields)
+        if said_base == base:
+            return Segment(base, room_end, Term(term_before), cluster)
+    return Segment(base, room_end, None)
 
 
 def cluster_of(segments: list[Segment]) -> str | None:
@@ -128,8 +135,9 @@ def _base(name: str) -> Position | None:
 def _newest(pairs: list[bytes], magic: bytes) -> bytes | None:
     """Return the fields of the record with the highest sequence, which is the first field."""
     copies = [pair[at : at + _SECTOR_BYTES] for pair in pairs for at in (0, _SECTOR_BYTES)]
-    valid = [fields for fields in (_fields(copy, magic) for copy in copies) if fields is not None]
-    return max(valid, key=lambda fields: int.from_bytes(fields[:8], "little"), default=None)
+    # A long log has hundreds of copies, and only the first valid one needs its checksum.
+    copies.sort(key=lambda copy: int.from_bytes(copy[16:24], "little"), reverse=True)
+    return next((fields for copy in copies if (fields := _fields(copy, magic)) is not None), None)
 
 
 def _fields(sector: bytes, magic: bytes) -> bytes | None:

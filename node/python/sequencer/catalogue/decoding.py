@@ -50,7 +50,10 @@ class CatalogueTypes(MessageTypes):
 
     def decode(self, schema_id: int, version: int, payload: bytes) -> Struct | None:
         """Decode a payload; None if no class can read it. Among several forms, one that ignores no field wins."""
-        if (own := self._own.decode(schema_id, version, payload)) is not None:
+        if (
+            schema_id in self._own.classes
+            and (own := self._own.decode(schema_id, version, payload)) is not None
+        ):
             return own
         if (decoders := self._decoders.get((schema_id, version))) is None:
             built = (build_class(form) for form in self._forms.get(schema_id, {}).get(version, ()))

@@ -55,7 +55,7 @@ def print_selected(
     left, has_printed = count, False
     for frames in batches:
         types = wanted.types = learn_types(frames, types)
-        shown = list(filter(wanted.matches, frames))[:left]
+        shown = wanted.select(frames)[:left]
         print_frames(shown, output, types)
         has_printed = has_printed or bool(shown)
         if left is not None and not (left := left - len(shown)):

@@ -72,18 +72,30 @@ class FrameFilter:
         self._services = {parse_service(one): one for one in services}
         self._seen: set[int] = set()
 
-    def matches(self, frame: Frame) -> bool:
-        """Return whether a frame passes the filter."""
-        if self.since_ns and frame.timestamp_ns < self.since_ns:
-            return False
-        if (self._services or self.schemas or self._kinds) and not self._is_selected(frame):
-            return False
-        if not self.conditions:
-            return True
-        if (message := message_of(frame, self.types)) is None:
-            self.undecodable += frame.schema_id != 0 and frame.kind in WITH_MESSAGES
-            return False
-        return all(one.holds(message) for one in self.conditions)
+    def select(self, frames: list[Frame]) -> list[Frame]:
+        """Return the frames that pass the filter."""
+        if self.since_ns:
+            frames = [frame for frame in frames if frame.timestamp_ns >= self.since_ns]
+        if self._services or self.schemas or self._kinds:
+            frames = list(filter(self._is_selected, frames))
+        return self._meeting_conditions(frames) if self.conditions else frames
+
+    def _meeting_conditions(self, frames: list[Frame]) -> list[Frame]:
+        # A search spends its time in this loop, so the usual frame needs few calls.
+        found, types, (first, *others) = [], self.types, self.conditions
+        query = FrameKind.SEQUENCED_QUERY
+        for frame in frames:
+            if (kind := frame.kind) not in WITH_MESSAGES:
+                continue
+            if types is None or kind == query:
+                message = message_of(frame, types)
+            else:
+                message = types.decode(frame.schema_id, frame.schema_version, frame.payload)
+            if message is None:
+                self.undecodable += frame.schema_id != 0
+            elif first.holds(message) and all(one.holds(message) for one in others):
+                found.append(frame)
+        return found
 
     def unknown_fields(self) -> list[str]:
         """Return the fields of the conditions that no known class has, among the selected ones."""
@@ -114,7 +126,7 @@ class FrameFilter:
         return [given for number, given in self._services.items() if number not in known]
 
     def unseen_services(self) -> list[str]:
-        """Return the selected services of which `matches` has seen no frame."""
+        """Return the selected services of which `select` has seen no frame."""
         return self.services_outside(self._seen)
 
 

@@ -138,7 +138,7 @@ def search(source: Source, address: Address) -> str:
             if first is None and batch[-1].timestamp_ns >= wanted.since_ns:
                 start = next(one for one in batch if one.timestamp_ns >= wanted.since_ns)
                 first, first_ns = start.at, start.timestamp_ns
-            frames += filter(wanted.matches, batch)
+            frames += wanted.select(batch)
             last = frames[room - 1] if len(frames) >= room > 0 else batch[-1]
             at, last_ns = last.end, last.timestamp_ns
             limit_s = _FIRST_RESULTS_S if frames and room == ROWS_MAX else _REQUEST_S
@@ -172,7 +172,7 @@ def live(source: Source, address: Address) -> str:
     if at < log.committed:
         with closing(log.frames_from(Position(at))) as batches:
             for batch in batches:
-                frames += filter(wanted.matches, batch)
+                frames += wanted.select(batch)
                 at, first_ns = batch[-1].end, first_ns or batch[0].timestamp_ns
                 if time.monotonic() - began_s > _REQUEST_S:
                     break

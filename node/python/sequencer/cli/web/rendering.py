@@ -4,7 +4,6 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-import msgspec
 from jinja2 import Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup
 
@@ -13,21 +12,12 @@ from sequencer._text._printable import printable
 from sequencer._text._units import duration_text, size_text, span_text
 from sequencer.cli.frames import time_text
 from sequencer.cli.web.address import Address
+from sequencer.cli.web.state_views import value_text
 
 
 def render(template: str, /, **values: object) -> str:
     """Return a template with these values."""
     return _TEMPLATES.get_template(f"{template}.html").render(values)
-
-
-def value_text(value: object, length_max: int = 200) -> str:
-    """Return a value of `json_value` as `--where` takes it, or as JSON if it has parts."""
-    text = (
-        value
-        if isinstance(value, str)
-        else msgspec.json.format(msgspec.json.encode(value), indent=0).decode()
-    )
-    return text if len(text) <= length_max else f"{text[:length_max]}…"
 
 
 def _prose(text: str) -> Markup:

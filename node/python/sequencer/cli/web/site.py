@@ -60,7 +60,7 @@ class Site:
             status = HTTPStatus.BAD_REQUEST if isinstance(error, ConfigError) else HTTPStatus.CONFLICT
             status = HTTPStatus.SERVICE_UNAVAILABLE if isinstance(error, RetryableError) else status
             text = self._source.advice(str(error))
-        except Exception as error:
+        except Exception as error:  # noqa: BLE001  # the other pages must go on
             _LOG.exception("a page of the console has failed")
             status = HTTPStatus.INTERNAL_SERVER_ERROR
             text = f"The console has failed with {type(error).__name__}. Its terminal has the traceback."

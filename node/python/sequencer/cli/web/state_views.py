@@ -10,7 +10,8 @@ from itertools import islice
 from typing import Any, Final, NamedTuple, TypeAlias
 from uuid import UUID
 
-from sequencer.cli.web.rendering import value_text
+import msgspec
+
 from sequencer.errors import FailedError
 from sequencer.replay._shown_state import key_text, parts_of, state_of
 from sequencer.state_machine import ExpiringTable, Kernel, MisuseError, Table
@@ -87,6 +88,16 @@ class Answer(NamedTuple):
     query: str
     fields: str
     node: Node
+
+
+def value_text(value: object, length_max: int = 200) -> str:
+    """Return a value of `json_value` as `--where` takes it, or as JSON if it has parts."""
+    text = (
+        value
+        if isinstance(value, str)
+        else msgspec.json.format(msgspec.json.encode(value), indent=0).decode()
+    )
+    return text if len(text) <= length_max else f"{text[:length_max]}…"
 
 
 def look(kernel: Kernel, path: list[str], key: str, skip: int) -> Node:
