@@ -8,3 +8,5 @@ Invariants:
 2. Text stays text: templates escape every value, and the browser runs only the script of this package.
 3. The server formats all numbers, so no script rounds an integer.
 """
+
+__all__: list[str] = []

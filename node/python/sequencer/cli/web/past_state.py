@@ -7,6 +7,7 @@ from multiprocessing.connection import Connection as Channel
 from multiprocessing.connection import Pipe
 from typing import Any, Final, NamedTuple
 
+from sequencer._problems import Step
 from sequencer._project import ServiceEntry
 from sequencer.admin import Connection
 from sequencer.errors import FailedError
@@ -14,7 +15,7 @@ from sequencer.errors import FailedError
 ANSWER_S: Final = 300
 """Longest time for one answer, which may include the replay."""
 _IDLE_S: Final = 600.0
-_ADVICE: Final = "`sequencer replay --show` has no limits, and prints any error."
+_ADVICE: Final = Step("{command} has no limits, and prints any error.", "replay", ("--show",)).render()
 
 
 class Moment(NamedTuple):

@@ -7,7 +7,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import replace
 from typing import Final, Generic, TypeVar
 
-from sequencer._problems import Step, in_shell, respell
+from sequencer._problems import in_shell, respell, step_of
 from sequencer._project import ServiceEntry
 from sequencer.admin import Admin, ClusterStatus, Connection
 from sequencer.catalogue.decoding import CatalogueTypes
@@ -125,7 +125,7 @@ class Source:
 
     def command(self, command: str, *arguments: object) -> str:
         """Return a command as the user must type it."""
-        return spelling(self.flags)(Step("", command, tuple(map(str, arguments)))).strip("`")
+        return spelling(self.flags)(step_of([*command.split(), *map(str, arguments)])).strip("`")
 
     def advice(self, text: str) -> str:
         """Return the text of an error, with its commands as the user must type them."""
