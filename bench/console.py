@@ -74,7 +74,10 @@ def find_times(rounds: int) -> None:
     """Compare the first answer of searches from 20 evenly spread times, in a large and in a small log."""
 
     def search(console: Console, times: list[int]) -> Figures:
-        moments = [to_datetime(one).isoformat() for one in range(*times, (times[1] - times[0]) // 21)[1:21]]
+        moments = [
+            to_datetime(one).isoformat()
+            for one in range(times[0], times[1], (times[1] - times[0]) // 21)[1:21]
+        ]
         found = timed(
             lambda: [console.html(f"/parts/search?{urlencode({'since': one})}") for one in moments], 20
         )
@@ -106,7 +109,10 @@ def whole_search(console: Console) -> None:
 
 def bare_search(connection: Connection) -> None:
     """Do the same with a loop that only decodes and compares."""
-    decoders = {901: msgspec.msgpack.Decoder(Pay).decode, 902: msgspec.msgpack.Decoder(Paid).decode}
+    decoders: dict[int, Callable[[bytes], Pay | Paid]] = {
+        901: msgspec.msgpack.Decoder(Pay).decode,
+        902: msgspec.msgpack.Decoder(Paid).decode,
+    }
     for frames in ClusterLog(connection).frames_from(Position(0)):
         for frame in frames:
             decode = decoders.get(frame.schema_id)

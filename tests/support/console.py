@@ -5,7 +5,9 @@ import html
 import json
 import re
 import subprocess
-from http.client import HTTPConnection
+from collections.abc import Iterator, Mapping, Sequence
+from http.client import HTTPConnection, HTTPMessage
+from pathlib import Path
 from urllib.parse import urlsplit
 
 from axe_playwright_python.async_playwright import Axe
@@ -18,43 +20,44 @@ from support.processes.dev_cluster import WAIT_S
 class Console:
     """The console at the address that it has printed."""
 
-    def __init__(self, url):
+    def __init__(self, url: str) -> None:
         self.url, parts = url, urlsplit(url)
         self.port, self.token = parts.port, parts.fragment.removeprefix("token=")
 
-    def at(self, target):
+    def at(self, target: str) -> str:
         """Return the address of a page, with the token."""
         return self.url.replace("/#", f"{target}#")
 
-    def send(self, target, headers, method="GET"):
+    def send(self, target: str, headers: dict[str, str], method: str = "GET") -> tuple[int, HTTPMessage, str]:
         """Return status, headers and body."""
         with contextlib.closing(HTTPConnection("127.0.0.1", self.port, timeout=WAIT_S)) as connection:
             connection.request(method, target, headers=headers)
             answer = connection.getresponse()
             return answer.status, answer.headers, answer.read().decode()
 
-    def html(self, target, status=200):
+    def html(self, target: str, status: int = 200) -> str:
         """Return a part as the script gets it."""
         found, _, body = self.send(target, {"Authorization": f"Bearer {self.token}"})
         assert found == status, body
         return body
 
-    def text(self, target, status=200):
+    def text(self, target: str, status: int = 200) -> str:
         """Return the words of a part."""
         return " ".join(html.unescape(re.sub("<[^>]*>", " ", self.html(target, status))).split())
 
-    def search(self, query):
+    def search(self, query: str) -> tuple[list[int], str | None]:
         """Follow a search as the script does. Return the positions, and the target of "Search further" or None."""
-        positions, target = [], query if query.startswith("/") else f"/parts/search?{query}"
+        positions, target = list[int](), query if query.startswith("/") else f"/parts/search?{query}"
         while True:
             body = self.html(target)
             positions += map(int, re.findall(r'href="/messages/(\d+)', body))
-            target, goes_on = self.next_of(body)
-            if not goes_on:
-                return positions, target
+            following, goes_on = self.next_of(body)
+            if following is None or not goes_on:
+                return positions, following
+            target = following
 
     @staticmethod
-    def next_of(body):
+    def next_of(body: str) -> tuple[str | None, bool]:
         """Return the target that continues some results, or None; and whether the script gets it without a click."""
         found = re.search(r'<(\w+) [^>]*data-next="([^"]+)"', body)
         return (html.unescape(found[2]), found[1] != "button") if found else (None, False)
@@ -68,10 +71,11 @@ def serving(connection, services=None):
 
 
 @contextlib.contextmanager
-def started(command, environment=None):
+def started(command: Sequence[str | Path], environment: Mapping[str, str] | None = None) -> Iterator[Console]:
     """Run a command line that starts a console. It must end by itself, once its input has."""
     words = [*command, "--port", "0", "-o", "json", "--stop-with-stdin"]
     with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment) as process:
+        assert process.stdout is not None
         yield Console(json.loads(process.stdout.readline())["console"])
     assert process.returncode == 0
 

@@ -221,7 +221,7 @@ def test_a_search_finds_what_subscribe_prints_within_its_budget(dev, console, mo
     since = dev.run("subscribe", "--from", str(paid[-2]["position"]), "-n", "1").stdout.split()[1]
     for query, options in (
         ({"from": 0, "where": "wallet=w007"}, ("--where", "wallet=w007")),
-        ({"from": 0, "where": ["wallet=ann", "way=2"]}, ("--where", "wallet=ann", "--where", "way=2")),
+        ({"from": 0, "where": ["wallet=ann", "way=CARD"]}, ("--where", "wallet=ann", "--where", "way=2")),
         (
             {"since": since, "service": "wallets"},
             ("--since", since, "--service", "wallets", "--kind", "output"),
@@ -264,7 +264,7 @@ def test_a_past_state_is_that_of_replay_and_nothing_is_written(dev, console):
     shown = dev.ask("replay", f"{CODE}:Wallets", "--to", str(at), "--show")["state"]["Wallets"]
     table = console.text(f"/parts/state?{moment}&path=Wallets&path=balances&key=w1")
     assert " ".join(f"{key} : {cents}" for key, cents in shown["balances"].items() if key >= "w1") in table
-    assert f"All {MANY + 2} outputs up to here match" in table
+    assert f"match the log ({MANY + 2} compared)" in table
     assert '["w007",7] : 1 ["w007",127] : 1' in console.text(
         f"/parts/state?{moment}&path=Wallets&path=payments&key=w007"
     )
@@ -300,6 +300,12 @@ def test_a_past_state_is_that_of_replay_and_nothing_is_written(dev, console):
     with started(command) as other:
         first = frames(dev, "--class", "Paid", "-n", "1")[0]["position"]
         assert f"matches the log only up to position {first} " in other.text(f"/parts/state?{moment}")
+        # No output lies in front of the first input, so only its own can refute the code.
+        changes = (
+            f"/parts/changes?service=wallets&at={frames(dev, '--class', 'Pay', '-n', '1')[0]['position']}"
+        )
+        assert f"differs from the log at position {first} " in other.text(changes)
+        assert "notice" not in console.html(changes)
 
 
 def test_one_limited_process_has_the_past_state(dev, monkeypatch):
@@ -342,6 +348,7 @@ def test_an_empty_cluster_says_so_and_a_stopped_one_too(tmp_path, chromium):
             await expect(page.get_by_text("All checks hold")).to_be_visible()
             os.kill(dev.pids[1], signal.SIGSTOP)
             try:
+                await expect(page.locator(".late", has_text="All checks hold")).to_be_visible()
                 await expect(page.get_by_text("The cluster needs attention")).to_be_visible()
             finally:
                 os.kill(dev.pids[1], signal.SIGCONT)
@@ -371,6 +378,7 @@ def test_a_canary_shows_its_differences_and_a_halt_its_remedies(dev, console, ch
             await client.open_session("bad") as session,
         ):
             at = await session.publish(Pay(666, HOSTILE, -1))
+            waiting = await session.publish(Pay(667, "late", 4))
         async with chromium.page(console.url) as page:
             await expect(page.get_by_text(f"sequencer service skip wallets {at}")).to_be_visible()
             await expect(page.get_by_role("row").filter(has_text="wallets")).to_contain_text(
@@ -381,6 +389,14 @@ def test_a_canary_shows_its_differences_and_a_halt_its_remedies(dev, console, ch
             await expect(page.get_by_text("has a negative amount")).to_be_visible()
             await expect(page.locator("main img")).to_have_count(0)
             await check_page(page, "halted-state")
+            # Both parts of the page wait for one replay, which fails.
+            await page.goto(console.at(f"/state?service=wallets&at={waiting}"))
+            await expect(page.get_by_role("alert")).to_contain_text(["The replay ends early"] * 2)
+            assert dev.run("service", "skip", "wallets", str(at)).returncode == 0
+            await asyncio.to_thread(pay, dev, Pay(668, "ann", 0))
+            await page.reload()
+            await expect(page.get_by_role("row").filter(has_text="balances / late")).to_be_visible()
+            assert "has skipped this message" in console.text(f"/parts/changes?service=wallets&at={at}")
 
     words = ["service", "canary", "start", f"{CODE}:Dearer", "--name=wallets", "--version=2", "--replica=7"]
     words += ["--dir", str(dev.directory), "--state", str(tmp_path / "state")]

@@ -59,7 +59,7 @@ def check_series_of_alerts(site):
     assert used and used <= set(re.findall(r"^\w+", pages, re.MULTILINE))
 
 
-def test_the_cluster_switches_over_and_comes_back_by_a_failover(tmp_path_factory, s3):
+def test_the_cluster_switches_over_and_comes_back_by_a_failover(tmp_path_factory, s3, monkeypatch):
     assert WRONG != CODE
     with Site(tmp_path_factory.mktemp("east")) as east, Site(tmp_path_factory.mktemp("west")) as west:
         east.variables["SEQUENCER_STORE"] += f" {s3.url}"
@@ -94,8 +94,13 @@ def test_the_cluster_switches_over_and_comes_back_by_a_failover(tmp_path_factory
         assert (copy := west.host("replica") / "state/prefetched-snapshot").exists()
         assert read_json(west.probes["gateway"], "/secondary")["primary"] == east.cluster
         check_series_of_alerts(west)
-        with serving(replace(west.admin.connection, replica_addresses=[west.probes["replica"]])) as console:
+        connection = replace(
+            west.admin.connection, replica_addresses=[west.probes["replica"]], stores=[s3.url]
+        )
+        monkeypatch.setenv("SEQUENCER_STORE_KEY", west.variables["SEQUENCER_STORE_KEY"])
+        with serving(connection) as console:
             assert f"of {east.cluster} is ready. A failover would lose" in console.text("/parts/secondary")
+            assert f"{east.cluster}. It can be restored" in console.text("/parts/backup")
             assert "until it takes over" in console.text("/parts/programs")
         findings = json.loads(west.run("sequencer doctor -o json").stdout.splitlines()[0])["findings"]
         assert [one["code"] for one in findings] == ["secondary"]

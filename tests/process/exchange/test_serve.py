@@ -165,7 +165,7 @@ def test_the_mouse_finds_an_order_its_trade_and_the_book_before_it(served: Serve
                 page.get_by_role("navigation", name="Path").get_by_role("link", name="7", exact=True).click()
             )
             await expect(page.get_by_role("list", name="State")).to_contain_text("431: {quantity: 12,")
-            await expect(page.get_by_text("outputs up to here match the log")).to_be_visible()
+            await expect(page.get_by_text("inputs up to here match the log")).to_be_visible()
             await shot(page, "console-book")
 
     with chromium_running() as chromium:

@@ -15,6 +15,7 @@ from uuid import UUID
 import pytest
 import typer
 from msgspec import Struct
+from msgspec.msgpack import encode
 from sequencer import MemoryLog, Request, Requests, StateMachine, Table, handles, message
 from sequencer._native import HEADER_BYTES, encode_frame, encode_new_term, scan_log
 from sequencer._records import _log_times
@@ -22,11 +23,14 @@ from sequencer.backup import LogArchive
 from sequencer.cli.app import run
 from sequencer.cli.times import parse_since
 from sequencer.monitoring._field_conditions import FieldCondition
+from sequencer.monitoring.frame_filter import FrameFilter
 from sequencer.object_store import ObjectStore
 from sequencer.replay.log_directory import LogDirectory
 from sequencer.state_machine import ExpiringTable
 from sequencer.state_machine.log_time import to_datetime, to_ns
+from sequencer.state_machine.message_types import MessageTypes
 from sequencer.types import FrameKind
+from support.logs import recorded_shop
 from support.logs.files import CLUSTER, LogWriter
 
 START_NS = 1_800_000_000 * 10**9
@@ -180,6 +184,7 @@ class Order(Struct, frozen=True):
     is_open: bool = True
     limit: float | None = None
     sizes: dict[int, float] = {}
+    due: datetime = datetime(2027, 5, 1, 8, tzinfo=UTC)
 
 
 @message(schema=2)
@@ -190,6 +195,8 @@ class Taken(Struct, frozen=True):
 @pytest.mark.parametrize(
     ("text", "holds"),
     [
+        *((one, True) for one in ("side=BUY", "is_open=True", "due=2027-05-01T10:00+02:00")),
+        *((one, False) for one in ("side=SELL", "due=2027-05-01T08:00+02:00")),
         *((one, True) for one in ("account=7", f"number={2**53 + 1}", "lines.price=1.5", "lines.price=NaN")),
         *(
             (one, True)
@@ -251,7 +258,7 @@ def test_conditions_select_among_all_classes_and_name_what_they_cannot_search(de
     assert one["position"] == desk[1][2]
     assert run([*dump, "--where=acount=bob"]) == 0
     assert "has the field `acount`" in capsys.readouterr().err
-    for nothing, note in (("--where=is_open=True", "No message matches"), ("--since=2099-01-01", "2099")):
+    for nothing, note in (("--where=is_open=yes", "No message matches"), ("--since=2099-01-01", "2099")):
         assert run([*dump, nothing]) == 0
         assert note in capsys.readouterr().err
     assert run(["log", "dump", desk[0], f"--types={__name__}:Taken", "--where=account=ann"]) == 0
@@ -273,3 +280,39 @@ def test_the_state_in_front_of_a_message_is_shown(desk, capsys):
         "recent": {"ann": 1},
         "untouched": 0,
     }
+
+
+def test_a_shown_state_is_checked_against_the_outputs_behind_it(tmp_path, capsys):
+    log = MemoryLog()
+    log.start(recorded_shop.Shop)
+    recorded_shop.fill(log, 70, 12)
+    recorded_shop.record(log.frames, tmp_path)
+    order = next(one for one in log.frames if one.payload == encode(recorded_shop.Order("item 0", 77)))
+    behind = log.frames[log.frames.index(order) + 1]
+    assert (behind.kind, behind.cause) == (FrameKind.OUTPUT, order.position)
+
+    def differs_at(machine, until):
+        code = f"{recorded_shop.__name__}:{machine}"
+        return printed(capsys, "replay", code, "--log", tmp_path, "--show", "--to", until)[0]["differs_at"]
+
+    assert differs_at("Shop", behind.position) is None
+    for machine in ("Wrong", "Silent", "Chatty"):
+        assert differs_at(machine, order.position) is None
+        assert differs_at(machine, behind.position) >= behind.position
+
+
+def test_a_search_names_the_older_versions_that_lack_its_field():
+    @message(schema=70)
+    class First(Struct, frozen=True):
+        euros: int
+
+    @message(schema=70, version=2)
+    class Second(Struct, frozen=True):
+        cents: int
+
+    def searching(condition):
+        wanted = FrameFilter((), (), (), MessageTypes([First, Second]), conditions=[condition])
+        return wanted.unknown_fields(), [one.partition(",")[0] for one in wanted.blind_spots()]
+
+    assert searching("cents=100") == ([], ["Version 1 of Second (schema 70) has no field `cents`"])
+    assert (searching("euros=1"), searching("euro=1")) == (([], []), (["euro"], []))

@@ -1,6 +1,6 @@
 """Decodes messages with the user's classes where they are given, and otherwise with classes built from a catalogue."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Any
 
 import msgspec
@@ -70,6 +70,13 @@ class CatalogueTypes(MessageTypes):
                 continue
             return decoded
         return first
+
+    def _fields_by_version(self, schema_id: int) -> dict[int, Collection[str]]:
+        declared: dict[int, Collection[str]] = {
+            version: {field.attribute or field.name for form in forms for field in form.root.fields}
+            for version, forms in self._forms.get(schema_id, {}).items()
+        }
+        return declared | self._own._fields_by_version(schema_id)
 
     def table_class(self, schema: int) -> type[Struct] | None:
         """Return a class for an export: the user's, or else one with the fields of all known forms.

@@ -12,7 +12,7 @@ from sequencer._system._stop_requests import has_ended, stop_event
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.option_groups import StdinOption
 from sequencer.cli.output import ItemsOption, Output, print_json, print_text
-from sequencer.cli.typed_messages import import_types
+from sequencer.cli.typed_messages import TypesOption, load_types
 from sequencer.cli.web.server import DEFAULT_PORT, ConsoleServer
 
 
@@ -39,14 +39,7 @@ def console(
             max=65535,
         ),
     ] = None,
-    types: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--types",
-            metavar="MODULE[:CLASS]",
-            help="Module with message classes that the catalogue lacks, or one class; may be repeated.",
-        ),
-    ] = None,
+    types: TypesOption = None,
     stop_with_stdin: StdinOption = False,
     output: ItemsOption = Output.TEXT,
 ) -> None:
@@ -58,10 +51,7 @@ def console(
     """
     services = _named_services(machines) if machines else {one.name: one for one in read_project().services}
     connection = options.connection()
-    if types:
-        # Report a wrong module now.
-        import_types(types)
-    server = ConsoleServer(connection, services, flags=options.flags(), types=types or (), port=port)
+    server = ConsoleServer(connection, services, flags=options.flags(), types=load_types(types), port=port)
     with stop_event() as stopping, closing(server):
         if stop_with_stdin:
             threading.Thread(target=_set_at_end_of_input, args=(stopping,), daemon=True).start()

@@ -51,6 +51,8 @@ def print_selected(
     for field in wanted.unknown_fields():
         step = Step("{command} prints the fields of a message.", "schema show", ("MESSAGE",))
         print_note(f"No known message has the field `{field}`. {as_advice(step)}")
+    for text in wanted.blind_spots():
+        print_note(text)
     print_headline(output)
     left, has_printed = count, False
     for frames in batches:

@@ -18,9 +18,9 @@ from sequencer.cli.log_options import (
     open_history,
     open_stored,
 )
-from sequencer.cli.output import Output, OutputOption, print_note
+from sequencer.cli.output import Output, OutputOption
 from sequencer.cli.progress import byte_progress
-from sequencer.cli.replay_inspection import Inspection, state_at
+from sequencer.cli.replay_inspection import Inspection
 from sequencer.cli.replay_report import print_replay, print_replays
 from sequencer.cli.service.options import PreviousOption, policy_of
 from sequencer.hosting.garbage_collection import collect_rarely
@@ -195,7 +195,4 @@ def replay(
     if not inspection.is_wanted:
         print_replay(found, output)
         return
-    kernel, doubt = state_at(found, until)
-    if doubt:
-        print_note(doubt)
-    inspection.run(kernel, found.report, history, output)
+    inspection.run(found, until, history, output)

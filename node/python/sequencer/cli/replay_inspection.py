@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, NamedTuple
 
 import msgspec
 import typer
@@ -78,13 +78,16 @@ class Inspection:
             raise typer.BadParameter("use only one of --to, --break-at, --test-at and --diverged.")
         return next(iter(named), None)
 
-    def run(self, kernel: "Kernel", report: "ReplayReport", log: "LogHistory", output: Output) -> None:
-        """Examine the kernel at the end of the replay."""
+    def run(self, found: "ServiceReplay", until: int | None, log: "LogHistory", output: Output) -> None:
+        """Examine the state at the end of a replay."""
         from sequencer.replay.inspection import debug_input, write_failing_test
 
+        kernel, proof = state_at(found, until, log)
+        if proof.doubt:
+            print_note(proof.doubt)
         if self.show:
             with holding_json(is_held=False):
-                _show(kernel, report)
+                _show(kernel, found.report, proof)
         if self.ask is not None:
             # The answer must not wait for the end of the debugger.
             with holding_json(is_held=False):
@@ -98,12 +101,27 @@ class Inspection:
             _compare(kernel, self.diverged, output)
 
 
-def state_at(found: "ServiceReplay", until: int | None) -> "tuple[Kernel, str]":
-    """Return the kernel of a replay that should end at a position, and why the service may have had another state.
+class Proof(NamedTuple):
+    """How far the log proves a replayed state.
+
+    Attributes:
+        outputs: Number of compared outputs, including those behind the state whose inputs lie before it.
+        differs_at: Position at which the log first contradicts the code; None if it does not.
+        doubt: Why the service may have had another state; empty if nothing suggests that.
+    """
+
+    outputs: int
+    differs_at: int | None
+    doubt: str
+
+
+def state_at(found: "ServiceReplay", until: int | None, log: "LogHistory") -> "tuple[Kernel, Proof]":
+    """Return the kernel of a replay that should end at a position, and compare its last outputs.
 
     Raises:
         FailedError: The replay has ended elsewhere, or its state cannot be examined.
     """
+    from sequencer.replay._later_outputs import compare_later
     from sequencer.state_machine import Kernel
 
     kernel, report, facts = found.kernel, found.report, {"service": found.name}
@@ -118,11 +136,15 @@ def state_at(found: "ServiceReplay", until: int | None) -> "tuple[Kernel, str]":
             "Use the code and the --version of the epoch there, and a position outside of the switch."
         )
         raise Problem("state_not_shown", text, facts, (step,)).error(FailedError)
-    if report.difference is not None:
-        return kernel, f"This code differs from the log at {report.difference.position}."
-    if not found.is_active or not (report.is_from_export or all(one.is_own for one in report.epochs)):
-        return kernel, "Another version answered a part of this log, so it may have had another state."
-    return kernel, ""
+    later, doubt = compare_later(kernel, log, report.service), ""
+    differs_at = later.differs_at if report.difference is None else report.difference.position
+    if differs_at is not None:
+        doubt = f"This code differs from the log at {differs_at}."
+    elif not found.is_active or not (report.is_from_export or all(one.is_own for one in report.epochs)):
+        doubt = "Another version answered a part of this log, so it may have had another state."
+    elif report.waiting and not later.is_complete:
+        doubt = "The outputs for the last inputs were not found in the log, so nothing proves their effects."
+    return kernel, Proof(report.outputs + later.compared, differs_at, doubt)
 
 
 def ask_state(kernel: "Kernel", query: msgspec.Struct) -> tuple[str, object, str]:
@@ -138,7 +160,7 @@ def ask_state(kernel: "Kernel", query: msgspec.Struct) -> tuple[str, object, str
     return type(known).__qualname__, json_fields(known), text
 
 
-def _show(kernel: "Kernel", report: "ReplayReport") -> None:
+def _show(kernel: "Kernel", report: "ReplayReport", proof: Proof) -> None:
     from sequencer.replay._shown_state import shown_state
 
     shown = {
@@ -146,7 +168,7 @@ def _show(kernel: "Kernel", report: "ReplayReport") -> None:
         "position": kernel.position,
         "time_ns": kernel.time_ns,
         "replayed_from": report.begin,
-        "differs_at": None if report.difference is None else report.difference.position,
+        "differs_at": proof.differs_at,
         "state": shown_state(kernel),
     }
     print_json(shown)

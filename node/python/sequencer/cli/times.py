@@ -5,7 +5,7 @@ from datetime import UTC, date, datetime, time, timedelta
 
 import typer
 
-_UNITS_S = {"ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
+_UNITS_S = {"ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86_400.0}
 _EPOCH = datetime.fromtimestamp(0, UTC)
 
 
@@ -15,7 +15,7 @@ def parse_within(text: str | float) -> float:
     Raises:
         typer.BadParameter: The text is not a duration.
     """
-    found = re.fullmatch(r"(\d{1,12}(?:\.\d+)?)\s*(ms|s|m|h)?", str(text))
+    found = re.fullmatch(r"(\d{1,12}(?:\.\d+)?)\s*(ms|s|m|h|d)?", str(text))
     if found is None:
         raise typer.BadParameter(f"{text!r} is not a duration. Write 500ms, 10s, 5m or 1h.")
     return float(found[1]) * _UNITS_S[found[2] or "s"]

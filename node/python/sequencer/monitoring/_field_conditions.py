@@ -2,7 +2,9 @@
 
 from collections.abc import Mapping
 from contextlib import suppress
+from datetime import datetime
 from decimal import Decimal
+from enum import Enum
 from typing import Any
 
 import msgspec
@@ -16,6 +18,8 @@ _WORDS = {True: "true", False: "false", None: "null"}
 
 class FieldCondition:
     """Holds if a field has a value, as JSON output shows it. In a list, one such item is enough.
+
+    An enum also has its name as a value, and a time equals that in any other zone.
 
     Attributes:
         field: Name of the field at the top of the message.
@@ -35,6 +39,9 @@ class FieldCondition:
         self._number: Decimal | None = None
         with suppress(ArithmeticError):
             self._number = number if (number := Decimal(self._text)).is_finite() else None
+        self._time: datetime | None = None
+        with suppress(ValueError):
+            self._time = datetime.fromisoformat(self._text)
 
     def holds(self, message: msgspec.Struct) -> bool:
         """Return whether a message has the value."""
@@ -60,9 +67,13 @@ class FieldCondition:
     def _equals(self, value: object) -> bool:
         if type(value) is int or (isinstance(value, Decimal) and value.is_finite()):
             return value == self._number
+        if (isinstance(value, Enum) and value.name == self._text) or (
+            isinstance(value, datetime) and value == self._time
+        ):
+            return True
         shown = json_value(value)
         if shown is None or isinstance(shown, bool):
-            return _WORDS[shown] == self._text
+            return self._text in (_WORDS[shown], str(shown))
         if isinstance(shown, int | float):
             return Decimal(str(shown)) == self._number
         return shown == self._text

@@ -99,10 +99,31 @@ class FrameFilter:
 
     def unknown_fields(self) -> list[str]:
         """Return the fields of the conditions that no known class has, among the selected ones."""
-        classes = {} if self.types is None else self.types.classes
-        selected = [one for schema, one in classes.items() if not self.schemas or schema in self.schemas]
-        known = {name for one in selected for name in one.__struct_fields__}
+        known = {
+            name for versions in self._fields().values() for fields in versions.values() for name in fields
+        }
         return [one.field for one in self.conditions if one.field not in known]
+
+    def blind_spots(self) -> list[str]:
+        """Return a sentence for each version of a message that lacks a searched field of a newer version."""
+        return [
+            f"Version {version} of {name} has no field `{one.field}`, so those messages cannot match. To search them "
+            "too, name the module with their upcaster in `--types`."
+            for one in self.conditions
+            for name, versions in self._fields().items()
+            for version, fields in sorted(versions.items())
+            if one.field not in fields and one.field in versions[max(versions)]
+        ]
+
+    def _fields(self) -> dict[str, dict[int, Collection[str]]]:
+        """Return the fields of the selected messages as they are decoded, by name and version."""
+        if (types := self.types) is None:
+            return {}
+        selected = (item for item in types.classes.items() if not self.schemas or item[0] in self.schemas)
+        return {
+            f"{struct.__name__} (schema {schema})": types._fields_by_version(schema)
+            for schema, struct in selected
+        }
 
     def _is_selected(self, frame: Frame) -> bool:
         if self._services:

@@ -48,6 +48,7 @@ class Audit:
 
     Args:
         snapshot: State at the start of the survey; None for none.
+        later_skips: Skips behind the survey, as `find_skips` returns those in it.
 
     Attributes:
         epochs: Epochs of the survey.
@@ -64,6 +65,7 @@ class Audit:
         digests: bool,
         shadow: bool,
         watch: Watcher,
+        later_skips: dict[int, Position],
     ) -> None:
         self._code, self._log, self._survey, self._snapshot = code, log, survey, snapshot
         self._has_shadow = shadow
@@ -78,7 +80,7 @@ class Audit:
             current=origin.current,
             version_of=lambda base: LogVersion.read(read_export(self._first_export(base)).number),
         )
-        skips = find_skips(log, survey, code.service)
+        skips = later_skips | find_skips(log, survey, code.service)
         self._scope = Scope(code, log, survey, self.epochs, skips, compare_from, digests, watch)
         self._last: Run | None = None
         """Replay that has got furthest. The others lose their kernels, so memory does not grow with the versions."""

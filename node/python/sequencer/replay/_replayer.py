@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from types import MappingProxyType
 
 from sequencer._native import Frame
@@ -15,8 +16,10 @@ from sequencer.replay._native_replay import AnyKernel
 from sequencer.replay._report import ReplayReport
 from sequencer.replay._scope import Watcher
 from sequencer.replay._start_point import SNAPSHOT_ADVICE
+from sequencer.replay._stops import find_later_skips
 from sequencer.service.machine_loader import Machines, native_of
 from sequencer.state_machine import BadInputPolicy, MisuseError, StateMachine
+from sequencer.state_machine.skips import skipped_position
 from sequencer.types import FrameKind, Position
 
 
@@ -140,7 +143,8 @@ class Replayer:
                 f"{compare_from} on.",
                 path="from",
             )
-        audit = Audit(
+        new_audit = partial(
+            Audit,
             code,
             log,
             survey,
@@ -150,12 +154,18 @@ class Replayer:
             shadow=self._shadow,
             watch=on_progress,
         )
+        audit = new_audit(later_skips={})
         is_start_missing = (
             not audit.has_start or self._shadow or (compare_from is not None and compare_from < begin)
         )
         if snapshot is None and since is None and is_start_missing:
             log.earlier.require(Position(0), SNAPSHOT_ADVICE)
         report = audit.report()
+        if until is not None and report.stopped_at is not None:
+            skips = find_later_skips(log, survey.end, code.service)
+            if report.stopped_at in {skipped_position(key) for key in skips}:
+                audit = new_audit(later_skips=skips)
+                report = audit.report()
         if audit.kernel is not None:
             on_end(audit.kernel)
         return report

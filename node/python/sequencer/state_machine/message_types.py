@@ -1,6 +1,6 @@
 """Finds the class of a payload among known message classes, for tools that show or export the log."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from types import ModuleType
 
 import msgspec
@@ -57,6 +57,17 @@ class MessageTypes:
             return None if own is None else msgspec.msgpack.decode(payload, type=own)
         except Exception:  # noqa: BLE001  # upcasters and the checks of a class are the user's code
             return None
+
+    def _fields_by_version(self, schema_id: int) -> dict[int, Collection[str]]:
+        """Return the fields that `decode` gives the versions of a message."""
+        found: dict[int, Collection[str]] = {
+            version: one.__struct_fields__
+            for (schema, version), one in self._versions.items()
+            if schema == schema_id
+        }
+        if (struct := self.classes.get(schema_id)) is not None:
+            found |= dict.fromkeys(schema_of(struct, "types").upcasters, struct.__struct_fields__)
+        return found
 
     def table_class(self, schema: int) -> type[msgspec.Struct] | None:
         """Return the class whose fields are the columns of an export; None for an unknown schema."""

@@ -79,13 +79,22 @@ def _labels(struct: type[msgspec.Struct]) -> dict[tuple[str, object], str]:
     }
 
 
+def title_of(schema: int, types: CatalogueTypes) -> str:
+    """Return the name by which a search selects all versions of a message."""
+    return types.classes[schema].__name__ if schema in types.classes else f"schema {schema}"
+
+
 def row_of(frame: Frame, types: CatalogueTypes) -> Row:
     """Decode a frame."""
     unnamed = f"{'service' if is_from_service(frame) else 'session'} {frame.source_id}"
     source = service_name(frame, types) or (unnamed if frame.source_id else "cluster")
     if (message := message_of(frame, types)) is not None:
         return Row(
-            frame, source, type(message).__qualname__, fields_of(type(message), json_fields(message)), ""
+            frame,
+            source,
+            title_of(frame.schema_id, types),
+            fields_of(type(message), json_fields(message)),
+            "",
         )
     title = "record" if read_record(frame) else kind_name(frame.kind)
     return Row(frame, source, title, None, content_text(frame, types))
@@ -214,6 +223,7 @@ def _filter(address: Address, types: CatalogueTypes) -> FrameFilter:
 
 def _notes(wanted: FrameFilter, undecodable: int) -> list[str]:
     notes = [f"No known message has the field `{field}`." for field in wanted.unknown_fields()]
+    notes += wanted.blind_spots()
     if undecodable:
         notes.append(
             f"{undecodable:,} messages were not searched: no known class reads them. Name it with `--types`."

@@ -43,6 +43,7 @@ def programs(source: Source, _: Address) -> str:
     return render(
         "programs",
         report=report,
+        names=source.types().services,
         health={one.name: one for one in report.health},
         services=[one for one in report.services if one.state != "deleted"],
         gateways=sorted(gateways.items()),

@@ -24,6 +24,8 @@ class Moment(NamedTuple):
     connection: Connection
     entry: ServiceEntry
     position: int
+    command: str
+    """Prints the same state."""
 
 
 class PastState:
@@ -94,7 +96,10 @@ class _Child:
                 channel.send((self.moment, method, arguments))
                 if not channel.poll(ANSWER_S):
                     raise FailedError(self.end(f"The replay has taken more than {ANSWER_S} s. {_ADVICE}"))
-                error, result = channel.recv()
+                error, result, has_state = channel.recv()
+                if not has_state:
+                    # Requests that wait get the same error, and a later one imports the code again.
+                    raise FailedError(self.end(f"{error} In a shell: `{self.moment.command}`."))
             except (EOFError, OSError):
                 why = f"The replay has ended without an answer; it may use half of this host's memory. {_ADVICE}"
                 raise FailedError(self.end(why)) from None

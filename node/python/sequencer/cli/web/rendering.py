@@ -54,6 +54,7 @@ _TEMPLATES.filters.update(
     prose=_prose,
     advice=_advice,
     value=value_text,
+    key=lambda text: value_text(text) if text and text == text.strip() else f'"{value_text(text)}"',
     size=size_text,
     span=span_text,
     duration=lambda seconds: duration_text(seconds).replace("us", "µs"),

@@ -21,7 +21,10 @@ from sequencer.errors import FailedError, SequencerError
 from sequencer.hosting.garbage_collection import collect_rarely
 from sequencer.replay import replay_service
 from sequencer.replay._follower_log import FollowerLog
+from sequencer.replay._later_outputs import compare_later
+from sequencer.replay._stops import find_later_skips
 from sequencer.state_machine import StoppedError
+from sequencer.state_machine.skips import skipped_position
 from sequencer.types import Position, with_service_name
 
 _NICENESS: Final = 10
@@ -35,11 +38,10 @@ class Replayed:
     """
 
     def __init__(self, moment: Moment) -> None:
-        connection, entry, position = moment
-        status = Admin(connection).status() if connection.admin_endpoints else ClusterStatus(())
-        self._log = FollowerLog(connection, status)
+        self._connection, entry, position, _ = moment
+        log = self._log()
         found = replay_service(
-            self._log,
+            log,
             entry.entrypoints,
             service=entry.name,
             default_version=entry.version,
@@ -50,7 +52,7 @@ class Replayed:
             digests=False,
         )
         self._name, self._report = found.name, found.report
-        self._kernel, self._doubt = state_at(found, position)
+        self._kernel, self._proof = state_at(found, position, log)
         self._queries = {
             one.__qualname__: one for machine in self._kernel.machines for one in machine._spec.answers
         }
@@ -58,14 +60,13 @@ class Replayed:
 
     def look(self, path: list[str], key: str, skip: int) -> state_views.Look:
         """Return a part of the state; see `state_views.look`."""
-        report = self._report
         return state_views.Look(
             node=state_views.look(self._kernel, path, key, skip),
             time_ns=self._kernel.time_ns,
-            replayed_from=report.begin,
-            outputs=report.outputs,
-            differs_at=None if report.difference is None else report.difference.position,
-            doubt=self._doubt,
+            replayed_from=self._report.begin,
+            outputs=self._proof.outputs,
+            differs_at=self._proof.differs_at,
+            doubt=self._proof.doubt,
             queries={
                 name: [(one.encode_name, one.required) for one in msgspec.structs.fields(struct)]
                 for name, struct in self._queries.items()
@@ -74,16 +75,33 @@ class Replayed:
 
     def changes(self) -> state_views.Changes:
         """Return what the next frame changes."""
-        if self._changes is None:
-            after, position = self._kernel.copy(), Position(self._kernel.position)
-            try:
-                after.apply_frames(self._log.frame_at(position), position)
-                self._changes = state_views.compare(self._kernel, after)
-            except StoppedError as error:
-                self._changes = state_views.Changes(
-                    failure=with_service_name(str(error), self._report.service, self._name)
-                )
+        self._changes = self._changes or self._apply_next()
         return self._changes
+
+    def _apply_next(self) -> state_views.Changes:
+        after, position = self._kernel.copy(), Position(self._kernel.position)
+        log, service = self._log(), self._report.service
+        try:
+            after.apply_frames(log.frame_at(position), position)
+        except StoppedError as error:
+            skips = find_later_skips(log, position, service).items()
+            skipped_at = next((at for key, at in skips if skipped_position(key) == position), None)
+            return state_views.Changes(
+                failure=with_service_name(str(error), service, self._name), skipped_at=skipped_at
+            )
+        later = compare_later(after, log, service)
+        # The frame may itself be an output that differs.
+        differs_at = position if after.divergence and not self._kernel.divergence else later.differs_at
+        return state_views.compare(self._kernel, after)._replace(
+            differs_at=self._proof.differs_at or differs_at,
+            is_proved=later.is_complete and not self._proof.doubt,
+        )
+
+    def _log(self) -> FollowerLog:
+        connection = self._connection
+        return FollowerLog(
+            connection, Admin(connection).status() if connection.admin_endpoints else ClusterStatus(())
+        )
 
     def answer(self, name: str, texts: dict[str, str]) -> state_views.Answer:
         """Answer a query whose fields are given as JSON, or as plain text."""
@@ -125,24 +143,23 @@ def _limit() -> None:
 
 
 def _serve(channel: Channel, idle_s: float) -> None:
-    """Answer each request with an error and a result, until the console ends or asks nothing more."""
+    """Answer each request with an error, a result, and whether there is a state. End if no more requests come."""
     replayed = None
     while channel.poll(idle_s):
         moment, method, arguments = channel.recv()
+        error, result = "", None
         try:
             replayed = replayed or Replayed(moment)
-            channel.send(("", getattr(replayed, method)(*arguments)))
-        except SequencerError as error:
-            channel.send((str(error), None))
-        except typer.BadParameter as error:
-            channel.send((f"{error.message[:1].upper()}{error.message[1:]}", None))
+            result = getattr(replayed, method)(*arguments)
+        except SequencerError as failure:
+            error = str(failure)
+        except typer.BadParameter as failure:
+            error = f"{failure.message[:1].upper()}{failure.message[1:]}"
         except MemoryError:
             raise
-        except Exception as error:  # noqa: BLE001  # the boundary of the process, and the state is the user's
-            channel.send((f"The state cannot be shown: {error!r}.", None))
-        if replayed is None:
-            # The next attempt imports the code again.
-            return
+        except Exception as failure:  # noqa: BLE001  # the boundary of the process, and the state is the user's
+            error = f"The state cannot be shown: {failure!r}."
+        channel.send((error, result, replayed is not None))
 
 
 if __name__ == "__main__":

@@ -8,7 +8,7 @@ import errno
 import hmac
 import secrets
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import suppress
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
@@ -23,6 +23,7 @@ from sequencer.errors import StartError
 
 if TYPE_CHECKING:
     from sequencer.cli.web.site import Site
+    from sequencer.state_machine.message_types import MessageTypes
 
 DEFAULT_PORT: Final = 7480
 _STATIC: Final = Path(__file__).with_name("static")
@@ -46,7 +47,7 @@ class ConsoleServer:
     Args:
         services: The code for past states, by service. The caller may change the dict later.
         flags: Text that selects the cluster in the shown commands.
-        types: Modules with message classes, for messages that the catalogue lacks.
+        types: Message classes that take precedence over the catalogue.
         port: None prefers `DEFAULT_PORT`, so that a link also works in the console of a colleague.
 
     Attributes:
@@ -62,7 +63,7 @@ class ConsoleServer:
         services: dict[str, ServiceEntry],
         *,
         flags: str = "",
-        types: Sequence[str] = (),
+        types: "MessageTypes | None" = None,
         port: int | None = None,
     ) -> None:
         self._arguments = connection, services, flags, types

@@ -2,7 +2,7 @@
 
 import logging
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from http import HTTPStatus
 from typing import Final
 
@@ -15,6 +15,7 @@ from sequencer.cli.web.address import Address
 from sequencer.cli.web.rendering import render
 from sequencer.cli.web.source import Source
 from sequencer.errors import ConfigError, RetryableError, SequencerError
+from sequencer.state_machine.message_types import MessageTypes
 
 _LOG = logging.getLogger(__name__)
 _PAGES: Final[dict[str, Callable[..., str]]] = {
@@ -42,7 +43,11 @@ class Site:
     """All pages of one cluster; the arguments are those of `ConsoleServer`. Any thread may call it."""
 
     def __init__(
-        self, connection: Connection, services: dict[str, ServiceEntry], flags: str, types: Sequence[str]
+        self,
+        connection: Connection,
+        services: dict[str, ServiceEntry],
+        flags: str,
+        types: MessageTypes | None,
     ) -> None:
         self._source = Source(connection, services, flags, types)
 

@@ -2,7 +2,7 @@
 
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from typing import Final, Generic, TypeVar
@@ -14,11 +14,11 @@ from sequencer.catalogue.decoding import CatalogueTypes
 from sequencer.catalogue.values import Catalogue
 from sequencer.cli.doctor import diagnose_here
 from sequencer.cli.output import adapt_advice, current_platform, spelling
-from sequencer.cli.typed_messages import import_types
 from sequencer.cli.web.past_state import PastState
 from sequencer.errors import FailedError, SequencerError
 from sequencer.monitoring import Monitor, Report
 from sequencer.replay._follower_log import FollowerLog
+from sequencer.state_machine.message_types import MessageTypes
 
 T = TypeVar("T")
 _IDLE_S: Final = 30.0
@@ -84,11 +84,15 @@ class Source:
     """
 
     def __init__(
-        self, connection: Connection, services: dict[str, ServiceEntry], flags: str, types: Sequence[str]
+        self,
+        connection: Connection,
+        services: dict[str, ServiceEntry],
+        flags: str,
+        types: MessageTypes | None,
     ) -> None:
         self.admin, self.services, self.flags = Admin(connection), services, flags
         self.past = PastState()
-        self._own = import_types(list(types))
+        self._own = types
         self._types, self._rates = CatalogueTypes(Catalogue(), self._own), _Rates(connection, flags)
         self.status = Recent(self._read_status, 1.0)
         self.types = Recent(self._read_types, 5.0)
@@ -110,9 +114,11 @@ class Source:
         """The start of the cluster's UUID, by which a link says where its position belongs."""
         return self.admin.resolved().cluster[:_CLUSTER_DIGITS]
 
-    def check_cluster(self, named: str) -> None:
-        """Raise a `FailedError` if a link is for another cluster."""
-        if named and named != self.cluster:
+    def check_cluster(self, named: str, position: int) -> None:
+        """Raise a `FailedError` if a link is for another cluster, unless a restore has continued its log there."""
+        restores = (one for found in self.status().statuses for one in found.retention.restores)
+        ancestors = {one.ancestor[:_CLUSTER_DIGITS] for one in restores if position < one.position}
+        if named and named not in {self.cluster, *ancestors}:
             raise FailedError(
                 f"This link is for cluster {named}…, and this console shows cluster {self.cluster}…. Open it in a "
                 "console for that cluster."

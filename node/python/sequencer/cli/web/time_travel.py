@@ -3,13 +3,13 @@
 from dataclasses import replace
 
 from sequencer._problems import Step
+from sequencer._project import ServiceEntry
 from sequencer.cli.web.address import Address
 from sequencer.cli.web.messages import row_of
 from sequencer.cli.web.past_state import Moment
 from sequencer.cli.web.rendering import render
 from sequencer.cli.web.source import Source
 from sequencer.errors import FailedError
-from sequencer.local.code import read_code_record
 from sequencer.types import Position
 
 _FIELD = "field."
@@ -17,12 +17,15 @@ _FIELD = "field."
 
 def page(source: Source, address: Address) -> str:
     """Return the form, the message at the position, and the places of the parts."""
-    source.check_cluster(address.text("cluster"))
     types, at, row = source.types(), address.number("at"), None
+    source.check_cluster(address.text("cluster"), at or 0)
+    if at is None:
+        # The user has chosen no message, although one may follow by now.
+        address = address.having(end=1)
     if address.text("service"):
         log = source.log(reaching=2**63 if at is None else at)
         at = log.committed if at is None else at
-        if at != log.committed:
+        if at != log.committed and not address.text("end"):
             row = row_of(log.part_at(Position(at)).decode()[0], types)
     return render(
         "time_travel",
@@ -46,14 +49,13 @@ def state(source: Source, address: Address) -> str:
         address=address.at("/state"),
         moment=moment,
         cluster=source.cluster,
-        command=_command(source, moment, "--show"),
     )
 
 
 def changes(source: Source, address: Address) -> str:
     """Return what the message at the position changes."""
     found = source.past.ask(_moment(source, address), "changes")
-    return render("changes", found=found, address=address.at("/state"))
+    return render("changes", found=found, address=address.at("/state"), cluster=source.cluster)
 
 
 def answer(source: Source, address: Address) -> str:
@@ -63,7 +65,11 @@ def answer(source: Source, address: Address) -> str:
         name.removeprefix(_FIELD): address.text(name) for name in address.query if name.startswith(_FIELD)
     }
     found = source.past.ask(moment, "answer", address.text("query"), fields)
-    return render("answer", found=found, command=_command(source, moment, "--ask", found.query, found.fields))
+    return render(
+        "answer",
+        found=found,
+        command=_command(source, moment.entry, moment.position, "--ask", found.query, found.fields),
+    )
 
 
 def _moment(source: Source, address: Address) -> Moment:
@@ -75,21 +81,27 @@ def _moment(source: Source, address: Address) -> Moment:
             (f"{name}=MODULE:CLASS",),
         )
         raise FailedError(f"The console does not have the code of service {name}. {step.render()}")
-    connection, status = source.connection, source.status()
-    version = 0
-    if connection.directory is not None:
-        version = read_code_record(connection.directory, entry.entrypoints, name).version
-    if not version and "version" not in entry.table:
-        # Code without a number stands for the active version.
-        active = (
-            service.version for one in status.statuses for service in one.services if service.name == name
-        )
-        version = max(active, default=0)
-    entry = replace(entry, version=version or entry.version)
-    return Moment(connection, entry, address.number("at") or 0)
+    position = address.number("at") or 0
+    entry = replace(entry, version=_version_at(source, name, position) or entry.version)
+    return Moment(source.connection, entry, position, _command(source, entry, position, "--show"))
 
 
-def _command(source: Source, moment: Moment, *arguments: str) -> str:
-    entry = moment.entry
+def _version_at(source: Source, name: str, position: int) -> int:
+    """Return the version that has answered at a position, as far as the leader knows it; otherwise 0.
+
+    The code runs as that version, whatever its own number. So the log proves or refutes it.
+    """
+    leader = source.status().leader
+    if (
+        leader is None
+        or (service := next((one for one in leader.services if one.name == name), None)) is None
+    ):
+        return 0
+    switches = source.admin.service(name, service_id=service.id).history()
+    later = [one for one in switches if one.start is not None and one.start > position]
+    return min(later, key=lambda one: one.epoch).continues if later else service.version
+
+
+def _command(source: Source, entry: ServiceEntry, position: int, *arguments: str) -> str:
     code = (entry.name,) if entry.path else (*entry.entrypoints, "--service", entry.name)
-    return source.command("replay", *code, "--version", entry.version, "--to", moment.position, *arguments)
+    return source.command("replay", *code, "--version", entry.version, "--to", position, *arguments)

@@ -9,9 +9,8 @@ from sequencer._native import Frame
 from sequencer.catalogue.decoding import CatalogueTypes
 from sequencer.catalogue.values import Use
 from sequencer.cli.times import parse_within
-from sequencer.cli.trace_view import notes
 from sequencer.cli.web.address import Address
-from sequencer.cli.web.messages import Field, fields_of, row_of
+from sequencer.cli.web.messages import Field, fields_of, row_of, title_of
 from sequencer.cli.web.rendering import render
 from sequencer.cli.web.source import Source
 from sequencer.monitoring import Hop, Trace, make_trace
@@ -26,7 +25,7 @@ class Bar(NamedTuple):
     """One hop. Its bar reaches from its cause to itself, in percent of the whole trace.
 
     Attributes:
-        handlers: The services whose state it may change.
+        handlers: The services that handle it, or whose timers it has fired.
     """
 
     hop: Hop
@@ -34,6 +33,7 @@ class Bar(NamedTuple):
     left: float
     width: float
     handlers: list[str]
+    title: str
     fields: list[Field] | None
 
 
@@ -55,19 +55,14 @@ class _BudgetedLog:
 
 def page(source: Source, address: Address, digits: str) -> str:
     """Return the message at a position, with its causes and effects."""
-    source.check_cluster(address.text("cluster"))
     position, within = Position(int(digits)), address.text("within") or "10s"
+    source.check_cluster(address.text("cluster"), position)
     within_s, types = parse_within(within), source.types()
     # Its newest effects may be younger than the last status.
     source.status(is_fresh=True)
     log = source.log()
     budgeted = _BudgetedLog(log)
     trace = make_trace(budgeted, position, types, types.services, within_ns=round(within_s * 1e9))
-    lines = notes(trace, within_s)
-    if budgeted.is_cut:
-        lines[-1] = (
-            f"The search for effects has stopped after {TRACE_S:.0f} s, at position {trace.effects_read_to}."
-        )
     bars = _bars(trace, types)
     times = [bar.hop.timestamp_ns for bar in bars]
     return render(
@@ -76,7 +71,8 @@ def page(source: Source, address: Address, digits: str) -> str:
         trace=trace,
         bars=bars,
         span_ns=max(times) - min(times),
-        notes=lines,
+        within=within,
+        is_cut=budgeted.is_cut,
         address=address.having(cluster=source.cluster),
         cluster=source.cluster,
         command=source.command("trace", position, *(("--within", within) if address.text("within") else ())),
@@ -105,7 +101,11 @@ def _bars(trace: Trace, types: CatalogueTypes) -> list[Bar]:
             depth,
             left=(hop.timestamp_ns - (hop.after_cause_ns or 0) - first_ns) * scale,
             width=(hop.after_cause_ns or 0) * scale,
-            handlers=sorted(handlers.get(hop.schema_id, ())),
+            handlers=sorted(
+                {*handlers.get(hop.schema_id, ())}
+                | {one.source_name for one in hop.effects if one.source_name and one.kind == "output"}
+            ),
+            title=title_of(hop.schema_id, types) if hop.message_type else "",
             fields=fields_of(types.classes.get(hop.schema_id), hop.message)
             if isinstance(hop.message, dict)
             else None,

@@ -5,6 +5,8 @@
 //   form[data-into]     puts its answer into the element with this id
 
 const LIVE_ROWS_MAX = 300;
+// If an update takes this long, the old content must not look current.
+const LATE_MS = 1500;
 const FOCUSABLE = "a[href], button, input, select, summary, [tabindex]";
 const copy = (id) => document.getElementById(id).content.cloneNode(true);
 const sleep = (seconds) => new Promise((resolve) => setTimeout(resolve, seconds * 1000));
@@ -51,7 +53,10 @@ async function load(element, url) {
   if (!element.firstElementChild) element.replaceChildren(copy("loading"));
   let shown = null;
   for (;;) {
+    const late = setTimeout(() => shown && element.classList.add("late"), LATE_MS);
     const part = await fetchPart(url);
+    clearTimeout(late);
+    element.classList.remove("late");
     // An equal part stays, so that a screen reader does not announce it again.
     if (!shown?.isEqualNode(part)) {
       shown = part.cloneNode(true);
