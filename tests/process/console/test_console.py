@@ -8,6 +8,7 @@ import asyncio
 import http.server
 import json
 import os
+import re
 import signal
 import sys
 import threading
@@ -379,6 +380,7 @@ def test_a_canary_shows_its_differences_and_a_halt_its_remedies(dev, console, ch
         ):
             at = await session.publish(Pay(666, HOSTILE, -1))
             waiting = await session.publish(Pay(667, "late", 4))
+            second = await session.publish(Pay(668, "ann", -2))
         async with chromium.page(console.url) as page:
             await expect(page.get_by_text(f"sequencer service skip wallets {at}")).to_be_visible()
             await expect(page.get_by_role("row").filter(has_text="wallets")).to_contain_text(
@@ -392,11 +394,28 @@ def test_a_canary_shows_its_differences_and_a_halt_its_remedies(dev, console, ch
             # Both parts of the page wait for one replay, which fails.
             await page.goto(console.at(f"/state?service=wallets&at={waiting}"))
             await expect(page.get_by_role("alert")).to_contain_text(["The replay ends early"] * 2)
-            assert dev.run("service", "skip", "wallets", str(at)).returncode == 0
-            await asyncio.to_thread(pay, dev, Pay(668, "ann", 0))
+            await page.goto(console.at(f"/state?service=wallets&at={at}"))
+            await expect(page.get_by_text("This code fails at the message")).to_be_visible()
+            await asyncio.to_thread(skip, at)
+            await asyncio.to_thread(skip, second)
+            await asyncio.to_thread(pay, dev, Pay(669, "ann", 0))
             await page.reload()
-            await expect(page.get_by_role("row").filter(has_text="balances / late")).to_be_visible()
-            assert "has skipped this message" in console.text(f"/parts/changes?service=wallets&at={at}")
+            await expect(page.get_by_text("has skipped this message")).to_be_visible()
+        assert "balances / late absent 4" in console.text(f"/parts/changes?service=wallets&at={waiting}")
+        # The skips count for corrected code too, which would not fail.
+        code = {"wallets": ServiceEntry(name="wallets", entrypoints=(f"{CODE}:Lenient",))}
+        with serving(Connection.from_directory(dev.directory), code) as other:
+            changes = other.text(f"/parts/changes?service=wallets&at={second}")
+            assert re.fullmatch(
+                "An administrator has skipped .* It changed no attribute of this service.", changes
+            )
+
+    def skip(position):
+        wait_for(
+            lambda: ((one := service.health().problem) and one.facts.get("position") == position) or None,
+            "a halt",
+        )
+        service.skip(position)
 
     words = ["service", "canary", "start", f"{CODE}:Dearer", "--name=wallets", "--version=2", "--replica=7"]
     words += ["--dir", str(dev.directory), "--state", str(tmp_path / "state")]

@@ -57,6 +57,7 @@ class Wallets(StateMachine, name="wallets"):
     recent: ExpiringTable[int, str]
     last_ids: list[int]
     fee = 0
+    least_cents = 0
 
     def __init__(self) -> None:
         self.last_ids = []
@@ -64,7 +65,7 @@ class Wallets(StateMachine, name="wallets"):
     @handles(Pay)
     def pay(self, pay: Pay, ctx: Context) -> None:
         """Book it."""
-        if pay.cents < 0:
+        if pay.cents < self.least_cents:
             raise ValueError(f"{pay.wallet} has a negative amount")
         self.balances[pay.wallet] = self.balances.get(pay.wallet, 0) + pay.cents - self.fee
         self.payments[pay.wallet, pay.id] = pay.cents
@@ -82,3 +83,9 @@ class Dearer(Wallets, name="wallets"):
     """Takes a cent of each payment."""
 
     fee = 1
+
+
+class Lenient(Wallets, name="wallets"):
+    """Also books small negative amounts."""
+
+    least_cents = -100

@@ -25,6 +25,7 @@ from sequencer.cli.times import parse_since
 from sequencer.monitoring._field_conditions import FieldCondition
 from sequencer.monitoring.frame_filter import FrameFilter
 from sequencer.object_store import ObjectStore
+from sequencer.replay import _later_log
 from sequencer.replay.log_directory import LogDirectory
 from sequencer.state_machine import ExpiringTable
 from sequencer.state_machine.log_time import to_datetime, to_ns
@@ -195,7 +196,10 @@ class Taken(Struct, frozen=True):
 @pytest.mark.parametrize(
     ("text", "holds"),
     [
-        *((one, True) for one in ("side=BUY", "is_open=True", "due=2027-05-01T10:00+02:00")),
+        *(
+            (one, True)
+            for one in ("side=BUY", "is_open=True", "due=2027-05-01T10:00+02:00", "due=2027-05-01T08:00")
+        ),
         *((one, False) for one in ("side=SELL", "due=2027-05-01T08:00+02:00")),
         *((one, True) for one in ("account=7", f"number={2**53 + 1}", "lines.price=1.5", "lines.price=NaN")),
         *(
@@ -282,7 +286,7 @@ def test_the_state_in_front_of_a_message_is_shown(desk, capsys):
     }
 
 
-def test_a_shown_state_is_checked_against_the_outputs_behind_it(tmp_path, capsys):
+def test_a_shown_state_is_checked_against_the_outputs_behind_it(tmp_path, capsys, monkeypatch):
     log = MemoryLog()
     log.start(recorded_shop.Shop)
     recorded_shop.fill(log, 70, 12)
@@ -299,6 +303,10 @@ def test_a_shown_state_is_checked_against_the_outputs_behind_it(tmp_path, capsys
     for machine in ("Wrong", "Silent", "Chatty"):
         assert differs_at(machine, order.position) is None
         assert differs_at(machine, behind.position) >= behind.position
+    monkeypatch.setattr(_later_log, "_SEARCH_BYTES", 0)
+    silent = ["replay", f"{recorded_shop.__name__}:Silent", "--log", str(tmp_path), "--show"]
+    assert run([*silent, "--to", str(behind.position)]) == 0
+    assert "does not prove" in capsys.readouterr().err
 
 
 def test_a_search_names_the_older_versions_that_lack_its_field():

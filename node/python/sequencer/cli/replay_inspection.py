@@ -121,7 +121,7 @@ def state_at(found: "ServiceReplay", until: int | None, log: "LogHistory") -> "t
     Raises:
         FailedError: The replay has ended elsewhere, or its state cannot be examined.
     """
-    from sequencer.replay._later_outputs import compare_later
+    from sequencer.replay._later_log import LaterOutputs, compare_later
     from sequencer.state_machine import Kernel
 
     kernel, report, facts = found.kernel, found.report, {"service": found.name}
@@ -136,14 +136,14 @@ def state_at(found: "ServiceReplay", until: int | None, log: "LogHistory") -> "t
             "Use the code and the --version of the epoch there, and a position outside of the switch."
         )
         raise Problem("state_not_shown", text, facts, (step,)).error(FailedError)
-    later, doubt = compare_later(kernel, log, report.service), ""
+    later, doubt = compare_later(kernel, log, report.service) or LaterOutputs(0, None, not report.waiting), ""
     differs_at = later.differs_at if report.difference is None else report.difference.position
     if differs_at is not None:
         doubt = f"This code differs from the log at {differs_at}."
     elif not found.is_active or not (report.is_from_export or all(one.is_own for one in report.epochs)):
         doubt = "Another version answered a part of this log, so it may have had another state."
-    elif report.waiting and not later.is_complete:
-        doubt = "The outputs for the last inputs were not found in the log, so nothing proves their effects."
+    elif not later.is_complete:
+        doubt = "The log does not prove the effects of the last inputs: their answers come much later, or not yet."
     return kernel, Proof(report.outputs + later.compared, differs_at, doubt)
 
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from contextlib import suppress
-from datetime import datetime
+from datetime import UTC, datetime
 from decimal import Decimal
 from enum import Enum
 from typing import Any
@@ -41,7 +41,7 @@ class FieldCondition:
             self._number = number if (number := Decimal(self._text)).is_finite() else None
         self._time: datetime | None = None
         with suppress(ValueError):
-            self._time = datetime.fromisoformat(self._text)
+            self._time = (time := datetime.fromisoformat(self._text)).replace(tzinfo=time.tzinfo or UTC)
 
     def holds(self, message: msgspec.Struct) -> bool:
         """Return whether a message has the value."""

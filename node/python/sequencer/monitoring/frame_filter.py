@@ -108,7 +108,7 @@ class FrameFilter:
         """Return a sentence for each version of a message that lacks a searched field of a newer version."""
         return [
             f"Version {version} of {name} has no field `{one.field}`, so those messages cannot match. To search them "
-            "too, name the module with their upcaster in `--types`."
+            "too, give the command the module with their upcaster, as `--types`."
             for one in self.conditions
             for name, versions in self._fields().items()
             for version, fields in sorted(versions.items())

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from functools import partial
 from types import MappingProxyType
 
 from sequencer._native import Frame
@@ -11,15 +10,14 @@ from sequencer.errors import ConfigError
 from sequencer.replay._audit import Audit
 from sequencer.replay._chains import Chain
 from sequencer.replay._code import Code
+from sequencer.replay._later_log import find_later_skips
 from sequencer.replay._log_history import LogHistory
 from sequencer.replay._native_replay import AnyKernel
 from sequencer.replay._report import ReplayReport
 from sequencer.replay._scope import Watcher
 from sequencer.replay._start_point import SNAPSHOT_ADVICE
-from sequencer.replay._stops import find_later_skips
 from sequencer.service.machine_loader import Machines, native_of
 from sequencer.state_machine import BadInputPolicy, MisuseError, StateMachine
-from sequencer.state_machine.skips import skipped_position
 from sequencer.types import FrameKind, Position
 
 
@@ -143,8 +141,7 @@ class Replayer:
                 f"{compare_from} on.",
                 path="from",
             )
-        new_audit = partial(
-            Audit,
+        audit = Audit(
             code,
             log,
             survey,
@@ -153,19 +150,14 @@ class Replayer:
             digests=self._digests,
             shadow=self._shadow,
             watch=on_progress,
+            later_skips={} if until is None else find_later_skips(log, survey.end, code.service),
         )
-        audit = new_audit(later_skips={})
         is_start_missing = (
             not audit.has_start or self._shadow or (compare_from is not None and compare_from < begin)
         )
         if snapshot is None and since is None and is_start_missing:
             log.earlier.require(Position(0), SNAPSHOT_ADVICE)
         report = audit.report()
-        if until is not None and report.stopped_at is not None:
-            skips = find_later_skips(log, survey.end, code.service)
-            if report.stopped_at in {skipped_position(key) for key in skips}:
-                audit = new_audit(later_skips=skips)
-                report = audit.report()
         if audit.kernel is not None:
             on_end(audit.kernel)
         return report

@@ -29,12 +29,6 @@ def find_skips(log: LogHistory, survey: Survey, service: int) -> dict[int, Posit
     return {key: at for key, at in keys.items() if key in found}
 
 
-def find_later_skips(log: LogHistory, end: Position, service: int) -> dict[int, Position]:
-    """Return the skips behind a position, as `find_skips` does. A skip follows the input at which it has halted."""
-    frames = log.survey(service, begin=end).of(FrameKind.SKIP)
-    return {skip_key(frame.cause, frame.source_sequence): frame.at for frame in reversed(frames)}
-
-
 def skips_in_effect(skips: dict[int, Position], abandoned: Iterable[Epoch]) -> frozenset[int]:
     """Return the skips without those that follow the take-over of their epoch: of the two, the earlier frame wins."""
     late = {

@@ -21,10 +21,9 @@ from sequencer.errors import FailedError, SequencerError
 from sequencer.hosting.garbage_collection import collect_rarely
 from sequencer.replay import replay_service
 from sequencer.replay._follower_log import FollowerLog
-from sequencer.replay._later_outputs import compare_later
-from sequencer.replay._stops import find_later_skips
+from sequencer.replay._later_log import LaterOutputs, compare_later
 from sequencer.state_machine import StoppedError
-from sequencer.state_machine.skips import skipped_position
+from sequencer.state_machine.skips import skip_key
 from sequencer.types import Position, with_service_name
 
 _NICENESS: Final = 10
@@ -84,15 +83,12 @@ class Replayed:
         try:
             after.apply_frames(log.frame_at(position), position)
         except StoppedError as error:
-            skips = find_later_skips(log, position, service).items()
-            skipped_at = next((at for key, at in skips if skipped_position(key) == position), None)
-            return state_views.Changes(
-                failure=with_service_name(str(error), service, self._name), skipped_at=skipped_at
-            )
-        later = compare_later(after, log, service)
+            return state_views.Changes(failure=with_service_name(str(error), service, self._name))
+        later = compare_later(after, log, service) or LaterOutputs(0, None, is_complete=False)
         # The frame may itself be an output that differs.
         differs_at = position if after.divergence and not self._kernel.divergence else later.differs_at
         return state_views.compare(self._kernel, after)._replace(
+            is_skipped=skip_key(position) in self._kernel.skips,
             differs_at=self._proof.differs_at or differs_at,
             is_proved=later.is_complete and not self._proof.doubt,
         )

@@ -78,7 +78,6 @@ class Changes(NamedTuple):
     """What a message changes, or why the code fails at it.
 
     Attributes:
-        skipped_at: Position of the skip of a message that fails; None without one.
         differs_at: Position at which the log contradicts the outputs for this message, or for an earlier one.
         is_proved: Whether the log has all these outputs.
     """
@@ -86,7 +85,7 @@ class Changes(NamedTuple):
     rows: tuple[Change, ...] = ()
     has_more: bool = False
     failure: str = ""
-    skipped_at: int | None = None
+    is_skipped: bool = False
     differs_at: int | None = None
     is_proved: bool = False
 

@@ -19,6 +19,10 @@ def page(source: Source, address: Address) -> str:
     """Return the form, the message at the position, and the places of the parts."""
     types, at, row = source.types(), address.number("at"), None
     source.check_cluster(address.text("cluster"), at or 0)
+    if address.text("again"):
+        # The user may have changed the code, or skipped the message.
+        source.past.close()
+        address = address.having(again=None)
     if at is None:
         # The user has chosen no message, although one may follow by now.
         address = address.having(end=1)

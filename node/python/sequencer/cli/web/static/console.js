@@ -113,5 +113,8 @@ addEventListener("hashchange", () => takeToken() && location.reload());
 takeToken();
 const section = `/${location.pathname.split("/")[1]}`;
 document.querySelector(`nav a[href="${CSS.escape(section)}"]`)?.setAttribute("aria-current", "page");
-await load(document.getElementById("page"), location.pathname.replace(/^\/+/, "/") + location.search);
+const query = new URLSearchParams(location.search);
+// A reload computes a past state again.
+if (section === "/state" && performance.getEntriesByType("navigation")[0]?.type === "reload") query.set("again", "1");
+await load(document.getElementById("page"), `${location.pathname.replace(/^\/+/, "/")}?${query}`);
 document.title = [document.querySelector("h1")?.textContent, "Sequencer"].filter(Boolean).join(" · ");
