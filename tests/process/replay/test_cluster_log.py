@@ -14,6 +14,7 @@ from sequencer._project import ServiceEntry
 from sequencer.admin import Admin, Connection
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
+from sequencer.cli.web import messages
 from sequencer.errors import UnavailableError
 from sequencer.replay import ClusterLog
 from sequencer.state_machine.log_time import to_datetime
@@ -79,7 +80,7 @@ def test_the_log_is_read_without_access_to_a_disk(tmp_path, capsys, monkeypatch)
             for way in ("--follow", "--no-follow"):
                 assert printed("subscribe", *stored, *since, way, "-n", len(later)) == later
         monkeypatch.setenv("PYTHONPATH", str(TESTS))
-        check_console(connection, url, whole, asker.answers[0][1])
+        check_console(connection, url, whole, asker.answers[0][1], monkeypatch)
         log = ClusterLog(connection)
         assert max(log._hints(2**62)) >= log.start and not list(log._hints(1))
         (report,) = printed("replay", f"{MACHINES}:Echo", *stored)
@@ -102,7 +103,7 @@ def test_the_log_is_read_without_access_to_a_disk(tmp_path, capsys, monkeypatch)
             ClusterLog(resolved, timeout_s=0.1)
 
 
-def check_console(connection, url, whole, answer):
+def check_console(connection, url, whole, answer, monkeypatch):
     """The console reads what only the store has, and says so where it has no store."""
     code = {"echo": ServiceEntry(name="echo", entrypoints=(f"{MACHINES}:Echo",))}
     with serving(replace(connection, stores=[url]), code) as console:
@@ -112,7 +113,9 @@ def check_console(connection, url, whole, answer):
         state = console.text(f"/parts/state?service=echo&at={ClusterLog(connection).committed}")
         assert int(re.search(r"Replayed from position (\d+)", state)[1]) > answer.at
         assert "It can be restored to any time from" in console.text("/parts/backup")
+    monkeypatch.setattr(messages, "_RECENT_BYTES", 0)
     with serving(connection) as console:
+        assert "/messages/" in console.html("/parts/live?all=1")
         assert "have no log before position" in console.text("/parts/search?from=0")
         assert "--store" in console.text(f"/messages/{answer.at}", status=409)
 

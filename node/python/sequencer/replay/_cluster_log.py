@@ -86,15 +86,20 @@ class ClusterLog(LogHistory):
             raise FailedError(str(error)) from error
 
     def _position_before(self, time_ns: int) -> Position:
-        """Return a position from which `frames_from` returns all frames from a time on, and few older ones.
+        """Return a position from which `frames_from` returns all frames from a time on, and few older ones."""
+        found = self._hinted_before(time_ns)
+        return self.earlier.position_before(time_ns) if found is None else found
 
-        Only a node knows where its frames begin. Its answer is a hint, which counts if the leader's log agrees.
+    def _hinted_before(self, time_ns: int) -> Position | None:
+        """Do the same within the log of the nodes; None if that has no older frame.
+
+        Only a node knows where its frames begin. Its answer is a hint, which counts if the log that is read agrees.
         """
         for at in chain(self._hints(time_ns), [self.start]):
             with suppress(ConfigError):
                 if self.start <= at < self.committed and first_time(self.part_at(at).frames, at) < time_ns:
                     return at
-        return self.earlier.position_before(time_ns)
+        return None
 
     def _hints(self, time_ns: int) -> Iterator[Position]:
         for url in self._asked:

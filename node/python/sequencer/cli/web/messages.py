@@ -15,6 +15,7 @@ import msgspec
 
 from sequencer._native import Frame
 from sequencer._records._bodies import read_record
+from sequencer._records._log_times import first_time
 from sequencer.catalogue.decoding import CatalogueTypes
 from sequencer.cli.frames import content_text
 from sequencer.cli.times import parse_since
@@ -133,11 +134,9 @@ def search(source: Source, address: Address) -> str:
     began_s, types, log = time.monotonic(), source.types(), source.log()
     if (since := address.text("since").strip()) and address.number("since_ns") is None:
         address = address.having(since_ns=min(parse_since(since), _NEVER_NS))
-    wanted, notes = _filter(address, types), []
+    wanted = _filter(address, types)
     if (at := address.number("next")) is None:
         at = log._position_before(wanted.since_ns) if since else address.number("from") or log.earlier.first()
-        if 0 < at == log.earlier.first() and not address.number("from"):
-            notes.append(f"The nodes and the selected stores have no log before position {at}.")
     elif at >= log.committed:
         log = source.log(reaching=at)
     frames, room = list[Frame](), ROWS_MAX - (address.number("found") or 0)
@@ -162,12 +161,15 @@ def search(source: Source, address: Address) -> str:
     following = address.having(
         next=at, first=first, first_ns=first_ns, last_ns=last_ns, total=total, undecodable=undecodable
     ).having(found=found if goes_on else 0, spent_ms=spent_ms if goes_on else 0)
+    notes = _notes(wanted, undecodable)
+    if first and not since and not address.number("from"):
+        notes.append(f"The nodes and the selected stores have no log before position {first}.")
     return _results(
         source,
         following,
         log,
         frames,
-        notes=[*notes, *_notes(wanted, undecodable)],
+        notes=notes,
         state="searching" if goes_on else "stopped" if at < log.committed else "complete",
     )
 
@@ -201,11 +203,10 @@ def live(source: Source, address: Address) -> str:
 
 
 def _recent_position(log: FollowerLog) -> int:
-    """Return the position of a frame that lies at least about a MiB before the end."""
-    if log.committed - log.start <= _RECENT_BYTES:
-        return log.start
-    newest = max(log.start, log._position_before(_NEVER_NS))
-    return max(log.start, log._position_before(log.part_at(newest).decode()[0].timestamp_ns))
+    """Return the position of a frame that lies some hundred KiB before the end, if a node names one."""
+    if log.committed - log.start > _RECENT_BYTES and (newest := log._hinted_before(_NEVER_NS)) is not None:
+        return log._hinted_before(first_time(log.part_at(newest).frames, newest)) or newest
+    return log.start
 
 
 def _conditions(address: Address) -> list[str]:

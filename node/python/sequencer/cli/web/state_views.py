@@ -248,7 +248,7 @@ def _differences(
     old: Any,  # noqa: ANN401  # any state
     new: Any,  # noqa: ANN401  # any state
     kernels: tuple[Kernel, Kernel],
-) -> Iterator[Change]:  # any state
+) -> Iterator[Change]:
     before, after = kernels
     if type(old) is type(new) and isinstance(old, _TABLES):
         # A scan leaves out the removed rows, which are the written ones of the other direction.
