@@ -147,13 +147,17 @@ def state_at(found: "ServiceReplay", until: int | None, log: "LogHistory") -> "t
     return kernel, Proof(report.outputs + later.compared, differs_at, doubt)
 
 
-def ask_state(kernel: "Kernel", query: msgspec.Struct) -> tuple[str, object, str]:
-    """Return the answer of a state to a query: the name of its class, its JSON value, and its text."""
+def ask_state(kernel: "Kernel", query: msgspec.Struct, module: str) -> tuple[str, object, str]:
+    """Return the answer of a state to a query: the name of its class, its JSON value, and its text.
+
+    Args:
+        module: Another place to look for the class of the answer, besides the modules of the state machines.
+    """
     from sequencer.client.messages import encode_message
     from sequencer.state_machine.json_values import json_fields, json_value
 
     schema_id, version, _, payload = kernel.answer(*encode_message(query))
-    types = machine_types([type(one).__module__ for one in (query, *kernel.machines)])
+    types = machine_types([module, *(type(one).__module__ for one in kernel.machines)])
     text = types.show(schema_id, version, payload)
     if (known := types.decode(schema_id, version, payload)) is None:
         return f"schema {schema_id}", json_value(msgspec.Raw(payload)), text
@@ -177,7 +181,8 @@ def _show(kernel: "Kernel", report: "ReplayReport", proof: Proof) -> None:
 def _ask(kernel: "Kernel", message: str, fields: str, output: Output) -> None:
     from sequencer.state_machine.log_time import to_datetime
 
-    _, value, text = ask_state(kernel, parse_message(load_message_class(message), fields))
+    query = parse_message(load_message_class(message), fields)
+    _, value, text = ask_state(kernel, query, message.partition(":")[0])
     if output is Output.JSON:
         print_json({"answer": value, "position": kernel.position, "time_ns": kernel.time_ns})
     else:

@@ -110,7 +110,7 @@ class Replayed:
             if text
         )
         fields = f"{{{', '.join(pairs)}}}"
-        title, value, _ = ask_state(self._kernel, parse_message(struct, fields))
+        title, value, _ = ask_state(self._kernel, parse_message(struct, fields), struct.__module__)
         node = state_views.node_of(title, value, self._kernel)
         return state_views.Answer(f"{struct.__module__}:{name}", fields, node)
 
