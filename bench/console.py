@@ -108,7 +108,7 @@ def whole_search(console: Console) -> None:
 
 
 def bare_search(connection: Connection) -> None:
-    """Do the same with a loop that only decodes and compares."""
+    """Search the whole log with a loop that only decodes each message and compares its wallet."""
     decoders: dict[int, Callable[[bytes], Pay | Paid]] = {
         901: msgspec.msgpack.Decoder(Pay).decode,
         902: msgspec.msgpack.Decoder(Paid).decode,

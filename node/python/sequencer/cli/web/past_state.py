@@ -14,7 +14,6 @@ from sequencer.errors import FailedError
 
 ANSWER_S: Final = 300
 """Longest time for one answer, which may include the replay."""
-_IDLE_S: Final = 600.0
 _ADVICE: Final = Step("{command} has no limits, and prints any error.", "replay", ("--show",)).render()
 
 
@@ -63,14 +62,7 @@ class _Child:
         self._channel, other = Pipe()
         with other:
             self._process = subprocess.Popen(  # noqa: S603  # this package
-                [
-                    sys.executable,
-                    "-P",
-                    "-m",
-                    "sequencer.cli.web.replaying",
-                    str(other.fileno()),
-                    str(_IDLE_S),
-                ],
+                [sys.executable, "-P", "-m", "sequencer.cli.web.replaying", str(other.fileno())],
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.DEVNULL,

@@ -27,6 +27,7 @@ from sequencer.state_machine.skips import skip_key
 from sequencer.types import Position, with_service_name
 
 _NICENESS: Final = 10
+_IDLE_S: Final = 600.0
 
 
 class Replayed:
@@ -138,10 +139,10 @@ def _limit() -> None:
             resource.setrlimit(kind, (limit, limit))
 
 
-def _serve(channel: Channel, idle_s: float) -> None:
+def _serve(channel: Channel) -> None:
     """Answer each request with an error, a result, and whether there is a state. End if no more requests come."""
     replayed = None
-    while channel.poll(idle_s):
+    while channel.poll(_IDLE_S):
         moment, method, arguments = channel.recv()
         error, result = "", None
         try:
@@ -162,5 +163,5 @@ if __name__ == "__main__":
     _limit()
     collect_rarely()
     with suppress(EOFError, OSError):
-        _serve(Channel(int(sys.argv[1])), float(sys.argv[2]))
+        _serve(Channel(int(sys.argv[1])))
     os._exit(0)

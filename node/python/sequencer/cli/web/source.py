@@ -4,7 +4,6 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
-from dataclasses import replace
 from typing import Final, Generic, TypeVar
 
 from sequencer._problems import in_shell, respell, step_of
@@ -107,7 +106,7 @@ class Source:
     @property
     def connection(self) -> Connection:
         """The connection, with the addresses of the members."""
-        return replace(self.admin.resolved(), directory=self.admin.connection.directory)
+        return self.admin.resolved()
 
     @property
     def cluster(self) -> str:
@@ -125,7 +124,7 @@ class Source:
             )
 
     def log(self, reaching: int = 0) -> FollowerLog:
-        """Return the log, as it was a moment ago; or as it is now, if it ended at or before a position then."""
+        """Return the log up to the cached commit position. Ask the nodes again unless that lies beyond `reaching`."""
         log = FollowerLog(self.connection, self.status())
         return log if reaching < log.committed else FollowerLog(self.connection, self.status(is_fresh=True))
 

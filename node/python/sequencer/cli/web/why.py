@@ -82,7 +82,7 @@ def page(source: Source, address: Address, digits: str) -> str:
 def _bars(trace: Trace, types: CatalogueTypes) -> list[Bar]:
     """Return the hops in the order of the tree. The loop avoids recursion, because the tree may be deep."""
     hops, waiting = (
-        [*((hop, depth) for depth, hop in enumerate(trace.causes))],
+        [(hop, depth) for depth, hop in enumerate(trace.causes)],
         [(trace.root, len(trace.causes))],
     )
     while waiting:
