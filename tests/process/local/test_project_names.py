@@ -108,7 +108,8 @@ def test_commands_take_the_names_of_the_project():
 
         cluster.leader()
         cluster.admin.finalize()
-        start("service run wallets", "event=ready")
+        start("service run wallets", "service=wallets version=1")
+        assert sequencer("wait", "service", "wallets").returncode == 0
         wait_for(lambda: cluster.admin.schemas.catalogue().parts or None, "the declaration")
         catalogue = cluster.admin.schemas.catalogue()
         assert ([*catalogue.services.values()], [*catalogue.owners]) == (["wallets"], [101])
