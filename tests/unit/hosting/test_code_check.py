@@ -100,7 +100,7 @@ def test_if_the_log_no_longer_reaches_back_the_newest_snapshot_is_used(tmp_path:
         newest = host.snapshots.position
         assert host.kernel.position < newest
         assert host.mode is Mode.CHECKING
-        assert host.snapshots.recover(newest)
+        assert host.snapshots.loader.recover(newest)
         assert host.snapshots.begin().position == newest
 
 

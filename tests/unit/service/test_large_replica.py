@@ -40,7 +40,7 @@ def test_a_replica_frees_its_state_before_it_loads_another_one(bank):
     host = bank.start(Till, 10)
     bank.deposit(5)
     bank.cluster.run(1)
-    old, loader, seen = host.kernel, host.snapshots._loader, []
+    old, loader, seen = host.kernel, host.snapshots.loader, []
     purse, load = weakref.ref(old.machine(Till).purse), loader.load
     with mock.patch.object(
         loader, "load", lambda *args, **named: seen.append(purse()) or load(*args, **named)

@@ -310,7 +310,7 @@ class Follower:
         def restore() -> Kernel | NativeKernel:
             if isinstance(front.snapshot, MisuseError):
                 raise front.snapshot
-            return self._snapshots.restore(front.snapshot)
+            return self._snapshots.loader.kernel(front.snapshot)
 
         return restore
 

@@ -155,7 +155,7 @@ class HandlerWatch:
             gc.enable()
             frame = anchor_at(front.frames, front.position, front.position)
             if isinstance(front.snapshot, bytes) and frame is not None:
-                kernel = self._replica.snapshots.restore(front.snapshot, follower.skips)
+                kernel = self._replica.snapshots.loader.kernel(front.snapshot, follower.skips)
                 with contextlib.suppress(StoppedError):
                     kernel.apply_frames(front.frames[: frame.end - frame.at], frame.at)
             outcome.result = "true"

@@ -179,7 +179,7 @@ class Wayfinder:
         elif start.may_stand_by and not start.needs_state:
             follower.stand_by_at_end()
         else:
-            self._snapshots.check_again()
+            self._snapshots.loader.check_again()
             follower.restart()
         _LOG.info("following the log", extra={"facts": {"position": self._reader.position}})
 
@@ -312,7 +312,7 @@ class Wayfinder:
 
     def _recover(self, to: Position, *, may_omit: bool) -> bool:
         try:
-            return self._snapshots.recover(to, may_omit=may_omit)
+            return self._snapshots.loader.recover(to, may_omit=may_omit)
         except UnavailableError as error:
             if len(self._snapshots.stores) == 1:
                 raise

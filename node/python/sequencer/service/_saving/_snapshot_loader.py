@@ -112,8 +112,16 @@ class SnapshotLoader:
         """Create a kernel from the newest usable snapshot in the directory; None without one."""
         return self._saved.restore_local(lambda snapshot: self._load_one(snapshot, skips))
 
-    def recover(self, at_least: Position, *, may_omit: bool) -> bool:
-        """Fetch a snapshot of this position or a later one; see `ReplicaSnapshots.recover`."""
+    def recover(self, at_least: Position, *, may_omit: bool = False) -> bool:
+        """Fetch a snapshot of this position or a later one for the next `load`; return whether there is one.
+
+        Args:
+            may_omit: Whether to leave out stores that do not answer soon.
+
+        Raises:
+            UnavailableError: There is none in the stores that can be read, but others cannot be read.
+            StorageError: The directory cannot be written.
+        """
         if self._checked_to is not None and self._checked_to >= at_least:
             # The next start uses the newest snapshot. It may be unusable, so this is tried once.
             self._checked_to = Position(0)
@@ -238,9 +246,14 @@ class SnapshotLoader:
         )
 
     def continue_from(
-        self, export: bytes | Export, *, epoch: int | None, number: int | None, skips: frozenset[int]
+        self,
+        export: bytes | Export,
+        *,
+        epoch: int | None = None,
+        number: int | None = None,
+        skips: frozenset[int] = frozenset(),
     ) -> Continued[Kernel] | Continued[NativeKernel]:
-        """Convert an export; see `Kernel.continue_from`."""
+        """Convert an export; see `Kernel.continue_from`. It uses no file and no thread."""
         options = self._options(skips)
         if (native := native_of(self._machines)) is not None:
             return NativeKernel.continue_from(export, [native], epoch=epoch, number=number, **options)
@@ -251,7 +264,9 @@ class SnapshotLoader:
         continued.kernel.name = self._settings.name
         return continued
 
-    def kernel(self, snapshot: bytes | memoryview | None, skips: frozenset[int]) -> Kernel | NativeKernel:
+    def kernel(
+        self, snapshot: bytes | memoryview | None, skips: frozenset[int] = frozenset()
+    ) -> Kernel | NativeKernel:
         """Create a kernel from the bytes of a snapshot, or a blank one.
 
         Raises:

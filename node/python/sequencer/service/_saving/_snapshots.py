@@ -44,7 +44,6 @@ from sequencer.service._settings import ServiceSettings
 from sequencer.service._switching._held_tables import FREE_AFTER_S
 from sequencer.service.machine_loader import Machines, Previous
 from sequencer.state_machine import Kernel, Progress
-from sequencer.state_machine.exports import Continued, Export
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
@@ -61,6 +60,7 @@ class ReplicaSnapshots:
     Attributes:
         directory: As above.
         previous: As above.
+        loader: Creates other kernels, and fetches snapshots for the next `begin`.
         chores: Changes files in the directory, so that the replica need not wait for the disk.
         markers: When it requests a marker, and which snapshots there are safe.
         stores: Object stores that the settings name.
@@ -106,7 +106,7 @@ class ReplicaSnapshots:
             earlier_versions=previous.keys(),
             environment=environment,
         )
-        self._loader = SnapshotLoader(settings, machines, previous, self._saved)
+        self.loader = SnapshotLoader(settings, machines, previous, self._saved)
         self._budget = WorkBudget(environment.clock, replica=settings.replica, replicas=settings.replicas)
         self._writer = SnapshotWriter(directory, self._saved.failures, self._budget, environment)
         self.chores = FileChores(environment)
@@ -236,7 +236,7 @@ class ReplicaSnapshots:
             self._kernel._drop_state()
         while self._released:
             self._released.popleft()[1]._drop_state()
-        loaded = self._loader.load(skips, upto=upto, is_doubtful=is_doubtful, base=base, is_agreed=is_agreed)
+        loaded = self.loader.load(skips, upto=upto, is_doubtful=is_doubtful, base=base, is_agreed=is_agreed)
         # The leader, or the log before a restart, may have named the schemas of a later position.
         self.schemas.update(loaded.schemas | self.schemas)
         self._use(loaded.kernel, loaded.inherited, newest=loaded.newest, size=loaded.size)
@@ -276,17 +276,17 @@ class ReplicaSnapshots:
 
     def saved_progress(self, skips: frozenset[int]) -> Progress | None:
         """Return the digest of the newest snapshot in the directory; None without one."""
-        loaded = self._loader.load_saved(skips)
+        loaded = self.loader.load_saved(skips)
         return loaded.kernel.measure() if loaded is not None and loaded.kernel.is_registered else None
 
     def begin_at(self, start: ServiceStart) -> bool:
         """Let all kernels begin before the registration; return False if the present one is useless for that."""
-        self._loader.start = start
+        self.loader.start = start
         return self._kernel.begin_at(start)
 
     def expect_strict(self, epochs: Collection[int]) -> bool:
         """Let all kernels know strict epochs; return False if the present one has applied one by other rules."""
-        self._loader.strict.update(epochs)
+        self.loader.strict.update(epochs)
         return all(map(self._kernel.expect_strict, epochs))
 
     def follow(self, kernel: Kernel | NativeKernel) -> None:
@@ -299,9 +299,7 @@ class ReplicaSnapshots:
         if self._has_begun and isinstance(self._kernel, Kernel):
             # The collector may never look at a kernel that was there at the start.
             self._released.append((self._clock() + FREE_AFTER_S, self._kernel))
-        self._use(
-            self._loader.kernel(None, frozenset()), Position(0), newest=self.position, size=self.size_bytes
-        )
+        self._use(self.loader.kernel(None), Position(0), newest=self.position, size=self.size_bytes)
         return self._kernel
 
     def _use(
@@ -337,42 +335,6 @@ class ReplicaSnapshots:
                 self.failures.write(
                     "new name of a doubtful snapshot", partial(self.directory.set_aside, path)
                 )
-
-    def check_again(self) -> None:
-        """Let the next `begin` start from an older snapshot if the code has changed, as the first one does."""
-        self._loader.check_again()
-
-    def restore(
-        self, snapshot: bytes | memoryview, skips: frozenset[int] = frozenset()
-    ) -> Kernel | NativeKernel:
-        """Create another kernel from the bytes of a snapshot; see `Kernel.restore`."""
-        return self._loader.kernel(snapshot, skips)
-
-    def continue_from(
-        self,
-        export: bytes | Export,
-        *,
-        epoch: int | None = None,
-        number: int | None = None,
-        skips: frozenset[int] = frozenset(),
-    ) -> Continued[Kernel] | Continued[NativeKernel]:
-        """Create another kernel that continues an export; see `Kernel.continue_from`. It uses no file and no thread."""
-        return self._loader.continue_from(export, epoch=epoch, number=number, skips=skips)
-
-    def recover(self, at_least: Position, *, may_omit: bool = False) -> bool:
-        """Fetch a snapshot of this position or a later one, which the next `begin` uses.
-
-        Args:
-            may_omit: Whether to leave out stores that do not answer soon.
-
-        Returns:
-            Whether there is one.
-
-        Raises:
-            UnavailableError: There is none in the stores that can be read, but others cannot be read.
-            StorageError: The directory cannot be written.
-        """
-        return self._loader.recover(at_least, may_omit=may_omit)
 
     def need(self, position: Position | None) -> None:
         """Retain the newest snapshot up to a position; None releases it."""

@@ -390,7 +390,7 @@ class Exporter:
             if chained is not None:
                 return chained()(tuple)
             pieces = complete_export(source(), version, queries, amend, lowered)
-            return [checked(b"".join(pieces), self._snapshots.restore)] if is_base else pieces
+            return [checked(b"".join(pieces), self._snapshots.loader.kernel)] if is_base else pieces
 
         def write() -> Exported:
             return self._writer.write(place, path, export, is_chained=bool(tables))

@@ -166,7 +166,7 @@ class Converter:
                 pending.fetch = self._tables.fetch(pending.export)
             alone = partial(self._tables.load_alone, pending.export)
             data = interruptibly(alone if pending.fetch is None else pending.fetch.result)
-            return self._snapshots.continue_from(
+            return self._snapshots.loader.continue_from(
                 data, epoch=record.epoch, number=record.version, skips=follower.skips
             )
         kernel = follower.kernel

@@ -270,7 +270,7 @@ class Switches:
             return
         _LOG.info("starting from the base", extra={"facts": {"position": export.record.position}})
         try:
-            kernel = self._snapshots.restore(snapshot, follower.skips)
+            kernel = self._snapshots.loader.kernel(snapshot, follower.skips)
         except MisuseError as error:
             if self._start.is_due:
                 raise

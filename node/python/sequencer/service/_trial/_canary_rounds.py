@@ -250,7 +250,7 @@ class RoundDriver:
             self._trial.refuse(msgspec.structs.replace(begun, problem=f"{what}: {str(error).rstrip('.')}"))
             return
         begun = msgspec.structs.replace(begun, transfer_s=loading.waited_s + load_s)
-        continue_from = self._host.snapshots.continue_from
+        continue_from = self._host.snapshots.loader.continue_from
         if isinstance(data, bytes):
             self._trial.begin_transfer(begun, data, continue_from)
         else:
