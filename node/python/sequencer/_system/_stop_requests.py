@@ -37,9 +37,21 @@ def hangup_signals() -> tuple[signal.Signals, ...]:
 
 
 @contextlib.contextmanager
-def stop_event() -> Iterator[threading.Event]:
-    """Set an event at each signal that stops a process, while the body runs; for processes with several threads."""
+def stop_event(*, with_stdin: bool = False) -> Iterator[threading.Event]:
+    """Set an event at each signal that stops a process, while the body runs; for processes with several threads.
+
+    Args:
+        with_stdin: Whether the end of standard input sets it, too.
+    """
     event = threading.Event()
+
+    def watch_stdin() -> None:
+        while not has_ended(sys.stdin.fileno()):
+            pass
+        event.set()
+
+    if with_stdin:
+        threading.Thread(target=watch_stdin, daemon=True).start()
     taken = (signal.SIGINT, signal.SIGTERM, *hangup_signals())
     # A handler may interrupt `event.wait` while that holds the event's lock. So another thread sets the event.
     before = [

@@ -1,14 +1,12 @@
 """`sequencer console`: serves web pages that show a cluster, its messages, and past states."""
 
-import sys
-import threading
 from contextlib import closing
 from typing import Annotated
 
 import typer
 
 from sequencer._project import ServiceEntry, read_project
-from sequencer._system._stop_requests import has_ended, stop_event
+from sequencer._system._stop_requests import stop_event
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.option_groups import StdinOption
 from sequencer.cli.output import ItemsOption, Output, print_json, print_text
@@ -52,9 +50,7 @@ def console(
     services = _named_services(machines) if machines else {one.name: one for one in read_project().services}
     connection = options.connection()
     server = ConsoleServer(connection, services, flags=options.flags(), types=load_types(types), port=port)
-    with stop_event() as stopping, closing(server):
-        if stop_with_stdin:
-            threading.Thread(target=_set_at_end_of_input, args=(stopping,), daemon=True).start()
+    with stop_event(with_stdin=stop_with_stdin) as stopping, closing(server):
         if output is Output.JSON:
             print_json({"event": "serving", "console": server.url})
         else:
@@ -70,9 +66,3 @@ def _named_services(words: list[str]) -> dict[str, ServiceEntry]:
             raise typer.BadParameter(f"write {word!r} as SERVICE=MODULE:CLASS, such as ledger=bank:Ledger.")
         found.setdefault(name, []).append(machine)
     return {name: ServiceEntry(name=name, entrypoints=tuple(own)) for name, own in found.items()}
-
-
-def _set_at_end_of_input(stopping: threading.Event) -> None:
-    while not has_ended(sys.stdin.fileno()):
-        pass
-    stopping.set()
