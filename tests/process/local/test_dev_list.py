@@ -44,6 +44,11 @@ class Settings(msgspec.Struct):
 class Door(Gateway):
     config_type, messages = Settings, ()
 """
+LOGS_AT_ITS_START = """
+    async def on_start(self):
+        import logging
+        logging.getLogger("door").warning("active")
+"""
 WEB = """
 import os, socket, time
 import pages
@@ -139,6 +144,19 @@ def test_edits_restart_only_what_they_concern_and_nothing_outlives_dev(monkeypat
             return True
 
     wait_for(is_free, "the end of the program and of its worker")
+
+
+def test_what_an_application_logs_does_not_count_as_its_state():
+    save("door.py", DOOR + LOGS_AT_ITS_START)
+    save("pyproject.toml", EDGES.partition("\n\n")[0])
+    logs = [Path(f".sequencer/door-{one}.log") for one in "ab"]
+    with dev("--replicas=2", "--reload") as cluster:
+        events = cluster.events_until("ready")
+        wait_for(lambda: all("from=door" in one.read_text() for one in logs) or None, "both records")
+        # `dev` reports an edit only after it has read these logs again.
+        save("pyproject.toml", "[")
+        events += cluster.events_until("list_rejected")
+        assert len(named(events, "gateway_active")) == 1
 
 
 def replica_of(cluster, service):

@@ -411,7 +411,7 @@ class Member:
     def _to(self, state: GatewayState) -> None:
         state = state if self.problem is None else GatewayState.HALTED
         if state is not self.state:
-            facts = {"before": self.state, "role_epoch": self.role_epoch}
+            facts = {"before": self.state, "role_epoch": self.role_epoch, "event": state}
             self.state = state
             _LOG.info("%s", state, extra={"facts": facts})
 

@@ -147,7 +147,8 @@ class HttpProcess:
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if HAS_SHORTCUTS and (option := getattr(socket, "TCP_USER_TIMEOUT", None)) is not None:
             listener.setsockopt(socket.IPPROTO_TCP, option, _STALLED_MS)
-        _LOG.info("listening", extra={"facts": {"port": listener.getsockname()[1], "wanted": port}})
+        facts = {"port": listener.getsockname()[1], "wanted": port, "event": "listening"}
+        _LOG.info("listening", extra={"facts": facts})
         return listener
 
     def _explained(self, error: Exception) -> Exception:

@@ -5,13 +5,11 @@ other line, such as a part of a traceback, is shown unchanged.
 """
 
 import json
-import re
 from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
-from sequencer.node.logs import LogLevel
+from sequencer.node.logs import LogLevel, read_fields
 
-_PAIR = re.compile(r'([\w.-]+)=("(?:[^"\\]|\\.)*"|\S*)(?: |$)')
 _TIMES = ("time", "timestamp", "ts")
 _LEVELS = ("level", "severity")
 _MESSAGES = ("message", "msg")
@@ -58,8 +56,8 @@ def read_line(pod: str, line: str) -> LogLine | None:
         return None
     if time.tzinfo is None:
         return None
-    found = _read_fields(said)
-    if found is None:
+    found = read_fields(said)
+    if found.keys().isdisjoint(_MESSAGES):
         return LogLine(time, pod, None, said)
     level = _LEVEL_NAMES.get(str(_take(found, _LEVELS) or "").lower())
     _take(found, _TIMES)
@@ -68,31 +66,6 @@ def read_line(pod: str, line: str) -> LogLine | None:
     details = " ".join(f"{name}={_text(value)}" for name, value in found.items() if name not in _PROCESS)
     text = " ".join(part for part in (message, details) if part)
     return LogLine(time, pod, level, text if exception is None else f"{text}\n{exception}")
-
-
-def _read_fields(said: str) -> dict[str, Any] | None:
-    """Return the fields of a structured line; None for any other line."""
-    if said.startswith("{"):
-        try:
-            found = json.loads(said)
-        except ValueError:
-            return None
-        return found if isinstance(found, dict) and found.keys() & {*_MESSAGES} else None
-    pairs, end = {}, 0
-    while match := _PAIR.match(said, end):
-        name, value = match.groups()
-        pairs[name] = _unquoted(value)
-        end = match.end()
-    return pairs if end == len(said) and "message" in pairs else None
-
-
-def _unquoted(value: str) -> str:
-    if not value.startswith('"'):
-        return value
-    try:
-        return str(json.loads(value))
-    except ValueError:
-        return value
 
 
 def _take(found: dict[str, Any], names: tuple[str, ...]) -> object:

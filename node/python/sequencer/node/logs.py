@@ -8,17 +8,20 @@ On a terminal, a traceback follows on lines of its own. `SEQUENCER_LOG_FORMAT=js
 import json
 import logging
 import os
+import re
 import sys
 import time
 import traceback
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from enum import StrEnum
-from typing import TextIO
+from typing import Any, Final, TextIO
 
 from sequencer._problems import class_code, problem_of
 from sequencer._text._printable import printable, printable_lines
 from sequencer.errors import SequencerError
+
+_PAIR: Final = re.compile(r'([\w.-]+)=("(?:[^"\\]|\\.)*"|\S*)(?: |$)')
 
 
 class LogLevel(StrEnum):
@@ -70,6 +73,26 @@ class LineFormatter(logging.Formatter):
         if isinstance(facts, Mapping):
             pairs |= {str(name): value for name, value in facts.items()}
         return pairs
+
+
+def read_fields(line: str) -> dict[str, Any]:
+    """Return the fields of a record in either format; none for another line."""
+    if line.startswith("{"):
+        try:
+            return dict(json.loads(line))
+        except ValueError:
+            return {}
+    fields, end = {}, 0
+    while found := _PAIR.match(line, end):
+        fields[found[1]], end = _unquoted(found[2]), found.end()
+    return fields if end == len(line) and "message" in fields else {}
+
+
+def _unquoted(value: str) -> str:
+    try:
+        return str(json.loads(value)) if value.startswith('"') else value
+    except ValueError:
+        return value
 
 
 def has_event(line: str, event: str) -> bool:

@@ -290,7 +290,9 @@ class ReaderHost:
         session.set_role(facts.role_epoch)
         self.state, self.turn, self._needs_proof = "active", turn, False
         self.counts["promotions"] += 1
-        _LOG.info("active", extra={"facts": {"token": turn.token, "position": turn.cursor}})
+        _LOG.info(
+            "active", extra={"facts": {"token": turn.token, "position": turn.cursor, "event": "active"}}
+        )
         declaring = asyncio.create_task(self._candidate.declare(facts.role_epoch))
         try:
             await _until_one_ends(turn.keep(), turn.work(self.reader, self._call, self._attempt))

@@ -177,9 +177,8 @@ class Turn:
         """Report that a person must act, and wait for the next order. Without a message, wait at most half a minute."""
         if problem != self._logged:
             self._logged, found = problem, decode_problem(problem, "reader_stopped")
-            _LOG.error(
-                "stopped", extra={"facts": {"why": found.render(), "position": at, "code": found.code}}
-            )
+            facts = {"why": found.render(), "position": at, "code": found.code, "event": "stopped"}
+            _LOG.error("stopped", extra={"facts": facts})
         self._obeyed = max(self._obeying, self._obeyed)
         self.state, self.problem, self.problem_at = "stopped", cut(problem), Position(at)
         await self._pause(float("inf") if at else _LOOK_AGAIN_S, self._obeyed)

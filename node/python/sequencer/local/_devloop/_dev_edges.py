@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import re
 import shutil
 import signal
 import socket
@@ -10,7 +9,7 @@ import string
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection
 from pathlib import Path
-from typing import ClassVar, Final, Generic, TypeVar
+from typing import ClassVar, Generic, TypeVar
 
 from sequencer._project import (
     EdgeEntry,
@@ -34,13 +33,11 @@ from sequencer.local.code import digest_of, remove_bytecode
 from sequencer.local.events import DevEvent, GatewayNotice, ProjectNotice, ProjectNoticeKind
 from sequencer.local.processes import Process, stop_all
 from sequencer.local.project import project_files
+from sequencer.node.logs import has_event
 from sequencer.node.reader_health import why_off
 from sequencer.node.status import NodeStatus
 
 _E = TypeVar("_E", EdgeEntry, HttpEntry, ProgramEntry)
-_ACTIVE: Final = re.compile(r'message(=|": ?")active([ "]|$)')
-_STOPPED: Final = re.compile(r'message(=|": ?")stopped([ "]|$)')
-"""These match both formats of the log."""
 
 
 class EdgeSupervisor(ABC, Generic[_E]):
@@ -215,7 +212,7 @@ class _ClassSupervisor(EdgeSupervisor[EdgeEntry]):
 
     def _activation(self, instance: str, process: Process, lines: list[str]) -> str:
         """Return a sentence if the lines say that the instance has become active."""
-        if not any(map(_ACTIVE.search, lines)):
+        if not any(has_event(line, "active") for line in lines):
             return ""
         self._active = instance
         return f"{self._title(instance)} is active, as process {process.pid}. Its log is {process.log}."
@@ -298,7 +295,7 @@ class ReaderSupervisor(_ClassSupervisor):
         if text := self._activation(instance, process, lines):
             self._has_logged_stop = False
             self._notify("reader_active", text, process.pid)
-        self._has_logged_stop |= any(map(_STOPPED.search, lines))
+        self._has_logged_stop |= any(has_event(line, "stopped") for line in lines)
         self._show(process, of_application(lines))
 
     def _report_end(self, instance: str, process: Process, text: str) -> None:

@@ -1,18 +1,14 @@
 """The HTTP gateways of `sequencer dev`."""
 
 import contextlib
-import re
-from typing import Final
 
 from sequencer._project import HttpEntry, read_project, read_types
 from sequencer.errors import ConfigError
 from sequencer.hosting.imports import Sources, imported_sources, named_modules
 from sequencer.local._devloop._dev_edges import EdgeSupervisor
 from sequencer.local.processes import Process
+from sequencer.node.logs import has_event, read_fields
 from sequencer.node.status import NodeStatus
-
-_LISTENING: Final = re.compile(r'message(?:=|": ?")listening\W.*?port\D+(\d+)\W+wanted\D+(\d+)')
-"""It matches both formats of the log."""
 
 
 class HttpSupervisor(EdgeSupervisor[HttpEntry]):
@@ -33,12 +29,13 @@ class HttpSupervisor(EdgeSupervisor[HttpEntry]):
 
     def _read(self, instance: str, process: Process, lines: list[str]) -> None:
         for line in lines:
-            if (found := _LISTENING.search(line)) is None:
+            if not has_event(line, "listening"):
                 self._show(process, [line])
                 continue
-            self._active, (port, wanted) = instance, found.groups()
+            fields = read_fields(line)
+            self._active, port, wanted = instance, int(fields["port"]), int(fields["wanted"])
             text = f"{self._title(instance)} listens at http://127.0.0.1:{port}"
-            text += "" if wanted in (port, "0") else f", because port {wanted} is in use"
+            text += "" if wanted in (port, 0) else f", because port {wanted} is in use"
             self._notify(
                 "program_started", f"{text}. Try it at /docs, with any name as the token.", process.pid
             )
