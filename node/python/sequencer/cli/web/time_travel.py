@@ -9,7 +9,7 @@ from sequencer.cli.web.messages import row_of
 from sequencer.cli.web.past_state import Moment
 from sequencer.cli.web.rendering import render
 from sequencer.cli.web.source import Source
-from sequencer.errors import FailedError, SequencerError
+from sequencer.errors import FailedError, RefusedError
 from sequencer.types import Position
 
 _FIELD = "field."
@@ -103,8 +103,8 @@ def _version_at(source: Source, name: str, position: int) -> int:
         return 0
     try:
         switches = source.admin.service(name, service_id=service.id).history()
-    except SequencerError:
-        # An older cluster keeps no history.
+    except (FailedError, RefusedError):
+        # An older cluster keeps no history, and some credentials may not read it.
         return service.version
     later = [one for one in switches if one.start is not None and one.start > position]
     return min(later, key=lambda one: one.epoch).continues if later else service.version
