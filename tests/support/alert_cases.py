@@ -123,6 +123,15 @@ CASES: list[tuple[str, Changes, dict[str, str], str]] = [
         SERVICE,
         "Service trading/risk has skipped inputs without handling them.",
     ),
+    *(
+        (
+            "SequencerHandlerFails",
+            {replica("failed_messages_total", method="Risk.check"): samples},
+            SERVICE,
+            "Service trading/risk has refused messages because of exceptions.",
+        )
+        for samples in (f"_x44 1+0x{STEPS}", f"1+0x44 2+0x{STEPS}")
+    ),
     (
         # Replicas that differ end, so only the operator knows.
         "SequencerServiceDiverged",

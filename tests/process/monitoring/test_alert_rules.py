@@ -37,6 +37,7 @@ from support.processes.prometheus_server import find_program
 ONLY_IN_TROUBLE = {
     *("sequencer_verdict", "sequencer_fix_is_in_doubt", "sequencer_fix_discarded_messages"),
     *("sequencer_fix_lacks_messages", "sequencer_fix_mapping_errors_total", "sequencer_reader_verdict"),
+    "sequencer_service_failed_messages_total",
 }
 ALARMED_M = 30
 """Minute at which a lasting problem must have raised its alert, unless the rule waits for an hour."""

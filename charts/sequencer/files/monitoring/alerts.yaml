@@ -138,6 +138,21 @@ groups:
           summary: Service {{ $labels.namespace }}/{{ $labels.service }} has skipped inputs without handling them.
           runbook_url: docs/guides/alerts.md#sequencerserviceskipsinputs
 
+      # The series of a method begins with its first exception, which `increase` does not see.
+      - alert: SequencerHandlerFails
+        expr: |
+          max by (namespace, service) (
+            (
+              increase(sequencer_service_failed_messages_total[15m]) > 0
+              or (sequencer_service_failed_messages_total unless sequencer_service_failed_messages_total offset 15m)
+            )
+            and ignoring (method) sequencer_service_is_in_charge == 1
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: Service {{ $labels.namespace }}/{{ $labels.service }} has refused messages because of exceptions.
+          runbook_url: docs/guides/alerts.md#sequencerhandlerfails
+
       - alert: SequencerRequestUnanswered
         expr: |
           max by (namespace, sequencer_cluster, service) (
