@@ -127,7 +127,9 @@ def check(directory: Path, operator: Scrape) -> None:
                 # It also has no verdicts, which test_slow_handler.py causes; no reader, for which see
                 # readers/test_orders.py; and no FIX gateway, for which see fix/test_operation.py. The series of
                 # a secondary site are in docs/test_secondary_site.py, and those of HTTP in http/test_gateway.py.
+                # No handler raises here; unit/service/test_large_replica.py checks that series.
                 elsewhere = (
+                    "sequencer_service_failed_messages_total",
                     "sequencer_verdict{",
                     "sequencer_reader_",
                     "sequencer_fix_",
