@@ -22,6 +22,7 @@ from sequencer._records._switch_records import (
     SwitchRecord,
     read_records,
 )
+from sequencer._system import _migration_times
 from sequencer.backup import _exports
 from sequencer.errors import UnavailableError
 from sequencer.hosting import exports as hosted_exports
@@ -33,7 +34,7 @@ from sequencer.service._switching._export_delivery import ExportDelivery
 from sequencer.service._switching._exporter import Exporter
 from sequencer.service._switching._held_tables import HeldTables
 from sequencer.service._switching._table_upkeep import TableUpkeep
-from sequencer.state_machine import Kernel, _migration_times, _table_conversion
+from sequencer.state_machine import Kernel, _table_conversion
 from sequencer.state_machine._links import ExportDraft
 from sequencer.state_machine.exports import parent_of, read_export
 from sequencer.types import service_id

@@ -7,9 +7,9 @@ from typing import Final, NamedTuple
 import msgspec
 
 from sequencer._problems import Step
+from sequencer._system._migration_times import SlowMigration
 from sequencer._wordings import STATE_NOT_COMPARED, Wording
 from sequencer.canary.differences import Difference, Mismatch
-from sequencer.state_machine._migration_times import SlowMigration
 
 NOT_TRIED: Final = "the rollback was not tried on the current state yet"
 NO_ROUND: Final = "it has not rehearsed the switch on the state of the active version yet"

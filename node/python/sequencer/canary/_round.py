@@ -15,6 +15,7 @@ from dataclasses import dataclass
 import msgspec
 
 from sequencer._native import decode_inputs
+from sequencer._system._migration_times import SlowMigration, noting_slow_migrations
 from sequencer.canary._comparison import Comparison
 from sequencer.canary._expectations import Expectation
 from sequencer.canary._rehearsal import Rehearsed, TrialKernel
@@ -24,7 +25,6 @@ from sequencer.canary.decoding import Decoding
 from sequencer.canary.differences import Difference, Mismatch, What
 from sequencer.canary.matching import Judged, Matching, read_input
 from sequencer.state_machine import HandoverError, Input, Kernel, Record, StoppedError
-from sequencer.state_machine._migration_times import SlowMigration, noting_slow_migrations
 from sequencer.state_machine.exports import Export, Query
 from sequencer.state_machine.inputs import (
     AT,

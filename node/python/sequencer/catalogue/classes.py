@@ -14,7 +14,6 @@ from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
 from sequencer.catalogue.forms import Field, Form, Record, Shape
-from sequencer.state_machine.json_values import NOT_FINITE
 
 _TYPES: Final[dict[str, Any]] = {
     "none": None,
@@ -58,6 +57,9 @@ def json_class(form: Form) -> type[Struct] | None:
 
 
 def _with_float_texts(shape: Shape) -> Shape:
+    # Nodes import this module, and must not load the SDK.
+    from sequencer.state_machine.json_values import NOT_FINITE
+
     def inside(one: Shape) -> Shape:
         # Keys are text anyway.
         keys = one.of[: one.kind == "dict"]

@@ -10,10 +10,12 @@ from collections.abc import Callable
 from importlib import import_module
 from typing import NoReturn
 
+import typer
+
 from sequencer._system._stop_requests import end_process
 from sequencer.cli.exits import EPILOG, ExitCode, exit_code
 from sequencer.cli.failures import problem_of_failure, report_wrong_usage
-from sequencer.cli.option_groups import Commands, program_options
+from sequencer.cli.option_groups import Commands, narrowed, program_options
 from sequencer.cli.output import print_note
 from sequencer.cli.streams import protect_streams
 from sequencer.errors import SequencerError
@@ -74,7 +76,8 @@ def run_program(make: Callable[[str | None], Commands], name: str | None = None)
     # Modules live as long as the process. Searching them for garbage, during the imports and again at the exit, would
     # take a quarter of the time of a short command. `program_options` enables the collector again.
     gc.disable()
-    end_process(run_app(make(next(iter(sys.argv[1:]), None)), name=name))
+    words = sys.argv[1:]
+    end_process(run_app(narrowed(make(next(iter(words), None)), words), name=name))
 
 
 def run(arguments: list[str] | None = None) -> int:
@@ -86,11 +89,11 @@ def run(arguments: list[str] | None = None) -> int:
     Returns:
         The exit code.
     """
-    command = next(iter(sys.argv[1:] if arguments is None else arguments), None)
-    return run_app(make_app(command), arguments)
+    words = sys.argv[1:] if arguments is None else arguments
+    return run_app(narrowed(make_app(next(iter(words), None)), words), arguments)
 
 
-def run_app(app: Commands, arguments: list[str] | None = None, *, name: str | None = None) -> int:
+def run_app(app: typer.Typer, arguments: list[str] | None = None, *, name: str | None = None) -> int:
     """Run one command of an application, print its error as a sentence, and return the exit code.
 
     Any exception that is not handled here is a fault in code, and keeps its traceback.

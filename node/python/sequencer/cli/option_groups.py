@@ -6,15 +6,17 @@ the command, so the options, their defaults and their help texts are defined onc
 All numbers on a command line are checked here against the limits that every command has.
 """
 
+import copy
 import gc
 import inspect
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import fields, is_dataclass
 from functools import wraps
 from typing import Annotated, Any, Protocol, get_args, get_type_hints, runtime_checkable
 
 import typer
+from typer.models import CommandInfo
 
 from sequencer._text._printable import printable
 from sequencer.cli.failures import reporting_failure
@@ -85,6 +87,27 @@ class Commands(typer.Typer):
     def old_group(self, group: typer.Typer, name: str, *, now: str) -> None:
         """Add a group of commands under a hidden old name. `now` is the whole present command."""
         self.add_typer(group, name=name, hidden=True, help=old_help(now))
+
+
+def narrowed(app: typer.Typer, words: Sequence[str]) -> typer.Typer:
+    """Return a copy with only the command that the words name, because `typer` builds every command that it has."""
+    if not words or words[0].startswith("-"):
+        return app
+    groups = [copy.copy(one) for one in app.registered_groups if one.name == words[0]]
+    commands = {command_name(one): one for one in app.registered_commands}
+    command = commands.get(words[0]) or commands.get(getattr(app.info.cls, "default_command", ""))
+    if not groups and command is None:
+        return app
+    for group in groups:
+        group.typer_instance = group.typer_instance and narrowed(group.typer_instance, words[1:])
+    app = copy.copy(app)
+    app.registered_groups, app.registered_commands = groups, [] if groups or command is None else [command]
+    return app
+
+
+def command_name(command: CommandInfo) -> str:
+    """Return the word that selects a command."""
+    return command.name or getattr(command.callback, "__name__", "").replace("_", "-")
 
 
 def with_separate_options(command: Callable[..., None]) -> Callable[..., None]:

@@ -17,6 +17,7 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from sequencer._annotations import method_hints
+from sequencer._system._migration_times import timing_migration
 from sequencer.state_machine._attributes import (
     Attribute,
     LiveAttribute,
@@ -40,7 +41,6 @@ from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._guard import LeakError
 from sequencer.state_machine._instance_check import misfit
 from sequencer.state_machine._machine import StateMachine
-from sequencer.state_machine._migration_times import timing_migration
 from sequencer.state_machine._post_init import REWRITTEN
 from sequencer.state_machine._row_migrations import RowMigration
 from sequencer.state_machine._table_types import is_table

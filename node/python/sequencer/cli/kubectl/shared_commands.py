@@ -27,6 +27,7 @@ from sequencer.cli.kubectl.options import (
     NamespaceOption,
     StoreOption,
 )
+from sequencer.cli.option_groups import command_name
 from sequencer.cli.output import Output, advise_for, print_note
 from sequencer.errors import FailedError, SequencerError
 from sequencer.kubernetes import Kubectl, Service, read_cluster
@@ -84,9 +85,9 @@ CHECKS: dict[str, Callable[[Ownership, Values], None]] = {
 
 def add_shared_commands(app: typer.Typer, source: typer.Typer, path: tuple[str, ...] = ()) -> None:
     """Add the commands of `source` that talk to a cluster, unless `app` has a command of that name."""
-    taken = {_name(command) for command in app.registered_commands} | (set() if path else set(LOCAL))
+    taken = {command_name(command) for command in app.registered_commands} | (set() if path else set(LOCAL))
     for command in source.registered_commands:
-        name, callback = _name(command), command.callback
+        name, callback = command_name(command), command.callback
         if callback is None or command.hidden or name in taken:
             continue
         if inspect.signature(callback).parameters.keys() >= _CONNECTION:
@@ -230,7 +231,3 @@ def _help(text: str) -> str:
     text, _, example = text.partition("Example: ")
     example = re.sub(r" --(node|connect|cluster|dir|profile|tls-dir|token-file) \S+", "", example)
     return text + (example and "Example: " + re.sub(r"(^|\| )sequencer ", r"\1kubectl sequencer ", example))
-
-
-def _name(command: typer.models.CommandInfo) -> str:
-    return command.name or getattr(command.callback, "__name__", "").replace("_", "-")

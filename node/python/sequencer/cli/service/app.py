@@ -22,6 +22,8 @@ Example: sequencer service canary start ledger:Ledger --version 2 --replica 2
 class _RunByDefault(TyperGroup):
     """Command group in which `run` is the default: `sequencer service module:Class` runs a state machine."""
 
+    default_command = _RUN
+
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:  # noqa: ANN401  # typer does not name its context
         if args and args[0] not in self.commands and args[0] not in ctx.help_option_names:
             args = [_RUN, *args]
