@@ -6,12 +6,13 @@ import sys
 
 import pytest
 from sequencer.cli.app import make_app
-from sequencer.cli.option_groups import command_name, narrowed
+from sequencer.cli.old_spellings import command_name
+from sequencer.cli.option_groups import narrowed
 
 PROGRAM = """
 import atexit, gc, sys
 from {module} import main
-atexit.register(lambda: print(gc.isenabled(), gc.get_freeze_count() > 0, "rich" in sys.modules))
+atexit.register(lambda: print(gc.isenabled(), gc.get_freeze_count() > 0, sys.modules.keys() & {{"rich", "pydantic"}}))
 main()
 """
 
@@ -25,13 +26,13 @@ main()
         ("sequencer.cli.kubectl", "pause"),
     ],
 )
-def test_a_command_runs_with_the_collector_and_without_the_library_for_views(tmp_path, module, words):
+def test_a_command_runs_with_the_collector_and_without_the_slow_imports(tmp_path, module, words):
     command = [sys.executable, "-c", PROGRAM.format(module=module), *words.split()]
     # Without a path, the plugin finds no `kubectl`.
     done = subprocess.run(
         command, cwd=tmp_path, env=os.environ | {"PATH": ""}, capture_output=True, text=True, check=False
     )
-    assert done.stdout == "True True False\n", done.stderr
+    assert done.stdout == "True True set()\n", done.stderr
 
 
 def test_nodes_and_commands_that_only_ask_do_not_load_the_sdk():

@@ -17,6 +17,7 @@ from sequencer.cli.exits import EPILOG, ExitCode, exit_code
 from sequencer.cli.failures import problem_of_failure, report_wrong_usage
 from sequencer.cli.option_groups import Commands, narrowed, program_options
 from sequencer.cli.output import print_note
+from sequencer.cli.plain_values import convert_plain_values
 from sequencer.cli.streams import protect_streams
 from sequencer.errors import SequencerError
 
@@ -76,8 +77,7 @@ def run_program(make: Callable[[str | None], Commands], name: str | None = None)
     # Modules live as long as the process. Searching them for garbage, during the imports and again at the exit, would
     # take a quarter of the time of a short command. `program_options` enables the collector again.
     gc.disable()
-    words = sys.argv[1:]
-    end_process(run_app(narrowed(make(next(iter(words), None)), words), name=name))
+    end_process(run_app(_parser(make, sys.argv[1:]), name=name))
 
 
 def run(arguments: list[str] | None = None) -> int:
@@ -89,11 +89,19 @@ def run(arguments: list[str] | None = None) -> int:
     Returns:
         The exit code.
     """
-    words = sys.argv[1:] if arguments is None else arguments
-    return run_app(narrowed(make_app(next(iter(words), None)), words), arguments)
+    return run_app(_parser(make_app, sys.argv[1:] if arguments is None else arguments), arguments)
 
 
-def run_app(app: typer.Typer, arguments: list[str] | None = None, *, name: str | None = None) -> int:
+def _parser(make: Callable[[str | None], Commands], words: list[str]) -> Callable[..., object]:
+    """Build only what a command line needs."""
+    command = typer.main.get_command(narrowed(make(next(iter(words), None)), words))
+    convert_plain_values(command)
+    return command
+
+
+def run_app(
+    app: Callable[..., object], arguments: list[str] | None = None, *, name: str | None = None
+) -> int:
     """Run one command of an application, print its error as a sentence, and return the exit code.
 
     Any exception that is not handled here is a fault in code, and keeps its traceback.

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Annotated, Any, get_args
 
 import typer
-from typer.models import OptionInfo, ParameterInfo
+from typer.models import CommandInfo, OptionInfo, ParameterInfo
 
 _PREFIX = "Old spelling of "
 
@@ -58,6 +58,11 @@ def without_variable(context: typer.Context, parameter: typer.CallbackParam, val
     return None if source is not None and source.name == "ENVIRONMENT" else value
 
 
+def command_name(command: CommandInfo) -> str:
+    """Return the word that selects a command."""
+    return command.name or getattr(command.callback, "__name__", "").replace("_", "-")
+
+
 def spelling(name: str, info: ParameterInfo) -> str:
     """Return the first flag of an option, or the name of an argument."""
     if not isinstance(info, OptionInfo):
@@ -71,7 +76,7 @@ def old_spellings(app: typer.Typer, path: str = "sequencer") -> Iterator[tuple[s
     for command in app.registered_commands:
         if command.callback is None:
             continue
-        name = f"{path} {command.name or command.callback.__name__.replace('_', '-')}"
+        name = f"{path} {command_name(command)}"
         if now := _present(command.help):
             yield name, now
             continue

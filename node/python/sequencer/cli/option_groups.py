@@ -16,11 +16,10 @@ from functools import wraps
 from typing import Annotated, Any, Protocol, get_args, get_type_hints, runtime_checkable
 
 import typer
-from typer.models import CommandInfo
 
 from sequencer._text._printable import printable
 from sequencer.cli.failures import reporting_failure
-from sequencer.cli.old_spellings import OldFlag, old_help, spelling
+from sequencer.cli.old_spellings import OldFlag, command_name, old_help, spelling
 from sequencer.errors import SequencerError
 
 _INT_MAX = 2**63 - 1
@@ -49,7 +48,7 @@ def program_options(
 ) -> None:
     """Take the options that stand before the command; the callback of a whole program."""
     if not gc.isenabled():
-        # The program is loaded, including the modules that `typer` imports for its first option.
+        # The program is loaded.
         gc.freeze()
         gc.enable()
 
@@ -80,7 +79,7 @@ class Commands(typer.Typer):
 
         Args:
             now: The whole present command.
-            defaults: Values of options with which it behaves as it did under that name.
+            defaults: Defaults of options that differ under the old name.
         """
         return self.command(name, hidden=True, help=old_help(now), context_settings={"default_map": defaults})
 
@@ -103,11 +102,6 @@ def narrowed(app: typer.Typer, words: Sequence[str]) -> typer.Typer:
     app = copy.copy(app)
     app.registered_groups, app.registered_commands = groups, [] if groups or command is None else [command]
     return app
-
-
-def command_name(command: CommandInfo) -> str:
-    """Return the word that selects a command."""
-    return command.name or getattr(command.callback, "__name__", "").replace("_", "-")
 
 
 def with_separate_options(command: Callable[..., None]) -> Callable[..., None]:

@@ -27,7 +27,7 @@ from sequencer.cli.kubectl.options import (
     NamespaceOption,
     StoreOption,
 )
-from sequencer.cli.option_groups import command_name
+from sequencer.cli.old_spellings import command_name
 from sequencer.cli.output import Output, advise_for, print_note
 from sequencer.errors import FailedError, SequencerError
 from sequencer.kubernetes import Kubectl, Service, read_cluster

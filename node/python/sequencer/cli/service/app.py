@@ -26,7 +26,7 @@ class _RunByDefault(TyperGroup):
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:  # noqa: ANN401  # typer does not name its context
         if args and args[0] not in self.commands and args[0] not in ctx.help_option_names:
-            args = [_RUN, *args]
+            args = [self.default_command, *args]
         return super().parse_args(ctx, args)
 
 
