@@ -28,6 +28,8 @@ RUST_READY := .cache/rust-ready
 CARGO := cd node && cargo
 # Excludes the Python binding: maturin builds it into .venv, and tests in Python cover it.
 RUST_PACKAGES := --workspace --exclude sequencer-python
+# Some tests exist only with the known bugs, which are off unless a test activates one.
+RUST_TESTS := $(RUST_PACKAGES) --features sequencer-sim/mutations --locked
 # The known bugs are compiled in, but off unless a run activates one, so that all suites share one build.
 SIMULATOR := --features mutations --locked --profile sim -p sequencer-sim --bin sequencer-sim
 # Crates that the Python module links: all except the simulator.
@@ -129,7 +131,7 @@ gen: $(UV) $(RUST_READY)  ## Regenerate uv.lock, test vectors, resource definiti
 	PYTHONPATH=.:tests $(BIN)/python -m support.fix.cases
 
 unit: setup  ## Run the unit tests of both languages, in seconds once built.
-	$(CARGO) test --quiet $(RUST_PACKAGES) --lib --locked
+	$(CARGO) test --quiet $(RUST_TESTS) --lib
 	$(BIN)/pytest -q -n auto --dist worksteal tests/unit
 
 quick: setup  ## Run the checks that catch most faults, in five to ten minutes: no Kubernetes, releases or chaos, and few processes.
@@ -139,10 +141,10 @@ test: setup  ## Run all suites that a change must pass, and print their duration
 	@"$(PYTHON)" scripts/suites.py "$(MAKE)" $(SUITES)
 
 rust-tests: setup  ## Compile the Rust tests ahead of `make test-rust`.
-	$(CARGO) test $(RUST_PACKAGES) --locked --no-run
+	$(CARGO) test $(RUST_TESTS) --no-run
 
 test-rust: setup  ## Run all Rust tests, including short fuzz runs of the decoders.
-	$(CARGO) test $(RUST_PACKAGES) --locked --no-fail-fast
+	$(CARGO) test $(RUST_TESTS) --no-fail-fast
 
 test-python: setup  ## Run all Python tests except those of second-opinion, test-process and test-released.
 	$(BIN)/pytest -n auto --dist worksteal tests --ignore=tests/simulation --ignore=tests/process --ignore=tests/released
@@ -176,8 +178,12 @@ second-opinion: setup  ## Check traces of the simulator with an independent chec
 sim-mutations: setup  ## Mutation testing: inject each known bug in turn; the simulator must find every one.
 	$(CARGO) run $(SIMULATOR) -- mutations --hints
 
-life: setup  ## Play all kinds of histories against their oracles for four minutes, and plant the known faults. Each commit tests new seeds; FIRST=1 sets the first. With LIFE=..., only those of a service.
-	status=0; $(foreach one,life $(if $(filter file,$(origin LIFE)),$(OTHER_LIVES)),$(call PLAY,$(one)) || status=1;) exit $$status
+life: setup  ## Play all kinds of histories against their oracles for three minutes, and plant a third of the known faults. The commit determines both; FIRST=1 sets the first seed. With LIFE=..., only those of a service.
+ifeq ($(origin LIFE),file)
+	status=0; $(foreach one,life $(OTHER_LIVES),$(call PLAY,$(one)) --plant-every 3 || status=1;) exit $$status
+else
+	$(call PLAY,life)
+endif
 
 life-application:  ## Play only the histories of three services, a reader and a client. LIFE_SECONDS=600 or SEEDS=2000 plays more.
 life-backups:  ## The same for backups and restores.

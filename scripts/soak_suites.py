@@ -74,6 +74,8 @@ def _simulator() -> dict[str, str]:
     streams = f"{_SIMULATOR} -- run --world streams --seeds 25000"
     return {
         "sim": f"{_SIMULATOR} -- run --seeds 50000 --first $FIRST",
+        # `make test-rust` compiles the known bugs in.
+        "sim-without-bugs": "cd node && cargo test --locked --profile sim -p sequencer-sim --test simulator",
         **{f"sim-streams-{n + 1}": f"{streams} --first $((FIRST + {n * 25_000}))" for n in range(2)},
         **{f"sim-mutations-{n + 1}": f"{mutations} --first {n * 10_000 + 1}" for n in range(5)},
         "storage-model": f"{_CARGO_TEST} -p sequencer-storage --test suite model -- --ignored",
@@ -104,7 +106,8 @@ def _histories() -> dict[str, str]:
     sites = {f"life-sites-{n}": f"{some} --first $((FIRST / 4 * 4 + {2000 * n + 2}))" for n in range(1, 5)}
     # Each eighth history of readers has calls with results.
     sites["life-calls"] = f"{play} life.readers --every 8 --seeds 2000 --first $((FIRST / 8 * 8))"
-    return {one.replace(".", "-"): f"{play} {one} --first $FIRST --seconds 1500" for one in packages} | sites
+    options = "--first $FIRST --seconds 1500 --mutations"
+    return {one.replace(".", "-"): f"{play} {one} {options}" for one in packages} | sites
 
 
 def _properties() -> dict[str, str]:

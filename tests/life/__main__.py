@@ -36,6 +36,9 @@ def main(suite="life"):
     parser.add_argument(
         "--mutations", nargs="*", metavar="NAME", help="also plant these faults; by default all"
     )
+    parser.add_argument(
+        "--plant-every", type=int, default=1, metavar="N", help="plant each Nth fault; --first decides which"
+    )
     parser.add_argument("--no-shrink", action="store_true", help="only list the histories that fail")
     parser.add_argument("--jobs", type=int, default=len(os.sched_getaffinity(0)), help="number of processes")
     wishes = parser.parse_args()
@@ -68,7 +71,9 @@ def main(suite="life"):
             command = f"make {target} FIRST={one.seed} LIFE='--steps={steps}"
             print(f"Repeat it with: {command}'")
             print(f"Make it a named test with: {command} --keep=what-must-hold'\n", flush=True)
-        planted, missed = _plant(suite, wishes.mutations, each)
+        planted, missed = _plant(
+            suite, wishes.mutations, slice(wishes.first % wishes.plant_every, None, wishes.plant_every), each
+        )
     counts = sum((one.counts for one in outcomes), Counter())
     for name, count in sorted(counts.items()):
         print(f"{count:9}  {name}")
@@ -85,12 +90,12 @@ def main(suite="life"):
     return int(bool(failed or missed))
 
 
-def _plant(suite, names, each):
+def _plant(suite, names, share, each):
     """Return how many mutations were planted, and how many of them were missed."""
     if names is None:
         return 0, 0
     mutations = import_module(f"{suite}.mutations")
-    names, missed = names or list(mutations.MUTATIONS), 0
+    names, missed = (names or list(mutations.MUTATIONS))[share], 0
     for name, (outcome, is_hint) in zip(names, each(mutations.hunt, names), strict=True):
         missed += outcome is None
         if outcome is None:
