@@ -9,12 +9,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from support.alert_cases import (
-    CASES,
-    RISK,
-    WEB,
-    Changes,
-)
+from support.alert_cases import RISK, WEB, Changes, clusters, edges, services
 from support.alert_series import (
     ALERTS,
     MEMBERS,
@@ -34,6 +29,7 @@ from support.alert_series import (
 )
 from support.processes.prometheus_server import find_program
 
+CASES = [*clusters.CASES, *services.CASES, *edges.CASES]
 ONLY_IN_TROUBLE = {
     *("sequencer_verdict", "sequencer_fix_is_in_doubt", "sequencer_fix_discarded_messages"),
     *("sequencer_fix_lacks_messages", "sequencer_fix_mapping_errors_total", "sequencer_reader_verdict"),
