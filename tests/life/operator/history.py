@@ -168,7 +168,7 @@ class History(Player):
         name = resource["metadata"]["name"]
         has_record = ("ConfigMap", members_name(name)) in self.ground.stored
         if what == "resource":
-            # The identity of a cluster is in its record and in its status. Nothing restores it if both are deleted.
+            # Only the record and the status hold a cluster's identity, so a history never deletes both.
             if has_record and not self._has_bad_image(resource):
                 self.ground.remove(KIND, name)
                 self.ground.put({"kind": KIND, "metadata": {"name": name}, "spec": resource["spec"]})

@@ -1,4 +1,7 @@
-"""Formats sizes and durations for people."""
+"""Formats numbers, sizes and durations for people."""
+
+NOT_FINITE = {"nan": "NaN", "inf": "Infinity", "-inf": "-Infinity"}
+"""How JSON output writes the floats that JSON lacks."""
 
 
 def size_text(number: float) -> str:

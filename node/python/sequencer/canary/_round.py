@@ -132,7 +132,7 @@ class RoundRunner(Comparison):
 
     Args:
         rehearse: Converts the state, given the queries of `Begin`.
-        request: Position of the marker. A state from before it is that of a halted version.
+        request: Position of the marker. If the state is older, the active version has halted.
     """
 
     _export: Export

@@ -13,6 +13,7 @@ import msgspec
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
+from sequencer._text._units import NOT_FINITE
 from sequencer.catalogue.forms import Field, Form, Record, Shape
 
 _TYPES: Final[dict[str, Any]] = {
@@ -57,9 +58,6 @@ def json_class(form: Form) -> type[Struct] | None:
 
 
 def _with_float_texts(shape: Shape) -> Shape:
-    # Nodes import this module, and must not load the SDK.
-    from sequencer.state_machine.json_values import NOT_FINITE
-
     def inside(one: Shape) -> Shape:
         # Keys are text anyway.
         keys = one.of[: one.kind == "dict"]

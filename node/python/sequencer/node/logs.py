@@ -76,7 +76,7 @@ class LineFormatter(logging.Formatter):
 
 
 def read_fields(line: str) -> dict[str, Any]:
-    """Return the fields of a record in either format; none for another line."""
+    """Parse a log record, as `key=value` or JSON. Return an empty dict if the line is no record."""
     if line.startswith("{"):
         try:
             return dict(json.loads(line))
@@ -96,7 +96,7 @@ def _unquoted(value: str) -> str:
 
 
 def has_event(line: str, event: str) -> bool:
-    """Return whether a line of a log, in either format, ends with this value of the field `event`."""
+    """Return whether a log record reports an event. The field `event` must be its last one."""
     return line.endswith((f" event={event}", f', "event": "{event}"}}'))
 
 

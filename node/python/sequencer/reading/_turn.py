@@ -120,7 +120,7 @@ class Turn:
 
     @property
     def log_time_ns(self) -> int:
-        """The present by the leader's clock. It is behind by at most a heartbeat of the leader."""
+        """The current time on the leader's clock. It may lag by up to one heartbeat."""
         return self.facts.now_ns + round((self._now() - self._asked_s) * 1e9)
 
     def advance(self, cursor: int, data: bytes) -> None:

@@ -190,7 +190,7 @@ class Follower:
             self._reader.subscribe(kernel.position, self._snapshots.anchor)
 
     def try_again(self) -> None:
-        """Restart, and forget a stop: it did not depend on the input, or a dispute has overtaken it."""
+        """Restart after a stop that no longer applies: the input did not cause it, or a dispute has replaced it."""
         self._retraced = None
         self.restart()
 

@@ -8,7 +8,7 @@ import math
 
 import msgspec
 
-NOT_FINITE = {"nan": "NaN", "inf": "Infinity", "-inf": "-Infinity"}
+from sequencer._text._units import NOT_FINITE
 
 
 def json_fields(message: msgspec.Struct) -> dict[str, object]:

@@ -1,22 +1,20 @@
 """Selects what `sequencer dev` shows of the output of its processes."""
 
-import re
 from collections.abc import Callable, Iterable
 from typing import Final
 
 from sequencer._text._printable import printable
 from sequencer.local.events import DevEvent, ProjectNotice
 from sequencer.local.processes import Process
+from sequencer.node.logs import read_fields
 
-_LOGGER: Final = re.compile(r'(?:time=.*? from=|\{"time".*?"from": ?")([^ ."]*)')
-"""Finds the package of a record's logger, in both formats of the log."""
 _LINES_SHOWN: Final = 40
 """Largest number of lines of one process in one turn."""
 
 
 def of_application(lines: Iterable[str]) -> list[str]:
     """Return what the application has printed or logged."""
-    return [line for line in lines if (found := _LOGGER.match(line)) is None or found[1] != "sequencer"]
+    return [line for line in lines if str(read_fields(line).get("from")).partition(".")[0] != "sequencer"]
 
 
 def show_output(report: Callable[[DevEvent], None], name: str, process: Process, lines: list[str]) -> None:

@@ -51,7 +51,7 @@ _UNREPORTED_MAX: Final = 8
 
 
 class ReplicaSnapshots:
-    """Snapshots of one replica, on disk and in object stores. They are those of the kernel that `begin` has returned.
+    """Saves and loads the snapshots of one replica, on disk and in object stores. `begin` returns the kernel to save.
 
     Args:
         directory: Directory of the replica, already entered.
