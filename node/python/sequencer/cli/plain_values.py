@@ -8,7 +8,7 @@ import os
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
-from enum import EnumType
+from enum import Enum, EnumType
 from functools import partial
 from pathlib import Path
 from typing import Any, get_args, get_origin
@@ -52,7 +52,8 @@ def _plain(value: Any, kind: Any, info: ParameterInfo) -> object:  # noqa: ANN40
     if info.parser is not None:
         return info.parser(value)
     if isinstance(kind, EnumType):
-        return value if isinstance(value, kind) else {one.value: one for one in kind}[value]  # type: ignore[var-annotated]
+        members: list[Enum] = list(kind)
+        return {key: one for one in members for key in (one, one.value)}[value]
     if kind is str and type(value) is str:
         return value
     if kind in _NUMBERS and re.fullmatch(_NUMBERS[kind], str(value)):
