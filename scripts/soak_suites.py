@@ -71,12 +71,12 @@ ON_KIND = {
 
 def _simulator() -> dict[str, str]:
     mutations = f"{_SIMULATOR} --features mutations -- mutations --bound 10000"
-    streams = f"{_SIMULATOR} -- run --world streams --seeds 25000"
+    streams = f"{_SIMULATOR} -- run --world streams --seeds 12500"
     return {
         "sim": f"{_SIMULATOR} -- run --seeds 50000 --first $FIRST",
         # `make test-rust` compiles the known bugs in.
         "sim-without-bugs": "cd node && cargo test --locked --profile sim -p sequencer-sim --test simulator",
-        **{f"sim-streams-{n + 1}": f"{streams} --first $((FIRST + {n * 25_000}))" for n in range(2)},
+        **{f"sim-streams-{n + 1}": f"{streams} --first $((FIRST + {n * 12_500}))" for n in range(4)},
         **{f"sim-mutations-{n + 1}": f"{mutations} --first {n * 10_000 + 1}" for n in range(5)},
         "storage-model": f"{_CARGO_TEST} -p sequencer-storage --test suite model -- --ignored",
     }
