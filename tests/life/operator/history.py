@@ -370,7 +370,7 @@ class History(Player):
         ground.application.check_end()
 
     def _follow_advice(self, name):
-        """Do what the conditions of a cluster ask for; return whether they ask for anything."""
+        """Follow the advice in a cluster's conditions; return whether they contain any."""
         resource = self.ground.stored[KIND, name]
         said = " ".join(one["message"] for one in conditions_of(resource).values())
         asked = resource["metadata"].get("annotations", {}).get(REPLACE_ANNOTATION)

@@ -34,6 +34,12 @@ def parameters(command):
         yield from parameters(inner)
 
 
+def kind_of(parameter):
+    info = parameter.type_descriptor.parameter_info
+    rules = (info.min, info.max, info.parser, info.exists, info.file_okay, info.dir_okay)
+    return parameter.name, repr(parameter.type_descriptor.annotation), repr(parameter.default), rules
+
+
 def outcome(parameter, value):
     try:
         return repr(parameter.get_runtime_param().coerce(value, param=parameter, ctx=None))
@@ -46,10 +52,7 @@ def test_each_value_is_converted_or_refused_as_typer_does(make):
     original, changed = (typer.main.get_command(make()) for _ in range(2))
     convert_plain_values(changed)
     pairs = zip(parameters(original), parameters(changed), strict=True)
-    kinds = {
-        (one.name, repr(one.type_descriptor.annotation), one.min, one.max): (one, other)
-        for one, other in pairs
-    }
+    kinds = {kind_of(one): (one, other) for one, other in pairs}
     assert len(kinds) > 100
     for one, other in kinds.values():
         choices = [getattr(choice, "value", choice) for choice in one.type_descriptor.choices or ()]

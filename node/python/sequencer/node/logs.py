@@ -2,7 +2,7 @@
 
 On a terminal, a traceback follows on lines of its own. `SEQUENCER_LOG_FORMAT=json` writes one object for each record.
 
-`extra={"facts": {...}}` adds details by name to a record. The names are those of the status and the metrics.
+`extra={"facts": {...}}` adds details by name to a record. Status, metrics and records use the same names.
 """
 
 import json
@@ -166,7 +166,7 @@ def logging_failure() -> Iterator[None]:
 
 
 def set_level(level: LogLevel) -> None:
-    """Log only records of this level and above from now on."""
+    """Set the lowest level that the process logs."""
     logging.getLogger().setLevel(level.value.upper())
 
 

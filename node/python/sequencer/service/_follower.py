@@ -74,7 +74,7 @@ class Follower:
         front: State in front of the last stop that `source` was asked about.
         extent: The log that the check of changed code has covered.
         dispute: The divergence because of which the kernel computes the state again; None for none.
-        read_to: Position up to which the records of the log have had their effect, or a standby has read.
+        read_to: End of the applied records; for a standby, end of the records read.
         inputs: Number of inputs applied so far.
         way: Decides from where it reads.
     """
@@ -190,7 +190,7 @@ class Follower:
             self._reader.subscribe(kernel.position, self._snapshots.anchor)
 
     def try_again(self) -> None:
-        """Restart after a stop that no longer applies: the input did not cause it, or a dispute has replaced it."""
+        """Restart after a transient failure, or after a dispute has replaced the stop."""
         self._retraced = None
         self.restart()
 
