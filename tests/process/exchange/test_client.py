@@ -13,6 +13,7 @@ from exchange.ws.crowd import gather
 from sequencer.gateway import DemoteReason
 from support.exchange.memory_gateway import WAIT_S, door
 from support.exchange.processes import until
+from websockets.protocol import State
 
 
 def test_it_remembers_the_newest_commands_and_no_more() -> None:
@@ -66,6 +67,22 @@ def test_it_leaves_a_gateway_that_takes_no_more_of_its_repeated_commands() -> No
             await until(lambda: client._socket not in (None, first), "another connection")
             one.link.release()
             assert (await order).event == "accepted"
+
+    asyncio.run(story())
+
+
+def test_its_connection_is_closed_even_if_it_is_cancelled_while_it_leaves() -> None:
+    async def story() -> None:
+        async with door() as one, WsClient([one.url], "token-1") as client:
+            socket, runner = client._socket, client._runner
+            assert socket is not None
+            assert runner is not None
+            # The gateway's reply to the close frame never arrives.
+            socket.transport.pause_reading()
+            runner.cancel()
+            await asyncio.sleep(0)
+            assert socket.state is State.CLOSING
+        assert socket.transport.is_closing()
 
     asyncio.run(story())
 

@@ -277,6 +277,8 @@ class WsClient:
             self._shun(url, self._silence_s)
             return ""
         finally:
+            # A cancellation may have interrupted the orderly close.
+            await self.drop()
             self._welcome.clear()
             self._socket = None
 
