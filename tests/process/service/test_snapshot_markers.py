@@ -114,6 +114,9 @@ def test_a_replica_answers_while_its_state_is_saved(
     with ReplicaProcess(cluster, "slow", 1, "--progress-mib", "0.01", machine="Slow") as replica:
         asker.begin()
         gate.unlink()
+        # These messages make a regular digest due.
+        asker.ask(500)
+        asker.until_answered()
         marking = subprocess.Popen(
             service_command(cluster, "snapshot", "slow"), stdout=subprocess.PIPE, text=True
         )
