@@ -15,26 +15,19 @@ from typing import Annotated, Any, Final, Literal, TypeVar
 import msgspec
 
 from sequencer._problems import Problem, Step
+from sequencer._resource_schemas import schemas
 from sequencer._system import _paths
 from sequencer._text._text_files import parse_toml, read_text_file
 from sequencer.errors import ConfigError
 
 _T = TypeVar("_T")
 PROJECT_FILE: Final = Path("pyproject.toml")
-SPEC_FIELDS: Final = frozenset(
-    {
-        *("agree", "args", "badInput", "canary", "clientSchemas", "clusterRef", "config", "deletionPolicy"),
-        *("entrypoints", "env", "envFrom", "image", "imagePullPolicy", "imagePullSecrets", "kind", "mounts"),
-        *("network", "paused", "placement", "pod", "publish", "replicas", "resources", "restart", "start"),
-        *("startsWith", "state", "terminationGraceSeconds", "version"),
-    }
-)
-"""Fields of the spec of a `StateMachineService`. A contract test compares them with the operator's."""
+_SPEC_FIELDS: Final = frozenset(schemas()["StateMachineService"]["properties"]["spec"]["properties"])
 _OF_MACHINES: Final = {"agree", "badInput", "clientSchemas", "entrypoints", "start"}
 _FIELDS: Final[Mapping[str, Collection[str]]] = {
-    "services": SPEC_FIELDS - {"config", "network"},
-    "gateways": SPEC_FIELDS - _OF_MACHINES | {"entrypoint"},
-    "readers": SPEC_FIELDS - _OF_MACHINES - {"network"} | {"entrypoint", "needs"},
+    "services": _SPEC_FIELDS - {"config", "network"},
+    "gateways": _SPEC_FIELDS - _OF_MACHINES | {"entrypoint"},
+    "readers": _SPEC_FIELDS - _OF_MACHINES - {"network"} | {"entrypoint", "needs"},
     "programs": {"command", "env", "needs", "port"},
 }
 HTTP_POD_FIELDS: Final = frozenset({"env", "envFrom", "imagePullSecrets", "replicas", "resources"})

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from sequencer._project import SPEC_FIELDS, EdgeEntry, read_project, read_types
+from sequencer._project import _SPEC_FIELDS, EdgeEntry, read_project, read_types
 from sequencer._text._variables import expand_variables
 from sequencer.backup import SnapshotFacts, SnapshotStore
 from sequencer.cli.app import run
@@ -56,7 +56,7 @@ def prepend(text):
 
 
 def test_the_known_fields_are_those_of_the_resource():
-    assert {one.alias for one in StateMachineServiceSpec.model_fields.values()} == SPEC_FIELDS
+    assert {one.alias for one in StateMachineServiceSpec.model_fields.values()} == _SPEC_FIELDS
 
 
 @pytest.mark.parametrize(

@@ -6,9 +6,10 @@ import re
 import pytest
 import yaml
 from generate_operator import ROOT
+from sequencer._resource_schemas import schemas
 from sequencer.errors import ConfigError
 from sequencer.local import _cel
-from sequencer.local._resource_check import _BOUNDS, _TYPES, check_resource, schemas
+from sequencer.local._resource_check import _BOUNDS, _TYPES, check_resource
 from support.operator.invalid_resources import cases
 
 SCHEMA_WORDS = re.compile(r"should (be|have|match)|Required value|supported values|must be of type|Duplicate")

@@ -1,18 +1,15 @@
 """Finds the reason why Kubernetes would refuse a new resource.
 
-`make gen` writes resource_schemas.json from the operator's models, so no rule is repeated here. Like the API server,
-the check applies defaults, then checks types and bounds, and then rules. Rules for changes need the cluster, and are
-left out.
+The schemas come from the operator's models, so no rule is repeated here. Like the API server, the check applies
+defaults, then checks types and bounds, and then rules. Rules for changes need the cluster, and are left out.
 """
 
-import json
 import re
 from collections.abc import Callable, Mapping
-from functools import cache
-from pathlib import Path
 from typing import Any, Final
 
 from sequencer._project import field_advice
+from sequencer._resource_schemas import schemas
 from sequencer.errors import ConfigError
 from sequencer.local._cel import holds
 from sequencer.local._yaml_text import Commented
@@ -44,13 +41,6 @@ _BOUNDS: Final[Mapping[str, tuple[type, Callable[[Any, Any], object], str]]] = {
     ),
 }
 """For each keyword of a schema: the values that it concerns, its test, and the demand in words."""
-
-
-@cache
-def schemas() -> dict[str, Any]:
-    """Return the schemas of both resources, by kind."""
-    found: dict[str, Any] = json.loads(Path(__file__).with_name("resource_schemas.json").read_bytes())
-    return found
 
 
 def check_resource(resource: Mapping[str, Any]) -> None:

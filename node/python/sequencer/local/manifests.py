@@ -30,6 +30,7 @@ from sequencer._project import (
     gateway_in_services,
     require_project,
 )
+from sequencer._resource_schemas import schemas
 from sequencer._text._text_files import read_text_file
 from sequencer._text._variables import Expansion
 from sequencer.connectors.kafka import KafkaSource
@@ -41,7 +42,7 @@ from sequencer.hosting.loading import load_object
 from sequencer.local._client_schemas import SchemaChoice, SchemaUse, choose_client_schemas
 from sequencer.local._fix_files import CONFIG_KEY, MOUNT_PATH, fix_files
 from sequencer.local._http_manifests import http_resources
-from sequencer.local._resource_check import check_resource, schemas, with_quantities
+from sequencer.local._resource_check import check_resource, with_quantities
 from sequencer.local._toml_text import toml_text
 from sequencer.local._yaml_text import Commented, yaml_text
 from sequencer.local.project import project_emitters
