@@ -2,8 +2,8 @@
 
 - crds/*.yaml, and their copies in the chart, which helm keeps when the release is uninstalled
 - docs/reference/resources.md: every field of both resources
-- resource_schemas.json in `sequencer.local`: the schemas with which `sequencer manifests` checks its output
-- manifests/install.yaml: the rendered chart, if helm is available
+- resource_schemas.json in `sequencer`: the fields of a project file, and the rules of `sequencer manifests`
+- manifests/install.yaml: the rendered chart; without helm, only its resource definitions are updated
 
 With `--check`, the script writes nothing, and the exit status is 1 if a file is outdated.
 """
@@ -181,34 +181,31 @@ def render_chart(helm: str, *arguments: str, release: str = "sequencer") -> str:
     return subprocess.run(command, capture_output=True, text=True, check=True).stdout
 
 
-def install_text(helm: str) -> str:
-    """Render the manifest for an installation without helm, without hooks and with the namespace first."""
-    rendered = render_chart(helm, "--no-hooks", "--set", "cleanup.enabled=false")
-    documents = [one for one in yaml.safe_load_all(rendered) if one]
+def install_text(helm: str | None) -> str:
+    """Render the manifest for an installation without helm, with the namespace and the resource definitions first.
+
+    Args:
+        helm: Renders the other objects from the chart, without hooks. With None, they stay as the file has them.
+    """
+    options = ("--no-hooks", "--set", "cleanup.enabled=false")
+    rendered = INSTALL.read_text("utf-8") if helm is None else render_chart(helm, *options)
+    first = ("Namespace", "CustomResourceDefinition")
+    documents = [one for one in yaml.safe_load_all(rendered) if one and one["kind"] not in first]
     for document in documents:
-        metadata = document["metadata"]
-        for place in (
-            metadata,
-            document["spec"]["template"]["metadata"] if "template" in document.get("spec", {}) else {},
-        ):
-            place.get("labels", {}).pop("helm.sh/chart", None)
-        if (
-            metadata.get("annotations", {}).pop("helm.sh/resource-policy", None)
-            and not metadata["annotations"]
-        ):
-            del metadata["annotations"]
+        for place in (document, document.get("spec", {}).get("template", {})):
+            place.get("metadata", {}).get("labels", {}).pop("helm.sh/chart", None)
     namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}}
-    order = {"CustomResourceDefinition": 0, "ServiceAccount": 1, "ClusterRole": 2, "Role": 3}
+    order = {"ServiceAccount": 1, "ClusterRole": 2, "Role": 3}
     documents.sort(key=lambda one: (order.get(one["kind"], 9), one["kind"], one["metadata"]["name"]))
     return INSTALL_HEAD + yaml.safe_dump_all(
-        [namespace, *documents], sort_keys=False, width=120, allow_unicode=True
+        [namespace, *definitions().values(), *documents], sort_keys=False, width=120, allow_unicode=True
     )
 
 
 def generated() -> dict[Path, str]:
     """Return the content of all files that are generated without helm, by path."""
-    files = {ROOT / "docs" / "reference" / "resources.md": resources_page()}
-    files[ROOT / "node" / "python" / "sequencer" / "local" / "resource_schemas.json"] = schemas_text()
+    files = {ROOT / "docs" / "reference" / "resources.md": resources_page(), INSTALL: install_text(None)}
+    files[ROOT / "node" / "python" / "sequencer" / "resource_schemas.json"] = schemas_text()
     for plural, definition in definitions().items():
         files[ROOT / "crds" / f"{plural}.yaml"] = definition_text(definition, is_kept=False)
         files[CHART / "files" / "crds" / f"{plural}.yaml"] = definition_text(definition, is_kept=True)
@@ -229,8 +226,8 @@ def main() -> None:
     helm = find_helm()
     if helm is None:
         print(
-            "manifests/install.yaml was not updated, because helm is missing. Set HELM to its path, or build it with "
-            "`python -m e2e.cluster programs helm`."
+            "helm is missing, so a change of the chart does not reach manifests/install.yaml. After such a change, set "
+            "HELM to its path, or install it with `.venv/bin/python -m e2e.cluster programs helm`."
         )
     else:
         files[INSTALL] = install_text(helm)
