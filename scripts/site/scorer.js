@@ -1,7 +1,11 @@
-// Ranks the results of a search. Guides and concepts come first, and pages for contributors last.
+// Ranks the results of a search: first a heading that matches a whole phrase, then guides and concepts, and last the
+// pages for contributors.
 var Scorer = {
-  score: ([page, , , , score]) =>
-    score * (/^docs\/(guides|concepts)\//.test(page) ? 2 : /^docs\/(decisions|internals)\//.test(page) ? 0.25 : 1),
+  score: ([page, title, , , score]) => {
+    const phrase = (new URLSearchParams(location.search).get("q") ?? "").trim().toLowerCase();
+    if (phrase.includes(" ") && title.toLowerCase().split(" > ").pop() === phrase) return 100 * score;
+    return score * (/^docs\/(guides|concepts)\//.test(page) ? 2 : /^docs\/(decisions|internals)\//.test(page) ? 0.25 : 1);
+  },
   title: 15,
   partialTitle: 7,
   term: 5,

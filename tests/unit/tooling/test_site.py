@@ -30,7 +30,7 @@ Pass --flag to [`run`](../reference/commands/run.md#the---flag-of-a_b) for 5
 """,
     "docs/reference/commands.md": "# Commands\n\n[run](commands/run.md), [stop](commands/stop.md)\n",
     "docs/reference/commands/run.md": "# run\n\n## The `--flag` of `a_b`\n\nIt is about quorums.\n",
-    "docs/reference/commands/stop.md": "# stop\n",
+    "docs/reference/commands/stop.md": f"# stop\n\n```text\n{'─' * 89}\n```\n\n```text\n{'─' * 88}\n```\n",
     "docs/decisions/0001-one.md": "# 0001: One\n",
     "examples/shop/shop.py": "PRICE = 5\n",
 }
@@ -78,6 +78,11 @@ def test_a_page_keeps_its_text_and_its_links_stay_within_the_site(site):
     assert (site / "examples/shop" / download).read_text() == "PRICE = 5\n"
     assert "quorum" in (site / "searchindex.js").read_text()
     assert "var Scorer" in (site / "_static/language_data.js").read_text()
+
+
+def test_only_a_diagram_that_would_be_cut_off_gets_a_smaller_font(site):
+    page = (site / "docs/reference/commands/stop.html").read_text()
+    assert re.findall(r"wide-diagram[^─]*(─+)", page) == ["─" * 89]
 
 
 def test_each_kind_of_broken_link_fails_with_its_place(tmp_path):
