@@ -28,6 +28,7 @@ from sequencer.cli.kubectl.shared_commands import CHECKS
 from sequencer.kubernetes import Kubectl, _resources
 from sequencer.kubernetes._calls import kubectl_step, on_kubernetes
 from sequencer.kubernetes._ownership import Ownership
+from sequencer.monitoring.doctor import Check
 from sequencer.node.service_status import HaltCode
 from sequencer.node.status import ServiceStatus
 from sequencer.performance.values import VerdictKind
@@ -105,6 +106,12 @@ def test_the_reference_has_each_code_once_and_no_other():
     listed = re.findall(r"^\| `(\w+)` +\|", tables, re.MULTILINE) + re.findall(r"`(\w+)`", fine)
     codes = {code for name, tree in MODULES.items() for code in codes_in(name, tree)}
     assert sorted(listed) == sorted(codes | {one.value for one in (*VerdictKind, *HaltCode)})
+
+
+def test_the_reference_has_each_check_of_doctor():
+    page = (ROOT / "docs/reference/diagnostics.md").read_text(encoding="utf-8")
+    table = page.partition("| check | finds |")[2].partition("\n\n")[0]
+    assert re.findall(r"^\| `(\w+)` \|", table, re.MULTILINE) == list(Check)
 
 
 def test_the_reference_has_the_code_of_each_class():

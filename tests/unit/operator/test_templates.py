@@ -17,6 +17,7 @@ from sequencer_operator.plan.facts import Identity, Owner
 from sequencer_operator.plan.node_config import node_config
 from sequencer_operator.plan.service.stateful_set import service_set, service_template_hash
 from sequencer_operator.plan.service_facts import ServiceFacts
+from sequencer_operator.plan.template_fields import _NOT_OF_MEMBERS, _NOT_OF_REPLICAS
 from support.operator.world import World, machines, settled, spec
 
 MACHINE = {"clusterRef": "main", "image": "exchange:1", "entrypoints": ["exchange.risk:Risk"]}
@@ -120,6 +121,31 @@ def test_a_field_that_is_added_later_reaches_the_pods_where_it_is_set() -> None:
     later = [LaterServiceSpec.model_validate({**MACHINE, "priority": one}) for one in ("", "high")]
     hashes = [service_template_hash(replace(facts, spec=one)) for one in later]
     assert hashes[0] == service_template_hash(facts) != hashes[1]
+
+
+def read_fields(build, given, unhashed):
+    """Return the fields among `unhashed` on which a manifest depends."""
+    found = set()
+    for name in (name for name, whole in unhashed.items() if whole is True):
+        try:
+            if build(given.model_copy(update={name: object()})) != build(given):
+                found.add(name)
+        except (AttributeError, LookupError, TypeError):
+            found.add(name)
+    return found
+
+
+def test_a_stateful_set_depends_on_no_field_whose_change_would_never_reach_it() -> None:
+    """A StatefulSet is applied when its hash changes. The exceptions count at its creation, or have own actions."""
+    world = settled()
+    found, facts = identity_of(world), service(MACHINE)
+    of_members = read_fields(
+        lambda one: member_set(world.owner, one, found, found.members[0]), world.spec, _NOT_OF_MEMBERS
+    )
+    of_replicas = read_fields(lambda one: service_set(replace(facts, spec=one)), facts.spec, _NOT_OF_REPLICAS)
+    advice = "take the field out of the list in plan/template_fields.py"
+    assert of_members == {"bootstrap", "storage", "tls"}, advice
+    assert of_replicas == {"cluster_ref", "kind", "state"}, advice
 
 
 @pytest.mark.parametrize(
