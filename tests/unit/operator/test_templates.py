@@ -123,29 +123,37 @@ def test_a_field_that_is_added_later_reaches_the_pods_where_it_is_set() -> None:
     assert hashes[0] == service_template_hash(facts) != hashes[1]
 
 
-def read_fields(build, given, unhashed):
-    """Return the fields among `unhashed` on which a manifest depends."""
+def spoiled(given, fields):
+    """Yield the path of each of these fields, and a spec in which its value is of no known type."""
+    for name, inner in fields.items():
+        values = [("", object())] if inner is True else spoiled(getattr(given, name), inner)
+        for path, value in values:
+            yield f"{name}.{path}".rstrip("."), given.model_copy(update={name: value})
+
+
+def read_fields(build, given, fields):
+    """Return the paths of those fields on which a manifest depends."""
     found = set()
-    for name in (name for name, whole in unhashed.items() if whole is True):
+    for path, changed in spoiled(given, fields):
         try:
-            if build(given.model_copy(update={name: object()})) != build(given):
-                found.add(name)
+            if build(changed) != build(given):
+                found.add(path)
         except (AttributeError, LookupError, TypeError):
-            found.add(name)
+            found.add(path)
     return found
 
 
 def test_a_stateful_set_depends_on_no_field_whose_change_would_never_reach_it() -> None:
     """A StatefulSet is applied when its hash changes. The exceptions count at its creation, or have own actions."""
     world = settled()
-    found, facts = identity_of(world), service(MACHINE)
+    found, facts = identity_of(world), service(GATEWAY)
     of_members = read_fields(
         lambda one: member_set(world.owner, one, found, found.members[0]), world.spec, _NOT_OF_MEMBERS
     )
     of_replicas = read_fields(lambda one: service_set(replace(facts, spec=one)), facts.spec, _NOT_OF_REPLICAS)
-    advice = "take the field out of the list in plan/template_fields.py"
+    advice = "Take a new field out of its list in plan/template_fields.py. A released one needs an action of its own."
     assert of_members == {"bootstrap", "storage", "tls"}, advice
-    assert of_replicas == {"cluster_ref", "kind", "state"}, advice
+    assert of_replicas == {"cluster_ref", "deletion_policy", "kind", "state"}, advice
 
 
 @pytest.mark.parametrize(
