@@ -38,7 +38,7 @@ def doctor(
     ] = _THRESHOLDS.store_lag_s,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Check connection, certificates, versions, clocks, disks, stores and services, and say what to do.
+    """Check a cluster, its stores and its services, and say what to do about each fault.
 
     The command changes nothing, and takes at most about three times --timeout. The exit code is 0 only if every check
     has run and holds; a check that could not run says `unknown`.

@@ -50,7 +50,7 @@ def diagnose(
     command_options: str = "",
     environment: Environment = SYSTEM,
 ) -> Diagnosis:
-    """Check connection, certificates, versions, clocks, disks, stores, services and readers, like `sequencer doctor`.
+    """Check a cluster for each subject of `Check`, like `sequencer doctor`.
 
     Nothing is changed. Failures of the cluster are findings, not exceptions.
 
