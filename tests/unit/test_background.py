@@ -5,6 +5,7 @@ import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 from sequencer._system import _background
@@ -50,9 +51,13 @@ def test_a_conversion_may_give_way_under_the_guard():
 
 @pytest.mark.skipif(not HAS_SHORTCUTS, reason="only Linux reports the waits for a core")
 def test_the_pause_grows_with_the_waits_for_a_core(pauses):
+    def waited_s():
+        return int(Path("/proc/thread-self/schedstat").read_text().split()[1]) / 1e9
+
     def work():
-        began_s = time.thread_time()
-        while time.thread_time() < began_s + 0.1:
+        # The longest pause is due after waits of half its length. The rival may need a while to start.
+        enough_s = waited_s() + _background._PAUSE_S_MAX / 2
+        while waited_s() < enough_s:
             pass
         give_way()
 
