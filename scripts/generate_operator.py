@@ -204,7 +204,7 @@ def install_text(helm: str | None) -> str:
 
 def generated() -> dict[Path, str]:
     """Return the content of all files that are generated without helm, by path."""
-    files = {ROOT / "docs" / "reference" / "resources.md": resources_page(), INSTALL: install_text(None)}
+    files = {ROOT / "docs" / "reference" / "resources.md": resources_page()}
     files[ROOT / "node" / "python" / "sequencer" / "resource_schemas.json"] = schemas_text()
     for plural, definition in definitions().items():
         files[ROOT / "crds" / f"{plural}.yaml"] = definition_text(definition, is_kept=False)
@@ -229,8 +229,7 @@ def main() -> None:
             "helm is missing, so a change of the chart does not reach manifests/install.yaml. After such a change, set "
             "HELM to its path, or install it with `.venv/bin/python -m e2e.cluster programs helm`."
         )
-    else:
-        files[INSTALL] = install_text(helm)
+    files[INSTALL] = install_text(helm)
     stale = [path for path, text in files.items() if not path.exists() or path.read_text("utf-8") != text]
     if is_check and stale:
         print("outdated: " + ", ".join(str(path.relative_to(ROOT)) for path in stale) + "; run `make gen`")

@@ -1,5 +1,5 @@
-// Ranks the results of a search: first a heading that matches a whole phrase, then guides and concepts, and last the
-// pages for contributors.
+// Ranks the results of a search. A heading that equals a phrase of several words comes first. Guides and concepts come
+// next, and pages for contributors last.
 var Scorer = {
   score: ([page, title, , , score]) => {
     const phrase = (new URLSearchParams(location.search).get("q") ?? "").trim().toLowerCase();

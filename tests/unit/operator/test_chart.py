@@ -53,6 +53,10 @@ def test_the_plain_manifest_is_what_the_chart_renders(helm: str) -> None:
     assert INSTALL.read_text(encoding="utf-8") == install_text(helm), "run `make gen`"
 
 
+def test_the_plain_manifest_has_the_current_definitions_even_without_helm() -> None:
+    assert INSTALL.read_text(encoding="utf-8") == install_text(None), "run `make gen`"
+
+
 def test_definitions_are_upgraded_and_kept(helm: str) -> None:
     rendered = [one for one in documents(render_chart(helm)) if one["kind"] == "CustomResourceDefinition"]
     assert len(rendered) == 2

@@ -144,7 +144,10 @@ def read_fields(build, given, fields):
 
 
 def test_a_stateful_set_depends_on_no_field_whose_change_would_never_reach_it() -> None:
-    """A StatefulSet is applied when its hash changes. The exceptions count at its creation, or have own actions."""
+    """The operator applies a StatefulSet when its hash changes.
+
+    Each exception below matters only at the creation of the StatefulSet, or the planner has an action for it.
+    """
     world = settled()
     found, facts = identity_of(world), service(GATEWAY)
     of_members = read_fields(
