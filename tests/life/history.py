@@ -124,7 +124,7 @@ class History(Player):
     def rollback(self, what, dice):
         """Ask for a rollback: once, or until it happens. Sometimes only a copy in `--previous` has the older code."""
         if len(self.properties.line) < 2 or self.log.read().pending is not None:
-            if self.log.pending is not None:
+            if self.log.pending is not None or self.log.awaits_end:
                 # The command means the version before, and the pending switch may change which one that is.
                 self.properties.wishes.update(one.version for one in self.properties.line[-2:])
             self._order(lambda: self.site.rollback([]))

@@ -99,8 +99,20 @@ class LogFacts:
         return self._books
 
     def statements(self):
-        """Return the right answers to queries. A version that takes over answers no query in front of its epoch."""
-        return self.read()._fold({}).statements
+        """Return the right answers to queries.
+
+        A version that takes over answers no query in front of its epoch. From there on, its answers come from the
+        state that has given its outputs.
+        """
+        found, taken = self.read()._fold({}).statements, {}
+        for before, unanswered in sorted(self._unanswered.items()):
+            start = min((one[0] for epoch, one in self._epochs.items() if epoch > before), default=inf)
+            taken[before] = unanswered
+            later = self._fold(taken).statements
+            at_start = [state for at, state in later if at <= start][-1]
+            found = [one for one in found if one[0] < start] + [(start, at_start)]
+            found += [one for one in later if one[0] > start]
+        return found
 
     def _fold(self, unanswered):
         switches, before = [], 1
