@@ -200,7 +200,7 @@ class VerdictFacts:
     is_blocked: bool = False
     """Waiting does not help."""
     needs_rehearsal: bool = False
-    """The replicas could rehearse the switch, and have no recent rehearsal in common."""
+    """The replicas could rehearse the switch, and their last rehearsal in common is old, missing or has failed."""
     lost: tuple[str, ...] = ()
     """Data that the switch would drop, whether or not that is accepted."""
     pause_s: float | None = None
