@@ -243,7 +243,7 @@ def verdict_facts(found: JsonObject) -> VerdictFacts:
         raise ValueError("the verdict is not ready, and gives no reason")
     codes = tuple(str(one["code"]) for one in found.get("problems", ()))
     # The state that could not be converted may be gone, as when a pending timer has run.
-    lacks_rehearsal = found["rehearsed_at"] is None or "conversion_failed" in codes
+    has_failed = "conversion_failed" in codes
     return VerdictFacts(
         version=int(found["version"]),
         epoch=int(found["epoch"]),
@@ -251,7 +251,7 @@ def verdict_facts(found: JsonObject) -> VerdictFacts:
         unmet=unmet,
         codes=codes,
         is_blocked=bool(found["is_blocked"]),
-        needs_rehearsal=bool(found["may_rehearse"]) and lacks_rehearsal,
+        needs_rehearsal=bool(found["may_rehearse"]) and (found["rehearsed_at"] is None or has_failed),
         lost=tuple(map(str, found["lost"])),
         pause_s=None if found["pause_s"] is None else float(found["pause_s"]),
         reports=tuple(_trial_facts(one) for one in found["reports"] if one.get("canary") is not None),
