@@ -241,17 +241,15 @@ def verdict_facts(found: JsonObject) -> VerdictFacts:
         return VerdictFacts(version=int(found["version"]), epoch=int(found["epoch"]), unmet=unmet)
     if not unmet and found["is_ready"] is not True:
         raise ValueError("the verdict is not ready, and gives no reason")
-    codes = tuple(str(one["code"]) for one in found.get("problems", ()))
-    # The state that could not be converted may be gone, as when a pending timer has run.
-    has_failed = "conversion_failed" in codes
     return VerdictFacts(
         version=int(found["version"]),
         epoch=int(found["epoch"]),
         code=str(found["code"]),
         unmet=unmet,
-        codes=codes,
+        codes=tuple(str(one["code"]) for one in found.get("problems", ())),
         is_blocked=bool(found["is_blocked"]),
-        needs_rehearsal=bool(found["may_rehearse"]) and (found["rehearsed_at"] is None or has_failed),
+        may_rehearse=bool(found["may_rehearse"]),
+        is_rehearsed=found.get("rehearsed_at") is not None,
         lost=tuple(map(str, found["lost"])),
         pause_s=None if found["pause_s"] is None else float(found["pause_s"]),
         reports=tuple(_trial_facts(one) for one in found["reports"] if one.get("canary") is not None),

@@ -199,8 +199,10 @@ class VerdictFacts:
     """The code of each of them; empty from a leader up to release 0.3.0."""
     is_blocked: bool = False
     """Waiting does not help."""
-    needs_rehearsal: bool = False
-    """The replicas could rehearse the switch, and their last rehearsal in common is old, missing or has failed."""
+    may_rehearse: bool = False
+    """The replicas could rehearse the switch."""
+    is_rehearsed: bool = False
+    """They have a recent rehearsal in common."""
     lost: tuple[str, ...] = ()
     """Data that the switch would drop, whether or not that is accepted."""
     pause_s: float | None = None

@@ -186,16 +186,26 @@ def test_a_refused_rollback_leaves_nothing_behind_and_never_happens_later(change
     assert till.roll_back()["phase"] == "Returned"
 
 
-def test_an_older_version_is_asked_to_rehearse_with_growing_pauses():
+@pytest.mark.parametrize(
+    ("code", "seconds"),
+    [
+        ("not_rehearsed", [0, 5, 10, 20, 40]),
+        ("conversion_failed", [0, 5, 10, 20, 40]),
+        ("would_lose", [0, 5, 10, 20, 40]),
+        ("conversions_differ", []),
+    ],
+)
+def test_an_older_version_is_asked_to_rehearse_with_growing_pauses_while_that_may_help(code, seconds):
     till = Till().apply(2)
-    till.verdict = {"needs_rehearsal": True, "unmet": ("not rehearsed",)}
+    is_rehearsed = code != "not_rehearsed"
+    till.verdict = {"may_rehearse": True, "is_rehearsed": is_rehearsed, "unmet": (code,), "codes": (code,)}
     till.apply(1)
     for pod in till.kube.all("pods"):
         pod["status"]["conditions"][0]["lastTransitionTime"] = NOW.isoformat()
     for _ in range(9):
         till.now += timedelta(seconds=5)
         till.settle()
-    assert [(at - NOW).seconds for at in till.rehearsals] == [0, 5, 10, 20, 40]
+    assert [(at - NOW).seconds for at in till.rehearsals] == seconds
 
 
 def test_a_request_from_another_epoch_rolls_nothing_back():

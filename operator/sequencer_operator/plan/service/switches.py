@@ -46,6 +46,8 @@ from sequencer_operator.plan.service_facts import ServiceFacts
 _REHEARSE_AFTER_MIN: Final = timedelta(seconds=5)
 _REHEARSE_AFTER_MAX: Final = timedelta(minutes=2)
 """The leader accepts a rehearsal for this long."""
+_DEPENDS_ON_STATE: Final = frozenset({"conversion_failed", "would_lose"})
+"""Refusals that a later rehearsal may lift, as when a pending timer has run."""
 
 
 def wanted_versions(facts: ServiceFacts) -> list[ServiceFacts]:
@@ -142,7 +144,9 @@ def _rehearsal(facts: ServiceFacts, log: LoggedService, leader: int) -> list[Act
     """
     trial = next_version(facts)
     verdict = None if trial is None else verdict_on(trial)
-    if trial is None or trial.set is None or verdict is None or not verdict.needs_rehearsal:
+    if trial is None or trial.set is None or verdict is None or not verdict.may_rehearse:
+        return []
+    if verdict.is_rehearsed and _DEPENDS_ON_STATE.isdisjoint(verdict.codes):
         return []
     version, last = trial.spec.version, trial.set.rehearsed_at
     if version > log.version and not any(
