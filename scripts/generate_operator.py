@@ -185,7 +185,7 @@ def install_text(helm: str | None) -> str:
     """Render the manifest for an installation without helm, with the namespace and the resource definitions first.
 
     Args:
-        helm: Renders the other objects from the chart, without hooks. With None, they stay as the file has them.
+        helm: Path of helm, which renders the other objects without hooks. If None, they are read from install.yaml.
     """
     options = ("--no-hooks", "--set", "cleanup.enabled=false")
     rendered = INSTALL.read_text("utf-8") if helm is None else render_chart(helm, *options)

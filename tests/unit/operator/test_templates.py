@@ -144,9 +144,9 @@ def read_fields(build, given, fields):
 
 
 def test_a_stateful_set_depends_on_no_field_whose_change_would_never_reach_it() -> None:
-    """The operator applies a StatefulSet when its hash changes.
+    """The operator applies a StatefulSet when its hash changes, so the hash must cover each field behind it.
 
-    Each exception below matters only at the creation of the StatefulSet, or the planner has an action for it.
+    The fields below may be left out: they matter only at its creation, or the planner has an action for them.
     """
     world = settled()
     found, facts = identity_of(world), service(GATEWAY)
