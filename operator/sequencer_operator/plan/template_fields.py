@@ -40,12 +40,19 @@ _NOT_OF_MEMBERS: Fields = {
         "replace_lost": True,
         "replace_after_seconds": True,
     },
-    "storage": True,
+    "storage": {"type": True, "path": True, "size": True, "class_name": True},
     # Other pods use these fields. Members use them only to restore their log when they begin.
     "backup": True,
-    "bootstrap": True,
+    "bootstrap": {"restore": True, "ignore_clusters": True},
     # Members load these fields while they run. Only `Disabled` changes their pods.
-    "tls": True,
+    "tls": {
+        "mode": True,
+        "issuer_ref": True,
+        "plain_programs": True,
+        "certificate_days": True,
+        "ca_days": True,
+        "ca_overlap_seconds": True,
+    },
     "identities": True,
     # Only the operator uses these fields.
     "network": {"external": True},
@@ -79,7 +86,7 @@ _NOT_OF_REPLICAS: Fields = {
     # These fields are immutable.
     "cluster_ref": True,
     "kind": True,
-    "state": True,
+    "state": {"type": True, "size": True, "class_name": True},
     "start": True,
     # Only the operator uses this field.
     "starts_with": True,

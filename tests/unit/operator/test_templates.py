@@ -9,12 +9,13 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from sequencer_operator.api.cluster import Consensus, SequencerClusterSpec
+from sequencer_operator.api.cluster import Consensus, SequencerClusterSpec, Storage
 from sequencer_operator.api.service import StateMachineServiceSpec
 from sequencer_operator.plan.cluster.identity import found_identity, identity_manifest, learnt, parse_identity
 from sequencer_operator.plan.cluster.member_set import member_set, template_hash
 from sequencer_operator.plan.facts import Identity, Owner
 from sequencer_operator.plan.node_config import node_config
+from sequencer_operator.plan.service.lanes import _SHARED
 from sequencer_operator.plan.service.stateful_set import service_set, service_template_hash
 from sequencer_operator.plan.service_facts import ServiceFacts
 from sequencer_operator.plan.template_fields import _NOT_OF_MEMBERS, _NOT_OF_REPLICAS
@@ -100,7 +101,12 @@ class LaterConsensus(Consensus):
     pre_vote: bool = True
 
 
+class LaterStorage(Storage):
+    scratch: str = ""
+
+
 class LaterClusterSpec(SequencerClusterSpec):
+    storage: LaterStorage = LaterStorage()
     consensus: LaterConsensus = LaterConsensus()
     priority: str = ""
 
@@ -115,7 +121,7 @@ def test_a_field_that_is_added_later_reaches_the_pods_where_it_is_set() -> None:
     now = template_hash(released, found)
     assert template_hash(LaterClusterSpec.model_validate(fields), found) == now
     nested = {**fields["consensus"], "preVote": False}
-    for added in ({"priority": "high"}, {"consensus": nested}):
+    for added in ({"priority": "high"}, {"consensus": nested}, {"storage": {"scratch": "1Gi"}}):
         assert template_hash(LaterClusterSpec.model_validate(fields | added), found) != now
     facts = service(MACHINE)
     later = [LaterServiceSpec.model_validate({**MACHINE, "priority": one}) for one in ("", "high")]
@@ -148,15 +154,19 @@ def test_a_stateful_set_depends_on_no_field_whose_change_would_never_reach_it() 
 
     The fields below may be left out: they matter only at its creation, or the planner has an action for them.
     """
-    world = settled()
+    world, given = settled(), spec(bootstrap={})
     found, facts = identity_of(world), service(GATEWAY)
     of_members = read_fields(
-        lambda one: member_set(world.owner, one, found, found.members[0]), world.spec, _NOT_OF_MEMBERS
+        lambda one: member_set(world.owner, one, found, found.members[0]), given, _NOT_OF_MEMBERS
     )
     of_replicas = read_fields(lambda one: service_set(replace(facts, spec=one)), facts.spec, _NOT_OF_REPLICAS)
     advice = "Take a new field out of its list in plan/template_fields.py. A released one needs an action of its own."
-    assert of_members == {"bootstrap", "storage", "tls"}, advice
-    assert of_replicas == {"cluster_ref", "deletion_policy", "kind", "state"}, advice
+    assert of_members == {"storage.path", "storage.type"}, advice
+    assert of_replicas == {"cluster_ref", "deletion_policy", "kind", "state.type"}, advice
+
+
+def test_versions_share_only_whole_fields() -> None:
+    assert not _SHARED - StateMachineServiceSpec.model_fields.keys(), "A nested field cannot be shared alone."
 
 
 @pytest.mark.parametrize(
