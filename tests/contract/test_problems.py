@@ -105,7 +105,9 @@ def test_the_reference_has_each_code_once_and_no_other():
     tables, _, fine = page.partition("These codes have the verdict `ok`:")
     listed = re.findall(r"^\| `(\w+)` +\|", tables, re.MULTILINE) + re.findall(r"`(\w+)`", fine)
     codes = {code for name, tree in MODULES.items() for code in codes_in(name, tree)}
-    assert sorted(listed) == sorted(codes | {one.value for one in (*VerdictKind, *HaltCode)})
+    codes |= {one.value for one in (*VerdictKind, *HaltCode)}
+    assert not codes - set(listed), "Add a row for each of these codes to docs/reference/errors.md."
+    assert sorted(listed) == sorted(codes)
 
 
 def test_the_reference_has_each_check_of_doctor():

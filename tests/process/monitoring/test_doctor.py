@@ -80,7 +80,7 @@ def test_faults_of_members_clocks_and_disks(tmp_path, capsys, monkeypatch):
         with frozen(cluster, first):
             down, unchecked = expect(connection, "member_down", "no_status", timeout_s=1)
         assert f"node {first}" in down.text and cluster.addresses[first] in down.text
-        assert unchecked.checks == (Check.CERTIFICATES, Check.VERSIONS, Check.CLOCKS, Check.DISKS)
+        assert set(unchecked.checks) >= {Check.CERTIFICATES, Check.VERSIONS, Check.CLOCKS, Check.DISKS}
 
         cluster.kill(first, second)
         expect(connection, "no_majority", "no_status", "no_leader_status")

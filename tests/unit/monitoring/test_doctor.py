@@ -201,6 +201,13 @@ def test_released_nodes_leave_checks_unknown():
     ]
 
 
+def test_a_silent_node_leaves_each_check_of_nodes_unknown():
+    not_of_nodes = {Check.CONNECTION, Check.STORES, Check.SERVICES, Check.READERS}
+    found = judge(observed(admins=observed().admins[:2]))
+    (unchecked,) = [one for one in found.findings if one.code == "no_status"]
+    assert set(unchecked.checks) == set(Check) - not_of_nodes
+
+
 def test_no_check_holds_without_observations():
     nothing = Observations(now=NOW, release="0.3.0", supported_version=2, logs=SILENT_LOGS)
     found = judge(nothing)
