@@ -106,7 +106,8 @@ def test_the_reference_has_each_code_once_and_no_other():
     listed = re.findall(r"^\| `(\w+)` +\|", tables, re.MULTILINE) + re.findall(r"`(\w+)`", fine)
     codes = {code for name, tree in MODULES.items() for code in codes_in(name, tree)}
     codes |= {one.value for one in (*VerdictKind, *HaltCode)}
-    assert not codes - set(listed), "Add a row for each of these codes to docs/reference/errors.md."
+    missing = ", ".join(sorted(codes - set(listed)))
+    assert not missing, f"Add a row to docs/reference/errors.md for: {missing}"
     assert sorted(listed) == sorted(codes)
 
 
