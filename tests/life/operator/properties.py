@@ -130,7 +130,10 @@ def _of_quorum(condition, truth, listed, operation):
         yield "DataLost, but a majority has its data", HELD_ROUNDS
     # For the same reason, a member that has just been removed may still count.
     voters = truth.voters | (listed - truth.roster)
-    if condition["reason"] != "DataLost" and len(voters - truth.without_data) < majority(voters):
+    # And a silent member that was joining may have been promoted, unless a running member has the list of the voters.
+    silent = set() if truth.witnessed else unseen - truth.images.keys()
+    is_lost = all(len(one - truth.without_data) < majority(one) for one in (voters, voters | silent))
+    if condition["reason"] != "DataLost" and is_lost:
         yield "not DataLost, but no majority has data", HELD_ROUNDS
 
 

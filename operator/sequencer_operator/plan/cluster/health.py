@@ -21,7 +21,7 @@ class Health:
     causes: dict[int, Cause]
     """The same as a word."""
     voters: frozenset[int]
-    """Members that vote: those that the leader or else another member lists, or all that have begun or have data."""
+    """Members that vote: those that the leader or else another member lists, or all that may have become voters."""
     leader: int | None
     """Leader according to the healthy member with the highest term."""
     term: int
@@ -59,9 +59,14 @@ def judge_health(facts: ClusterFacts, identity: Identity) -> Health:
     leading = max((facts.nodes[member] for member in healthy), key=lambda node: node.term, default=None)
     present = roster(facts) or _roster_without_leader(facts, identity)
     known = {one.id for one in identity.members}
+    learning = {member for member, node in facts.nodes.items() if not node.is_voter}
     voters = frozenset(
         {member for member, votes in present.items() if votes and member in known}
-        or {one.id for one in identity.members if one.is_founder or one.is_initialised}
+        or {
+            one.id
+            for one in identity.members
+            if one.is_founder or (one.is_initialised and one.id not in learning)
+        }
         or known
     )
     return Health(
