@@ -231,6 +231,18 @@ def test_without_a_running_replica_the_newest_digest_of_the_log_counts(bank, rep
     assert (now_s(bank) - began_s < PATIENCE_S) == (replicas == 1)
 
 
+def test_markers_of_others_do_not_prolong_the_wait_for_a_digest(bank):
+    bank.start(Points, 10)
+    bank.deposit(100)
+    bank.cluster.run(1.5)
+    bank.kill(10, loses_disk=True)
+    new = bank.start(Points, 10)
+    for _ in range(4):
+        bank.cluster.run(PATIENCE_S / 2)
+        bank.mark()
+    assert new.mode is Mode.RUNNING
+
+
 def test_a_halted_service_is_compared_with_its_newest_digest(bank):
     old = bank.start(Points, 10)
     bank.deposit(100)

@@ -86,6 +86,7 @@ class CodeAcceptance:
         self._own: dict[Position, Progress] = {}
         """Progress of this replica at the markers since `_fresh_from`, and where it has repeated the check."""
         self._fresh_from: Position | None = None
+        self._asked_at = Position(0)
         self._has_run = self._is_heard = self._has_given_up = self._has_read_saved = False
         self._markers = self._term = 0
         self._asked_s = self._due_s = -math.inf
@@ -222,10 +223,11 @@ class CodeAcceptance:
         marked, fresh_from = self._snapshots.marked, self._fresh_from
         if fresh_from is None:
             return
-        known = len(self._own)
+        # Only the first marker behind a request counts. Later ones, as of a canary, could prolong the wait for ever.
+        known, is_first = len(self._own), max(self._own, default=0) <= self._asked_at
         if marked is not None and marked.applied > fresh_from:
             self._own[marked.applied] = marked
-        if len(self._own) > known or self._snapshots.is_marking:
+        if is_first and (len(self._own) > known or self._snapshots.is_marking):
             # A large state takes the others as long as this replica.
             self._due_s = now_s + PATIENCE_S * 2 ** (self._markers - 1) + (now_s - self._asked_s)
 
@@ -258,7 +260,7 @@ class CodeAcceptance:
         _LOG.info("the changed code waits for a digest of a running replica")
         self._requests.request_marker()
         self._fresh_from = self._fresh_from or kernel.position
-        self._asked_s, self._due_s = now_s, now_s + _MARKER_S_MAX
+        self._asked_at, self._asked_s, self._due_s = kernel.position, now_s, now_s + _MARKER_S_MAX
         self._markers, self._is_heard = self._markers + 1, False
         return True
 
