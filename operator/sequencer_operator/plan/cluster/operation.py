@@ -143,9 +143,8 @@ def judge_rejection(
     # A pod without a working Kubernetes node, as during a drain, has not tried the image.
     if machine is None or not machine.is_ready or pod.is_deleting or cause in _NOT_OF_THE_IMAGE:
         return None
-    if why_lost(facts, member) or not all(
-        ("ConfigMap", name) in facts.objects for name in _mounted(facts, pod)
-    ):
+    mounted = [facts.objects.get(("ConfigMap", name), {}).get("metadata") for name in _mounted(facts, pod)]
+    if why_lost(facts, member) or not all(mounted):
         return None
     if len(health.reasons) > 1 and not health.has_quorum and not pod.trouble:
         # Without a quorum, no image could catch up.
@@ -153,7 +152,8 @@ def judge_rejection(
     # An image may cause one eviction after another, so a pod that has ended gets no time of its own.
     own = None if pod.is_finished else pod.unready_at
     others = (one.ready_at for key, one in facts.pods.items() if key != member.id)
-    since = max(filter(None, (parse_time(operation.started_at), machine.changed_at, own, *others)))
+    created = (parse_time(at) for one in mounted if one and (at := one.get("creationTimestamp")))
+    since = max(filter(None, (parse_time(operation.started_at), machine.changed_at, own, *others, *created)))
     limit_s = STUCK_S if pod.trouble else float(facts.spec.upgrade.member_timeout_seconds)
     if (
         facts.spec.upgrade.on_failure is not UpgradeFailure.RETURN
