@@ -22,8 +22,8 @@ the same ports. The healthy members stay the same meanwhile, and a majority of t
 before it votes leaves again, and the change begins anew. So does one whose Kubernetes node cannot run it, as soon as
 another node is free: it has no vote, so giving it up costs nothing.
 
-A removal waits while it would leave no majority of live voters. The cluster itself refuses such a change, too. If
-the missing voter is lost, that wait would never end, so the change is decided again.
+A removal waits while it would leave no majority of voters that have caught up; the cluster itself only requires that
+they are alive. If the missing voter is lost, that wait would never end, so the change is decided again.
 """
 
 import uuid
@@ -133,11 +133,11 @@ def _waits_for_lost(facts: ClusterFacts, identity: Identity, health: Health) -> 
         return False
     rest = health.voters - leaving
     is_lost = any(one.id in rest and why_lost(facts, one) for one in identity.members)
-    return is_lost and not _has_live_majority(facts, rest)
+    return is_lost and not _has_working_majority(facts, rest)
 
 
-def _has_live_majority(facts: ClusterFacts, voters: Set[int]) -> bool:
-    return len(voters & facts.nodes.keys()) >= quorum(len(voters))
+def _has_working_majority(facts: ClusterFacts, voters: Set[int]) -> bool:
+    return sum(node.is_caught_up for one, node in facts.nodes.items() if one in voters) >= quorum(len(voters))
 
 
 def without_members(identity: Identity, gone: set[int]) -> Identity:
@@ -321,7 +321,7 @@ def plan_membership(facts: ClusterFacts, identity: Identity, health: Health) -> 
             )
         if member.id != health.leader:
             # Another member may have failed since this one was chosen.
-            has_majority = _has_live_majority(facts, health.voters - {member.id})
+            has_majority = _has_working_majority(facts, health.voters - {member.id})
             return [change_member(MemberChange.REMOVE, health.leader, member)] if has_majority else []
         others = health.successors(member.id)
         others = others & preferred_leaders(facts, identity) or others
