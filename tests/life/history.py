@@ -143,7 +143,8 @@ class History(Player):
         def is_possible():
             halted_at = self.log.books().halted_at
             is_unread = halted_at is not None and release.rules.schema == 1 and self.log.newer_at >= halted_at
-            return self._is_sound(release) and not is_unread and not (halted_at and release.rules.halts)
+            is_sound = self._is_sound(release) and not self._has_lost_state()
+            return is_sound and not is_unread and not (halted_at and release.rules.halts)
 
         self._insist(self.site.rollback, release, is_possible, "a rollback can pass")
 

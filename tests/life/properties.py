@@ -13,6 +13,7 @@ class Properties:
     Attributes:
         wishes: Versions that somebody has asked for, and that have not become active since.
         consents: Those of them that may drop data.
+        consented: Releases that have begun to answer with such a consent.
         exposed: Releases whose canary has shown a difference, with the number of switches until then.
         line: The active release, behind those to which rollbacks lead.
     """
@@ -20,6 +21,7 @@ class Properties:
     def __init__(self, log, first):
         self._log, self._judged = log, 0
         self.wishes, self.consents, self.exposed, self.line = set(), set(), {}, [first]
+        self.consented = set()
 
     def check(self):
         """Check the log so far, and return the oracle's books."""
@@ -56,6 +58,8 @@ class Properties:
         is_allowed = not change.lost or release.version in self.consents
         require(is_allowed, "losses need consent", f"{what}, and drops {change.lost}")
         self.wishes.discard(release.version)
+        if release.version in self.consents:
+            self.consented.add(release)
         self.consents.discard(release.version)
         if start in self._log.returns:
             require(self.line[-2:-1] == [release], "a rollback returns to the version before", what)
