@@ -130,9 +130,10 @@ def _of_quorum(condition, truth, listed, operation):
         yield "DataLost, but a majority has its data", HELD_ROUNDS
     # For the same reason, a member that has just been removed may still count.
     voters = truth.voters | (listed - truth.roster)
-    # And a silent member that was joining may have been promoted, unless a running member has the list of the voters.
+    # And a silent member that was joining may or may not vote, unless a running member lists the voters.
     silent = set() if truth.witnessed else unseen - truth.images.keys()
-    is_lost = all(len(one - truth.without_data) < majority(one) for one in (voters, voters | silent))
+    possible = (voters, voters | silent, voters - silent)
+    is_lost = all(len(one - truth.without_data) < majority(one) for one in possible)
     if condition["reason"] != "DataLost" and is_lost:
         yield "not DataLost, but no majority has data", HELD_ROUNDS
 

@@ -88,8 +88,8 @@ def next_to_restart(facts: ClusterFacts, identity: Identity, health: Health) -> 
     for member in order:
         if health.is_safe_without(member):
             return member
-        if facts.spec.replicas == len(health.voters) == 1 and health.healthy:
-            # A single member cannot be restarted without an interruption.
+        if facts.spec.replicas == len(identity.members) == 1 and health.healthy:
+            # A single member cannot be restarted without an interruption. One with a successor need not be.
             return member
     return None
 
