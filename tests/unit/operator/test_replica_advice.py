@@ -10,6 +10,7 @@ from sequencer.service._check_extent import CheckExtent
 from sequencer.service._missing_log import lost_base_error, lost_beginning_error
 from sequencer.service._output_sender import _foreign_schema
 from sequencer.service._settings import ServiceSettings
+from sequencer.service._starting_point import StartingPoint
 from sequencer_operator.plan.service.replica_advice import replica_advice
 from sequencer_operator.plan.service.verdicts import unmet_by_pods
 from support.operator.last_words import IN_POD, MISLEADING, crashed_service, record_of
@@ -96,6 +97,7 @@ def test_the_same_code_under_a_new_name():
 
 
 SETTINGS = ServiceSettings(cluster="c", addresses=(), name="b" * 40, service=1, version=1, state="state")
+POINT = StartingPoint(1, (), is_canary=False, recomputes=False)
 FAR = 10**15
 
 
@@ -105,7 +107,10 @@ FAR = 10**15
         (lost_beginning_error(SETTINGS, FAR, FAR, recomputes=True), "spec.canary.recompute"),
         (lost_beginning_error(SETTINGS, FAR, FAR, recomputes=False), "--store is spec.backup"),
         (lost_base_error(SETTINGS, FAR, FAR), "--store is spec.backup"),
-        (CheckExtent(SETTINGS, SimpleNamespace(position=0, epoch=1, k=0)).error(), "SEQUENCER_CHECK_CODE"),
+        (
+            CheckExtent(SETTINGS, POINT, SimpleNamespace(position=0, epoch=1, k=0)).error(),
+            "SEQUENCER_CHECK_CODE",
+        ),
     ],
 )
 def test_a_replica_that_lacks_older_log(error, field):

@@ -5,6 +5,7 @@ Checked: wrong code is never ready and leaves no trace, the running replica keep
 """
 
 import pytest
+from sequencer._records._switch_records import SwitchMethod
 from sequencer.backup import LogArchive, SnapshotStore
 from sequencer.errors import FailedError
 from sequencer.hosting.snapshots import list_snapshots
@@ -20,6 +21,10 @@ from support.machines.switching_bank import POISON, FeeTill, FreeTill, HaltingTi
 
 
 class SameTill(FreeTill, name="Till"):
+    """Another build with the same behaviour."""
+
+
+class SameFeeTill(FeeTill, name="Till"):
     """Another build with the same behaviour."""
 
 
@@ -146,6 +151,49 @@ def test_a_version_that_has_halted_at_its_base_starts_in_an_empty_directory(bank
     assert bank.switch(2).start == poison
     bank.kill(loses_disk=True)
     assert outcome(bank, HaltingTill, 20) is None
+
+
+# An epoch that has begun with a conversion in process, and has no base yet.
+
+
+@pytest.mark.parametrize("machine", [FeeTill, SameFeeTill, FreeTill])
+def test_a_check_from_in_front_of_the_conversion_needs_no_code_of_earlier_versions(bank, machine):
+    in_process = {"method": SwitchMethod.IN_PROCESS}
+    bank.start_version(FreeTill, 1)
+    bank.deposit(100)
+    bank.start_version(FeeTill, 2, previous={1: [FreeTill]})
+    hosts = bank.start_version(FeeTill, 3, previous={1: [FreeTill], 2: [FeeTill]})
+    bank.switch(2, **in_process)
+    bank.deposit(100)
+    bank.check_books()
+    hosts[0].save()
+    bank.switch(3, **in_process)
+    bank.deposit(100)
+    bank.check_books()
+    bank.kill()
+    assert bank.whereabouts().base is None
+    error = outcome(bank, machine, 30, previous={2: [FeeTill]})
+    if machine is FreeTill:
+        assert is_refused(error)
+    else:
+        assert error is None
+        bank.deposit(100)
+        bank.check_books()
+
+
+@pytest.mark.parametrize("recomputes", [False, True])
+def test_the_check_of_a_recomputed_state_goes_back_in_front_of_its_epoch(bank, recomputes):
+    bank.start_version(Points, 1)
+    bank.deposit(100)
+    hosts = bank.start_version(Points, 2, recomputes=True)
+    # A canary in Rust, or of an earlier release, takes snapshots before its epoch.
+    hosts[0].snapshots.is_recounting = False
+    hosts[0].save()
+    bank.switch_by_frame(2)
+    bank.cluster.run_until(lambda: hosts[0].mode is Mode.RUNNING)
+    bank.cluster.run(1.5)
+    bank.kill(20)
+    assert is_refused(outcome(bank, DoublePoints, 20, recomputes=recomputes))
 
 
 # Only the state differs.

@@ -4,8 +4,8 @@ A replica may have only one snapshot, fetch the newest one into an empty directo
 ones. The check then begins at the end of the log, where no code can differ.
 
 Invariant: changed code passes only if it has reproduced `OUTPUTS_MIN` outputs of the log, or has computed as much log
-as lies between two snapshots, or all log from the base, the registration, or a state of its own build on. If the log
-does not reach back that far, one output is enough.
+as lies between two snapshots, or all log from the base, the registration, the conversion that has begun its epoch, or a
+state of its own build on. If the log does not reach back that far, one output is enough.
 """
 
 from typing import Final
@@ -14,6 +14,7 @@ from sequencer._problems import Problem
 from sequencer.errors import FailedError
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
+from sequencer.service._starting_point import StartingPoint
 from sequencer.state_machine import Kernel
 from sequencer.types import Position
 
@@ -29,8 +30,10 @@ class CheckExtent:
         has_skipped: Whether the check has left out log that this code cannot decode.
     """
 
-    def __init__(self, settings: ServiceSettings, kernel: Kernel | NativeKernel) -> None:
-        self._settings = settings
+    def __init__(
+        self, settings: ServiceSettings, point: StartingPoint, kernel: Kernel | NativeKernel
+    ) -> None:
+        self._settings, self._point = settings, point
         self._was_enough = self._goes_stepwise = self._had_outputs = self.has_skipped = False
         self._compared = 0
         self._readable_from: Position | None = None
@@ -38,9 +41,9 @@ class CheckExtent:
         self.cut_at = Position(0)
         self._begin(kernel)
 
-    def follow(self, kernel: Kernel | NativeKernel, origin: Position) -> None:
-        """Continue with another kernel. `origin` is the position of the base; 0 for none."""
-        self._was_enough |= self._kernel.position > self.start and self.is_enough(origin)
+    def follow(self, kernel: Kernel | NativeKernel) -> None:
+        """Continue with another kernel."""
+        self._was_enough |= self._kernel.position > self.start and self.is_enough
         self._compared = 0 if self._is_skipping else self.compared
         self._begin(kernel)
 
@@ -70,17 +73,18 @@ class CheckExtent:
         """Whether the check has begun again at an earlier position, so that no later snapshot may shorten it."""
         return self._readable_from is not None
 
-    def is_enough(self, origin: Position) -> bool:
-        """Return whether the check is long enough for code of any build. A service may have halted at its base."""
+    @property
+    def is_enough(self) -> bool:
+        """Whether the check is long enough for code of any build. A service may have halted at its base."""
         computed = self._kernel.position - self.start
         return (
             self._was_enough
             or self.compared >= (1 if self._goes_stepwise else OUTPUTS_MIN)
-            or self.start <= origin
+            or self.start <= self._point.taken_over_at
             or computed >= self._settings.snapshot_bytes
         )
 
-    def widen(self, origin: Position) -> Position:
+    def widen(self) -> Position:
         """Return the newest position from which the check must begin again.
 
         Raises:
@@ -91,9 +95,9 @@ class CheckExtent:
             return self._settle()
         self._readable_from = self.start
         far = self._kernel.position - self._settings.snapshot_bytes
-        return Position(max(origin, self.start - 1 if self._goes_stepwise else far))
+        return Position(max(self._point.taken_over_at, self.start - 1 if self._goes_stepwise else far))
 
-    def narrow(self, origin: Position) -> Position:
+    def narrow(self) -> Position:
         """As `widen`, when the log does not reach back that far. The check now goes back one snapshot at a time.
 
         Raises:
@@ -102,7 +106,7 @@ class CheckExtent:
         if self._goes_stepwise or self._readable_from is None:
             return self._settle()
         self._goes_stepwise = True
-        return Position(max(origin, self._readable_from - 1))
+        return Position(max(self._point.taken_over_at, self._readable_from - 1))
 
     def _settle(self) -> Position:
         """Return to the short check, once, if it has compared anything."""

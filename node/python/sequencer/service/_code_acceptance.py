@@ -87,6 +87,7 @@ class CodeAcceptance:
         """Progress of this replica at the markers since `_fresh_from`, and where it has repeated the check."""
         self._fresh_from: Position | None = None
         self._asked_at = Position(0)
+        """Position of the kernel at the last request for a marker."""
         self._has_run = self._is_heard = self._has_given_up = self._has_read_saved = False
         self._markers = self._term = 0
         self._asked_s = self._due_s = -math.inf
@@ -132,8 +133,8 @@ class CodeAcceptance:
         needs_proof = follower.kernel.is_in_charge and follower.dispute is None
         if needs_proof:
             self._check_migrations()
-        if needs_proof and not (snapshots.is_of_own_build or follower.extent.is_enough(follower.origin)):
-            follower.restart(Restart(follower.extent.widen(follower.origin)))
+        if needs_proof and not (snapshots.is_of_own_build or follower.extent.is_enough):
+            follower.restart(Restart(follower.extent.widen()))
             return
         if not (is_permitted and self._has_reproduced(mode, has_caught_up=has_caught_up)):
             return

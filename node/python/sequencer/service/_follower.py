@@ -112,7 +112,7 @@ class Follower:
         # The snapshots of a canary may be of an earlier epoch, and of other code with the same number.
         self.kernel = snapshots.release() if start.is_canary else snapshots.begin()
         self.stage = Stage.STANDING_BY if start.is_canary else Stage.APPLYING
-        self.extent = CheckExtent(settings, self.kernel)
+        self.extent = CheckExtent(settings, start, self.kernel)
         self.ahead: ReadAhead | None = None
         self.read_to = Position(0)
         self.inputs = 0
@@ -182,7 +182,7 @@ class Follower:
             self._use(kernel, Stage.RESTORING)
             self._reader.subscribe(start.origin.position)
         elif kernel.position == 0 and not start.can_compute and self.needs_old_log:
-            self.restart(Restart(self.extent.narrow(self.origin)))
+            self.restart(Restart(self.extent.narrow()))
         elif kernel.position == 0 and not start.can_compute:
             self.stand_by_at_end()
         else:
@@ -270,7 +270,7 @@ class Follower:
         self.stops.restarted(kernel, is_resolved=self._retraced is None)
         self.takeover.restarted(kernel)
         self.limits.impose(kernel)
-        self.extent.follow(kernel, self.origin)
+        self.extent.follow(kernel)
         self._listener.on_kernel()
 
     # Standing still.

@@ -119,6 +119,16 @@ class StartingPoint:
         )
 
     @property
+    def taken_over_at(self) -> Position:
+        """Position up to which other code has computed the state: the base, or the conversion that begins the epoch."""
+        converted = (
+            epoch.start
+            for epoch in self.epochs
+            if epoch.is_continued and self.is_own(epoch.version) and not self.recomputes
+        )
+        return Position(max(0 if self.origin is None else self.origin.position, min(converted, default=0)))
+
+    @property
     def can_compute(self) -> bool:
         """Whether the log alone can lead to the state of the service, without a snapshot or an export."""
         own = next((epoch for epoch in self.epochs if self.is_own(epoch.version)), None)

@@ -331,6 +331,6 @@ class Wayfinder:
         elif self._point.can_do_without_previous and not self._point.recomputes:
             self.fall_back(f"the log begins at {error.position}")
         elif follower.needs_old_log:
-            follower.restart(Restart(follower.extent.narrow(follower.origin)))
+            follower.restart(Restart(follower.extent.narrow()))
         else:
             raise error

@@ -143,14 +143,13 @@ class SnapshotLoader:
         self._checked_to = next(iter(positions), Position(0))
         if not positions:
             return None
-        # A replica that lacks the code of previous versions may need the state in its snapshots.
-        can_compute = self._settings.version == 1 or bool(self._previous)
         if base is not None:
             is_near = self._checked_to - base.position <= self._settings.snapshot_bytes
             oldest = min((one for one in positions if one >= base.position), default=Position(0))
             upto = Position(0) if is_near else max(oldest, directory.distant() or oldest)
             loaded = self._load_newest(skips, upto, base, is_doubtful=False, uses_stores=False)
-        elif can_compute and self._checked_to <= self._settings.snapshot_bytes:
+        elif self._settings.version == 1 and self._checked_to <= self._settings.snapshot_bytes:
+            # A later version may lack the code of one before it, and then needs the state in its snapshots.
             loaded = Loaded(self.kernel(None, skips), {}, newest=self._checked_to)
         else:
             upto = directory.distant() or positions[-1]
