@@ -17,6 +17,7 @@ from sequencer_operator.plan.names import (
     TEMPLATE_LABEL,
     members_name,
 )
+from sequencer_operator.plan.times import created_at
 from sequencer_operator.plan.wordings import NO_LOG, Wording
 
 _SIGNALLED: Final = 128
@@ -88,11 +89,6 @@ def pod_facts(pod: JsonObject) -> PodFacts:
         image_id=own.get("imageID", ""),
         rejects_standby=_rejects_standby(own),
     )
-
-
-def created_at(found: JsonObject) -> datetime | None:
-    """Return the time at which the API server has created an object."""
-    return _time(found["metadata"].get("creationTimestamp"))
 
 
 def set_facts(found: JsonObject, refused: str = "") -> SetFacts:

@@ -13,7 +13,7 @@ from sequencer_operator.kube import KubeApi
 from sequencer_operator.node_admin import NodeAdmin
 from sequencer_operator.observe.cluster import admin_endpoints, admin_token
 from sequencer_operator.observe.events import read_refused_pods
-from sequencer_operator.observe.objects import created_at, pod_facts
+from sequencer_operator.observe.objects import pod_facts
 from sequencer_operator.observe.references import read_references
 from sequencer_operator.observe.service_facts import read_service, verdict_path, with_log, with_verdict
 from sequencer_operator.observe.tls import tls_secret
@@ -48,6 +48,7 @@ from sequencer_operator.plan.service.rollback import is_rollback_open
 from sequencer_operator.plan.service.rollout import all_references
 from sequencer_operator.plan.service.verdicts import as_query, canary_gates
 from sequencer_operator.plan.service_facts import ServiceFacts
+from sequencer_operator.plan.times import created_at
 
 KINDS = ("StatefulSet", "Pod", "Service", "PodDisruptionBudget", "ConfigMap", "CronJob")
 

@@ -1,8 +1,16 @@
 """Times in the format of the API."""
 
-from datetime import datetime
+from datetime import UTC, datetime
+
+from sequencer_operator.api.common import JsonObject
 
 
 def parse_time(text: str) -> datetime:
     """Parse a time in the format of the API."""
     return datetime.fromisoformat(text)
+
+
+def created_at(found: JsonObject) -> datetime | None:
+    """Return the time at which the API server has created an object."""
+    text = found["metadata"].get("creationTimestamp")
+    return parse_time(text).astimezone(UTC) if text else None

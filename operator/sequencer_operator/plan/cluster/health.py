@@ -22,6 +22,8 @@ class Health:
     """The same as a word."""
     voters: frozenset[int]
     """Members that vote: those that the leader or else another member lists, or all that may have become voters."""
+    unsure: frozenset[int]
+    """The voter that may have no vote: it was joining, and no member that answers lists the voters."""
     leader: int | None
     """Leader according to the healthy member with the highest term."""
     term: int
@@ -72,6 +74,7 @@ def judge_health(facts: ClusterFacts, identity: Identity) -> Health:
     return Health(
         healthy=healthy,
         voters=voters,
+        unsure=frozenset() if present else voters & {joining_by_status(facts)},
         reasons={member: why.text for member, why in reasons.items() if why},
         causes={member: why.cause for member, why in reasons.items() if why},
         leader=None if leading is None else leading.leader,
@@ -87,6 +90,12 @@ def roster(facts: ClusterFacts) -> dict[int, bool]:
     return max(leaders, key=lambda node: node.term).members if leaders else {}
 
 
+def joining_by_status(facts: ClusterFacts) -> int | None:
+    """Return the member that was joining at the last look. Without a leader, only the status knows that."""
+    operation = facts.status.operation
+    return operation.member if operation is not None and operation.state == "Joining" else None
+
+
 def _roster_without_leader(facts: ClusterFacts, identity: Identity) -> dict[int, bool]:
     """Return the list of the member with the newest log, with the voters that it has missed; empty if none answers."""
     if not facts.nodes:
@@ -96,10 +105,10 @@ def _roster_without_leader(facts: ClusterFacts, identity: Identity) -> dict[int,
     if not voters or len(voters & facts.nodes.keys()) >= quorum(len(voters)):
         return listed
     # A minority may have been away during any number of changes. The record has those that have ended.
-    operation = facts.status.operation
-    joining = operation.member if operation is not None and operation.state == "Joining" else None
     later = (one for one in identity.members if one.is_initialised and not one.is_founder)
-    return listed | {one.id: True for one in later if one.id != joining and not one.is_leaving}
+    return listed | {
+        one.id: True for one in later if one.id != joining_by_status(facts) and not one.is_leaving
+    }
 
 
 def committed(facts: ClusterFacts) -> int | None:

@@ -40,7 +40,7 @@ from sequencer_operator.plan.actions import (
     Reason,
     TransferLeadership,
 )
-from sequencer_operator.plan.cluster.health import Health, judge_health, roster
+from sequencer_operator.plan.cluster.health import Health, joining_by_status, judge_health, roster
 from sequencer_operator.plan.cluster.identity import host_of
 from sequencer_operator.plan.cluster.loss import is_node_deleted, kube_node_of, replaces_lost, why_lost
 from sequencer_operator.plan.cluster.objects import quorum
@@ -184,11 +184,8 @@ def joining_members(facts: ClusterFacts, identity: Identity) -> list[Member]:
     A member with which the cluster began never joins: if the leader does not list it, somebody has removed it, and the
     log refuses its id.
     """
-    present, operation = roster(facts), facts.status.operation
-    if not present:
-        # Between two leaders, only the status knows who is joining.
-        joining = operation.member if operation is not None and operation.state == "Joining" else None
-        return [one for one in identity.members if one.id == joining]
+    if not (present := roster(facts)):
+        return [one for one in identity.members if one.id == joining_by_status(facts)]
     return [
         one
         for one in identity.members

@@ -27,7 +27,7 @@ from sequencer_operator.plan.cluster.rollout import is_outdated, lacks_identity,
 from sequencer_operator.plan.conditions import write_time
 from sequencer_operator.plan.facts import ClusterFacts, Identity, PodFacts
 from sequencer_operator.plan.names import config_name, members_name
-from sequencer_operator.plan.times import parse_time
+from sequencer_operator.plan.times import created_at, parse_time
 
 STUCK_S = 30.0
 """Time after which an image is rejected if its container cannot run, in s."""
@@ -143,7 +143,7 @@ def judge_rejection(
     # A pod without a working Kubernetes node, as during a drain, has not tried the image.
     if machine is None or not machine.is_ready or pod.is_deleting or cause in _NOT_OF_THE_IMAGE:
         return None
-    mounted = [facts.objects.get(("ConfigMap", name), {}).get("metadata") for name in _mounted(facts, pod)]
+    mounted = [facts.objects.get(("ConfigMap", name), {}) for name in _mounted(facts, pod)]
     if why_lost(facts, member) or not all(mounted):
         return None
     if len(health.reasons) > 1 and not health.has_quorum and not pod.trouble:
@@ -152,7 +152,7 @@ def judge_rejection(
     # An image may cause one eviction after another, so a pod that has ended gets no time of its own.
     own = None if pod.is_finished else pod.unready_at
     others = (one.ready_at for key, one in facts.pods.items() if key != member.id)
-    created = (parse_time(at) for one in mounted if one and (at := one.get("creationTimestamp")))
+    created = map(created_at, mounted)
     since = max(filter(None, (parse_time(operation.started_at), machine.changed_at, own, *others, *created)))
     limit_s = STUCK_S if pod.trouble else float(facts.spec.upgrade.member_timeout_seconds)
     if (

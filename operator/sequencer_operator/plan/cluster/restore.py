@@ -6,7 +6,6 @@ from sequencer_operator.api.cluster import Durability, Restore
 from sequencer_operator.plan.cluster.causes import Cause
 from sequencer_operator.plan.cluster.health import Health
 from sequencer_operator.plan.cluster.identity import cluster_id_of, wanted_restore
-from sequencer_operator.plan.cluster.membership import joining_members
 from sequencer_operator.plan.cluster.objects import quorum
 from sequencer_operator.plan.cluster.trial import trial_advice
 from sequencer_operator.plan.conditions import Claim
@@ -92,9 +91,8 @@ def quorum_advice(facts: ClusterFacts, identity: Identity, health: Health) -> tu
             "condition Salvaged: the backup lacks the last messages."
         )
     lost = sorted(member for member in health.voters if health.causes.get(member) is Cause.DATA_LOST)
-    # Unless a member lists the voters, one that was joining may have no vote. Then nobody needs its data.
-    is_listed = any(node.members for node in facts.nodes.values())
-    certain = health.voters - {one.id for one in joining_members(facts, identity) if not is_listed}
+    # Nobody needs the data of a member that may have no vote.
+    certain = health.voters - health.unsure
     if len(health.voters) - len(lost) < health.quorum and len(certain - set(lost)) < quorum(len(certain)):
         names = " and ".join(f"member {member}" for member in lost)
         return "DataLost", f"No quorum can form without the data of {names}. {restore}"
