@@ -243,18 +243,16 @@ class Player:
 
     def _can_recompute(self, release):
         """Return whether the whole log exists, and a release differs from all that has answered only as it declares."""
-        books, ground = self.log.books(), self.ground
+        books = self.log.books()
         past = {books.release.rules, *(one.before.rules for one in books.changes)}
-        is_whole = ground.store or not ground.is_trimmed
-        return is_whole and past == {release.base.rules} and self.log.poisoned_at < 0
+        return self.ground.has_whole_log and past == {release.base.rules} and self.log.poisoned_at < 0
 
     def _has_lost_state(self):
         """Return whether the active version has recomputed a state that is gone, as the administrator has accepted."""
         active = self.active
         units = [one for one in self.site.units.values() if one.version == active.version]
-        lacks_log = self.ground.is_trimmed and not self.ground.store
         is_accepted = active.recomputes and active in self.properties.consented
-        return is_accepted and lacks_log and not any(one.process.is_running for one in units)
+        return is_accepted and not (self.ground.has_whole_log or any(one.process.is_running for one in units))
 
     def _is_sound(self, release):
         """Return whether nothing in the state speaks against a switch to a release."""

@@ -55,6 +55,7 @@ class ProcessGround:
 
     patience = 6
     """Factor for the time limits, since processes take time to start, and the host may be busy."""
+    has_whole_log = True
 
     def __init__(self, setting, directory, story, cluster):
         self.setting, self.directory, self.story, self._cluster = setting, directory, story, cluster

@@ -14,7 +14,7 @@ _NAME = "a replay agrees"
 def check_replay(ground, log):
     """Replay all epochs, and return how many were compared. If the log is whole, none may be left out."""
     cluster, logged = ground.cluster, len(log.read().outputs)
-    program, is_whole = cluster.program("replay"), ground.store or not ground.is_trimmed
+    program, is_whole = cluster.program("replay"), ground.has_whole_log
     connection = replace(cluster.connection, stores=[ground.store] if ground.store else [])
     try:
         # The end of the replay is fixed first, because the operator may still switch the version.

@@ -269,6 +269,11 @@ class SteppedGround:
         """Whether the node lacks the beginning of the log."""
         return self.cluster.status().positions.start > 0
 
+    @property
+    def has_whole_log(self):
+        """Whether the node or the store has the log from its beginning."""
+        return bool(self.store) or not self.is_trimmed
+
     def cut(self):
         """Cut all connections."""
         self.cluster.cut_connections()

@@ -6,6 +6,7 @@ that the first release computed for the same specs.
 
 import tomllib
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import pytest
@@ -150,19 +151,30 @@ def read_fields(build, given, fields):
 
 
 def test_a_stateful_set_depends_on_no_field_whose_change_would_never_reach_it() -> None:
-    """The operator applies a StatefulSet when its hash changes, so the hash must cover each field behind it.
+    """The operator applies a StatefulSet when its hash changes, so the hash must cover each field that it reads.
 
-    The fields below may be left out: they matter only at its creation, or the planner has an action for them.
+    The test lists the exceptions: fields that count only at the creation, or for which the planner has an action.
     """
-    world, given = settled(), spec(bootstrap={})
-    found, facts = identity_of(world), service(GATEWAY)
-    of_members = read_fields(
-        lambda one: member_set(world.owner, one, found, found.members[0]), given, _NOT_OF_MEMBERS
-    )
-    of_replicas = read_fields(lambda one: service_set(replace(facts, spec=one)), facts.spec, _NOT_OF_REPLICAS)
+    restored = {
+        "storage": {"type": "Claim", "className": "fast"},
+        "backup": {"stores": ["s3://one"]},
+        "bootstrap": {"restore": {"cluster": "00000000-0000-0000-0000-000000000001"}},
+    }
+    of_members, of_replicas = set(), set()
+    for fields in ({"bootstrap": {}}, restored):
+        world = World(spec(**fields))
+        found = identity_of(world)
+        build = partial(member_set, world.owner, identity=found, member=found.members[0])
+        of_members |= read_fields(build, world.spec, _NOT_OF_MEMBERS)
+    for facts in service(GATEWAY), service({**GATEWAY, "state": {"type": "Claim", "className": "fast"}}):
+        of_replicas |= read_fields(
+            lambda one, facts=facts: service_set(replace(facts, spec=one)), facts.spec, _NOT_OF_REPLICAS
+        )
     advice = "Take a new field out of its list in plan/template_fields.py. A released one needs an action of its own."
-    assert of_members == {"storage.path", "storage.type"}, advice
-    assert of_replicas == {"cluster_ref", "deletion_policy", "kind", "state.type"}, advice
+    storage = {"storage.class_name", "storage.path", "storage.size", "storage.type"}
+    assert of_members == storage | {"backup", "bootstrap.restore"}, advice
+    state = {"state.class_name", "state.size", "state.type"}
+    assert of_replicas == state | {"cluster_ref", "deletion_policy", "kind"}, advice
 
 
 def test_versions_share_only_whole_fields() -> None:
