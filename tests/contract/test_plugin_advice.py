@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 import typer
+import yaml
 from sequencer import performance
 from sequencer._problems import Step, as_sentences, in_shell, step_of
 from sequencer.cli.doctor import _adapted
@@ -84,12 +85,39 @@ def on_kubernetes(said, service=None):
     return found.remedy(step_of(shlex.split(words), purpose)) if is_remedy else found.adapt(said)
 
 
+def has_field(schema, path):
+    """Below a mapping, each name is a field."""
+    schema = schema.get("items", schema)
+    if not path or "properties" not in schema:
+        return not path or schema.get("type") == "object"
+    return path[0] in schema["properties"] and has_field(schema["properties"][path[0]], path[1:])
+
+
+def test_each_field_that_a_text_names_exists():
+    root = Path(__file__).parents[2]
+    definitions = [yaml.safe_load(path.read_text("utf-8")) for path in root.glob("crds/*.yaml")]
+    schemas = [one["spec"]["versions"][0]["schema"]["openAPIV3Schema"] for one in definitions]
+    named = {
+        field: path.name
+        for path in (*root.glob("node/python/**/*.py"), *root.glob("operator/**/*.py"))
+        for text in texts(ast.walk(ast.parse(path.read_text("utf-8"))))
+        if "import importlib" not in text
+        for field in re.findall(r"(?<![\w.])spec(?:\.\w+)+", text)
+    }
+    unknown = {
+        one: at for one, at in named.items() if not any(has_field(it, one.split(".")) for it in schemas)
+    }
+    assert not unknown and "spec.log.retainBytes" in named
+
+
 def test_each_finding_of_doctor_has_advice_for_kubernetes():
     calls = [
         one for one in DOCTOR if isinstance(one, ast.Call) and ast.unparse(one.func) in ("Finding", "advised")
     ]
     with_advice = {code for one in calls if len(one.args) > 3 for code in texts(ast.walk(one.args[1]))}
-    assert with_advice - FINDINGS.keys() == HOLD_EVERYWHERE
+    assert with_advice - FINDINGS.keys() == HOLD_EVERYWHERE, (
+        "Add each finding with advice, and no other, to FINDINGS in cli/kubectl/advice.py or to HOLD_EVERYWHERE."
+    )
     assert FINDINGS.keys() <= texts(DOCTOR)
 
 

@@ -114,7 +114,9 @@ def test_the_reference_has_each_code_once_and_no_other():
 def test_the_reference_has_each_check_of_doctor():
     page = (ROOT / "docs/reference/diagnostics.md").read_text(encoding="utf-8")
     table = page.partition("| check | finds |")[2].partition("\n\n")[0]
-    assert re.findall(r"^\| `(\w+)` \|", table, re.MULTILINE) == list(Check)
+    assert re.findall(r"^\| `(\w+)` \|", table, re.MULTILINE) == list(Check), (
+        "docs/reference/diagnostics.md needs a row for each member of `Check`, in that order."
+    )
 
 
 def test_the_reference_has_the_code_of_each_class():
@@ -159,7 +161,11 @@ def steps_in(name, tree):
             and name not in GENERIC
             and (name, ast.unparse(parts[1])) != ("halts.py", "command")
         ):
-            arguments, is_whole = as_arguments(next(choices(parts[2])).elts if len(parts) > 2 else ())
+            given = next(choices(parts[2])) if len(parts) > 2 else ast.Tuple(elts=[])
+            assert isinstance(given, ast.Tuple), (
+                f"{name}:{call.lineno}: write the arguments of a step as a tuple"
+            )
+            arguments, is_whole = as_arguments(given.elts)
             program = {one.arg: one.value.value for one in call.keywords if one.arg == "program"}
             for command in choices(parts[1]):
                 step = Step("", command.value, named + arguments, **program)
