@@ -14,7 +14,7 @@ from sequencer.service import Mode
 from sequencer.service._code_acceptance import PATIENCE_S
 from sequencer.service._divergence import DivergenceError
 from sequencer.service._readiness import ReadyState
-from sequencer.state_machine import Context, StateMachine, handles
+from sequencer.state_machine import Context, StateMachine, handles, migrates
 from sequencer.types import FrameKind, Term
 from support.machines.bank import SERVICE, Deposit
 from support.machines.switching_bank import POISON, FeeTill, FreeTill, HaltingTill, SwitchingBank
@@ -26,6 +26,14 @@ class SameTill(FreeTill, name="Till"):
 
 class SameFeeTill(FeeTill, name="Till"):
     """Another build with the same behaviour."""
+
+
+class InventingTill(FeeTill, name="Till"):
+    """Another conversion."""
+
+    @migrates(from_version=2)
+    def convert(self, before: FeeTill) -> None:
+        self.cents += 1
 
 
 class Points(StateMachine):
@@ -153,23 +161,31 @@ def test_a_version_that_has_halted_at_its_base_starts_in_an_empty_directory(bank
     assert outcome(bank, HaltingTill, 20) is None
 
 
-# An epoch that has begun with a conversion in process, and has no base yet.
+# An epoch that has begun without a digest, and has no base yet.
+
+
+def converted_in_process(bank):
+    """Switch to version 2 and then to version 3, whose only replica has a snapshot from in between."""
+    bank.start_version(FreeTill, 1)
+    bank.deposit(100)
+    bank.start_version(FeeTill, 2, previous={1: [FreeTill]})
+    host = bank.start(FeeTill, 30, previous={1: [FreeTill], 2: [FeeTill]})
+    bank.switch(2, method=SwitchMethod.IN_PROCESS)
+    bank.deposit(100)
+    bank.check_books()
+    host.save()
+    bank.switch(3, method=SwitchMethod.IN_PROCESS, votes=1)
+    bank.cluster.run_until(lambda: bank.whereabouts().builds)
+    return host
 
 
 @pytest.mark.parametrize("machine", [FeeTill, SameFeeTill, FreeTill])
 def test_a_check_from_in_front_of_the_conversion_needs_no_code_of_earlier_versions(bank, machine):
-    in_process = {"method": SwitchMethod.IN_PROCESS}
-    bank.start_version(FreeTill, 1)
-    bank.deposit(100)
-    bank.start_version(FeeTill, 2, previous={1: [FreeTill]})
-    hosts = bank.start_version(FeeTill, 3, previous={1: [FreeTill], 2: [FeeTill]})
-    bank.switch(2, **in_process)
+    host = converted_in_process(bank)
     bank.deposit(100)
     bank.check_books()
-    hosts[0].save()
-    bank.switch(3, **in_process)
-    bank.deposit(100)
-    bank.check_books()
+    if machine is SameFeeTill:
+        host.save()
     bank.kill()
     assert bank.whereabouts().base is None
     error = outcome(bank, machine, 30, previous={2: [FeeTill]})
@@ -179,6 +195,33 @@ def test_a_check_from_in_front_of_the_conversion_needs_no_code_of_earlier_versio
         assert error is None
         bank.deposit(100)
         bank.check_books()
+
+
+@pytest.mark.parametrize("stops_cleanly", [False, True])
+def test_another_build_that_converts_the_state_again_needs_a_digest(bank, stops_cleanly):
+    host = converted_in_process(bank)
+    if stops_cleanly:
+        host.save()
+    bank.kill()
+    error = outcome(bank, InventingTill, 30, previous={2: [FeeTill]})
+    assert is_refused(error) if stops_cleanly else "cannot be checked" in str(error)
+    promoted = bank.start(FeeTill, 30, previous={2: [FeeTill]})
+    bank.cluster.run_until(lambda: promoted.ready_state is ReadyState.READY)
+    assert outcome(bank, SameFeeTill, 31, previous={1: [FreeTill], 2: [FeeTill]}) is None
+    bank.deposit(100)
+    bank.check_books()
+
+
+def test_another_build_that_recomputes_the_state_needs_a_digest(bank):
+    bank.start_version(Points, 1)
+    bank.deposit(100)
+    bank.start_version(Points, 2, recomputes=True)
+    bank.switch_by_frame(2)
+    bank.cluster.run_until(lambda: bank.whereabouts().epochs[0].number == 2 and bank.whereabouts().builds)
+    bank.kill()
+    assert "cannot be checked" in str(outcome(bank, DoublePoints, 20, recomputes=True))
+    promoted = bank.start(Points, 20, recomputes=True)
+    bank.cluster.run_until(lambda: promoted.ready_state is ReadyState.READY)
 
 
 @pytest.mark.parametrize("recomputes", [False, True])

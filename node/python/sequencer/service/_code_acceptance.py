@@ -10,7 +10,8 @@ behind those, so at the end of the log:
 4. An unknown build that begins at a base in the middle of its epoch waits for as many live outputs as it has left out.
 5. Without a fresh digest, a message that only this code handles must lie in front of the newest one.
 6. An unknown build must have kept the methods with `@migrates`, as long as a replica without a snapshot needs them.
-7. The log names the build, and the replica answers from there on: see `_build_record`.
+7. An unknown build that computes the first state of a later epoch itself needs a digest of that epoch.
+8. The log names the build, and the replica answers from there on: see `_build_record`.
 
 Invariant: code is accepted only if it has computed all that the log has of its epoch, and has matched a fresh digest if
 a running replica gives one. Until then the replica is not ready, and a difference ends only this replica.
@@ -21,6 +22,7 @@ import math
 from typing import Final
 
 from sequencer._native import decode_body, decode_inputs
+from sequencer._problems import Problem
 from sequencer._records._bodies import NO_SERVICE
 from sequencer.errors import FailedError
 from sequencer.hosting.service_frames import frames_of_service
@@ -142,6 +144,7 @@ class CodeAcceptance:
             self._note_marker(now_s)
             if not self._has_matched() and (self._awaits_digest(now_s, term) or self._repeats_check()):
                 return
+            self._check_first_state()
             if self._looks_for_gained() or self._lacks_outputs() or not self._is_named(now_s, term):
                 return
             _LOG.info(
@@ -159,6 +162,24 @@ class CodeAcceptance:
                 f"lacks a method that has converted the state at {self._follower.origin}. It has sent nothing. Put "
                 "the `@migrates` methods back; the next version may drop them."
             )
+
+    def _check_first_state(self) -> None:
+        """A conversion in process, or a recomputed state, has no digest in the log, and outputs show little of it."""
+        start, begin, epoch = self._follower.start, self._follower.extent.start, self._follower.kernel.epoch
+        has_digest = any(at > begin and one.epoch == epoch for at, one in self._logged.items())
+        if (
+            start.is_unknown(self._snapshots.build)
+            and start.computes_first_state(epoch, begin)
+            and not has_digest
+        ):
+            self._snapshots.set_unchecked_aside()
+            text = (
+                f"The code of this replica ({self._settings.replica}) has changed, and cannot be checked: it computes "
+                f"the state with which epoch {epoch} has begun, and the log has no digest of that state yet. It has "
+                "sent nothing. Start the code that was promoted, and then this code beside it. If that code halts, "
+                "promote this one as a higher version."
+            )
+            raise Problem("code_unchecked", text).error(FailedError)
 
     def _looks_for_gained(self) -> bool:
         """Read the log again for the messages that only this code handles, once; return False if that is not needed.
@@ -268,9 +289,8 @@ class CodeAcceptance:
     def _read_saved(self) -> None:
         """Add the digest of the previous code's last snapshot, if the log has no later one, and no later skip."""
         follower, snapshots, self._has_read_saved = self._follower, self._snapshots, True
-        is_newest = snapshots.code.names_other_code and snapshots.position > max(
-            [follower.extent.start, *self._logged]
-        )
+        newest = max(snapshots.directory.positions(), default=0)
+        is_newest = snapshots.code.names_other_code and newest > max([follower.extent.start, *self._logged])
         if is_newest and all(skipped_position(one) < follower.extent.start for one in follower.skips):
             saved = snapshots.saved_progress(follower.skips)
             self._logged |= {} if saved is None else {saved.applied: saved}

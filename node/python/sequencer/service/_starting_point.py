@@ -118,6 +118,15 @@ class StartingPoint:
             (epoch.number, epoch.start) == (origin.epoch, origin.position) for epoch in self.epochs
         )
 
+    def computes_first_state(self, epoch: int, begin: Position) -> bool:
+        """Return whether a kernel from this position on computes the state with which a later epoch has begun.
+
+        That epoch is the one whose builds the leader has named. With a base in it, no replica computes that state.
+        """
+        if self.found is None or (self.origin is not None and self.origin.epoch >= epoch):
+            return False
+        return any(one.number == epoch > 1 and begin <= one.start for one in self.found.epochs[:1])
+
     @property
     def taken_over_at(self) -> Position:
         """Position up to which other code has computed the state: the base, or the conversion that begins the epoch."""
