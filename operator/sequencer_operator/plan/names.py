@@ -85,6 +85,11 @@ def certified_name(cluster: str, namespace: str, identity: str) -> str:
     return f"{identity}.{cluster}.{namespace}.sequencer"
 
 
+def config_key(member: int) -> str:
+    """Return the key of a member's configuration in its ConfigMap."""
+    return f"node-{member}.toml"
+
+
 def config_name(cluster: str, template: str) -> str:
     """Return the name of the ConfigMap for one template, so that no pod reads the configuration of another template."""
     return f"{cluster}-config-{template}"

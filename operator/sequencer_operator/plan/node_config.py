@@ -72,6 +72,11 @@ def node_config(spec: SequencerClusterSpec, identity: Identity, member: Member) 
     return "\n".join(lines) + "\n"
 
 
+def has_address(config: str, member: Member) -> bool:
+    """Return whether a configuration has the present host of a member."""
+    return f'id = {member.id}\naddress = "{bracketed(member.host)}:' in config
+
+
 def _text(value: str) -> str:
     """Quote a basic TOML string. All values are names or paths, so they need no escape sequences."""
     assert value.isprintable() and not set(value) & {'"', "\\"}, value  # noqa: S101  # the API server has checked it

@@ -129,10 +129,10 @@ def _of_quorum(condition, truth, listed, operation):
     if condition["reason"] == "DataLost" and truth.survives:
         yield "DataLost, but a majority has its data", HELD_ROUNDS
     # For the same reason, a member that has just been removed may still count.
-    voters = truth.voters | (listed - truth.roster)
+    rosters = truth.voters, truth.voters | (listed - truth.roster)
     # And a silent member that was joining may or may not vote, unless a running member lists the voters.
     silent = set() if truth.witnessed else unseen - truth.images.keys()
-    possible = (voters, voters | silent, voters - silent)
+    possible = [one for voters in rosters for one in (voters, voters | silent, voters - silent)]
     is_lost = all(len(one - truth.without_data) < majority(one) for one in possible)
     if condition["reason"] != "DataLost" and is_lost:
         yield "not DataLost, but no majority has data", HELD_ROUNDS

@@ -9,15 +9,20 @@ from collections import Counter
 
 from sequencer_operator.plan.cluster.causes import Ailment, Cause
 from sequencer_operator.plan.cluster.member_set import template_hash
-from sequencer_operator.plan.facts import ClusterFacts
+from sequencer_operator.plan.facts import ClusterFacts, Identity
 
 _UNCOMPARED = Ailment(Cause.UNCOMPARED, "its state has not been compared with that of the others yet")
 _WITH_CHECKPOINTS = 2
 """Members that support this cluster version compute digests."""
 
 
-def why_unproved(facts: ClusterFacts, member: int) -> Ailment | None:
-    """Return why the state of a member that answers cannot be trusted; None if it can."""
+def why_unproved(facts: ClusterFacts, identity: Identity, member: int) -> Ailment | None:
+    """Return why the state of a member that answers cannot be trusted; None if it can.
+
+    Args:
+        identity: Stands in for a record that somebody has deleted.
+    """
+    recorded = facts.identity or identity
     own = facts.nodes[member].checkpoint
     digests = {
         node.id: node.checkpoint.digest
@@ -25,15 +30,18 @@ def why_unproved(facts: ClusterFacts, member: int) -> Ailment | None:
         if own is not None and node.checkpoint is not None and node.checkpoint.end == own.end
     }
     if own is None or len(digests) == 1:
-        is_due = _has_restarted(facts, member) or (own is None and _is_on_trial(facts, member))
+        is_due = _has_restarted(facts, recorded, member) or (
+            own is None and _is_on_trial(facts, recorded, member)
+        )
         return _UNCOMPARED if is_due and _can_compare(facts, member) else None
     counts = Counter(digests.values())
-    # The majority decides. In a tie, the member that has just restarted is the suspect, and otherwise a follower.
+    # The majority decides. In a tie, the suspect has a new image, or else has just restarted, or else is a follower.
     trusted = max(
         digests,
         key=lambda one: (
             counts[digests[one]],
-            not _has_restarted(facts, one),
+            not _is_on_trial(facts, recorded, one),
+            not _has_restarted(facts, recorded, one),
             facts.nodes[one].leader == one,
         ),
     )
@@ -43,18 +51,18 @@ def why_unproved(facts: ClusterFacts, member: int) -> Ailment | None:
     return Ailment(Cause.STATE_DIFFERS, f"its state differs from that of the others: {found}")
 
 
-def _is_on_trial(facts: ClusterFacts, member: int) -> bool:
+def _is_on_trial(facts: ClusterFacts, identity: Identity, member: int) -> bool:
     """Return whether a member runs an image that not all have had. Its operation may have ended before a comparison."""
     held, pod = facts.sets.get(member), facts.pods.get(member)
-    if held is None or pod is None or facts.identity is None:
+    if held is None or pod is None:
         return False
-    return pod.template == held.template and facts.identity.image not in ("", held.image)
+    return pod.template == held.template and identity.image not in ("", held.image)
 
 
-def _has_restarted(facts: ClusterFacts, member: int) -> bool:
+def _has_restarted(facts: ClusterFacts, identity: Identity, member: int) -> bool:
     """Return whether the operation is at this member, and the member runs with its new template."""
-    operation, pod, identity = facts.status.operation, facts.pods.get(member), facts.identity
-    if operation is None or operation.member != member or pod is None or identity is None:
+    operation, pod = facts.status.operation, facts.pods.get(member)
+    if operation is None or operation.member != member or pod is None:
         return False
     if operation.state == "Joining":
         # Its image may be the previous one.

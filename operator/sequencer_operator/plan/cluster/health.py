@@ -7,6 +7,8 @@ from sequencer_operator.plan.cluster.comparison import why_unproved
 from sequencer_operator.plan.cluster.loss import lacks_log
 from sequencer_operator.plan.cluster.objects import quorum
 from sequencer_operator.plan.facts import ClusterFacts, Identity, Member, NodeFacts
+from sequencer_operator.plan.names import config_key, config_name
+from sequencer_operator.plan.node_config import has_address
 from sequencer_operator.plan.wordings import Wording
 
 
@@ -141,10 +143,21 @@ def is_failing(facts: ClusterFacts, member: int) -> bool:
 
 
 def _is_unknown_to_leader(facts: ClusterFacts, member: Member) -> bool:
-    """Return whether the leader has started before a member moved. The one with the higher id connects."""
     leader = proved_leader(facts)
-    pod = None if leader is None or leader.id < member.id else facts.pods.get(leader.id)
-    return pod is not None and pod.is_older(member.listed_at)
+    return leader is not None and misses_address(facts, leader.id, member)
+
+
+def misses_address(facts: ClusterFacts, caller: int, member: Member) -> bool:
+    """Return whether a member connects to a former address of another one. The one with the higher id connects.
+
+    A pod that has restarted before its turn still has the old configuration, so its age counts only without that.
+    """
+    pod = facts.pods.get(caller)
+    if pod is None or caller <= member.id:
+        return False
+    configs = facts.objects.get(("ConfigMap", config_name(facts.owner.name, pod.template)), {})
+    config = configs.get("data", {}).get(config_key(caller))
+    return pod.is_older(member.listed_at) if config is None else not has_address(config, member)
 
 
 def why_unhealthy(facts: ClusterFacts, identity: Identity, member: Member) -> Ailment | None:
@@ -186,4 +199,4 @@ def why_unhealthy(facts: ClusterFacts, identity: Identity, member: Member) -> Ai
         return Ailment(Cause.CATCHING_UP, "it has not caught up")
     if not pod.is_ready:
         return Ailment(Cause.POD_NOT_READY, "its pod is not ready")
-    return why_unproved(facts, member.id)
+    return why_unproved(facts, identity, member.id)

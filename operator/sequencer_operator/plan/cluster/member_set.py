@@ -17,6 +17,7 @@ from sequencer_operator.plan.names import (
     PART_LABEL,
     TEMPLATE_LABEL,
     cluster_labels,
+    config_key,
     config_name,
     credentials_name,
     digest,
@@ -146,7 +147,7 @@ def _pod(
                 "name": "config",
                 "configMap": {
                     "name": config,
-                    "items": [{"key": f"node-{member.id}.toml", "path": "node.toml"}],
+                    "items": [{"key": config_key(member.id), "path": "node.toml"}],
                 },
             },
             {

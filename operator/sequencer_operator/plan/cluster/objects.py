@@ -7,6 +7,7 @@ from sequencer_operator.plan.names import (
     CLUSTER_LABEL,
     PART_LABEL,
     cluster_labels,
+    config_key,
     config_name,
     credentials_name,
     owned,
@@ -62,7 +63,7 @@ def config_manifest(facts: ClusterFacts, identity: Identity, template: str) -> J
         },
         "immutable": True,
         "data": {
-            f"node-{member.id}.toml": node_config(facts.spec, identity, member)
+            config_key(member.id): node_config(facts.spec, identity, member)
             for member in identity.everyone
             if template_hash(facts.spec, identity, member) == template
         },

@@ -26,7 +26,7 @@ from sequencer_operator.plan.actions import (
     Reason,
     TransferLeadership,
 )
-from sequencer_operator.plan.cluster.health import Health
+from sequencer_operator.plan.cluster.health import Health, misses_address
 from sequencer_operator.plan.cluster.loss import is_node_deleted, kube_node_of, why_lost
 from sequencer_operator.plan.cluster.member_set import member_set, template_hash
 from sequencer_operator.plan.cluster.objects import config_manifest, quorum
@@ -144,10 +144,13 @@ def _repair(facts: ClusterFacts, identity: Identity, member: Member) -> list[Act
 
 def _is_stranded(facts: ClusterFacts, identity: Identity, member: Member) -> bool:
     """Return whether a member has former addresses of the others, and a majority runs without finding a leader."""
-    pod = facts.pods.get(member.id)
     is_leaderless = all(node.leader is None for node in facts.nodes.values())
     has_majority = len(facts.nodes) >= quorum(len(identity.members))
-    return pod is not None and pod.is_older(identity.moved_at) and is_leaderless and has_majority
+    return (
+        is_leaderless
+        and has_majority
+        and any(misses_address(facts, member.id, one) for one in identity.members)
+    )
 
 
 def _has_waited(facts: ClusterFacts, member: int) -> bool:
