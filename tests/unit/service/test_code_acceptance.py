@@ -212,13 +212,22 @@ def test_another_build_that_converts_the_state_again_needs_a_digest(bank, stops_
     bank.check_books()
 
 
-def test_another_build_that_recomputes_the_state_needs_a_digest(bank):
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_another_build_that_recomputes_the_state_needs_a_digest(bank, is_interrupted):
     bank.start_version(Points, 1)
     bank.deposit(100)
+    bank.cluster.run(1.5)
     bank.start_version(Points, 2, recomputes=True)
     bank.switch_by_frame(2)
     bank.cluster.run_until(lambda: bank.whereabouts().epochs[0].number == 2 and bank.whereabouts().builds)
-    bank.kill()
+    bank.kill(loses_disk=is_interrupted)
+    if is_interrupted:
+        checking = bank.start(DoublePoints, 20, recomputes=True)
+        bank.cluster.run(PATIENCE_S / 2)
+        assert checking.mode is Mode.CHECKING
+        checking.save()
+        bank.kill()
+        assert not list_snapshots(bank.directory / "20"), "every build would trust that state"
     assert "cannot be checked" in str(outcome(bank, DoublePoints, 20, recomputes=True))
     promoted = bank.start(Points, 20, recomputes=True)
     bank.cluster.run_until(lambda: promoted.ready_state is ReadyState.READY)

@@ -135,6 +135,8 @@ class ReplicaSnapshots:
         self.marked: Progress | None = None
         self.is_paused = False
         self.is_recounting = False
+        self._is_named = True
+        """False if the log has named another build at the start."""
         if self._saved.uploads is not None:
             self.store_with(self._saved.uploads)
 
@@ -258,7 +260,8 @@ class ReplicaSnapshots:
         is_checked = (
             origin >= checked_from if head is None else head.build != 0 and head.position >= checked_from
         )
-        if build == self.build and is_checked:
+        self._is_named = build == self.build
+        if self._is_named and is_checked:
             self.is_of_own_build |= not self.code.names_other_code
         elif self._settings.check_code is not False:
             self.code.doubt(is_shared=head is not None and head.build != self.build)
@@ -421,8 +424,9 @@ class ReplicaSnapshots:
         if self.is_refused and not kernel.is_registered:
             return None
         # Invariant: state that may differ from the log is never saved where a restart would trust it. The code in the
-        # record would trust the snapshots of code that has not passed its check.
-        if kernel.observed_difference is not None or self.code.names_other_code:
+        # record would trust the snapshots of code that has not passed its check, and that code would not check them.
+        is_suspect = self.code.names_other_code or (self.code.is_new and not self._is_named)
+        if kernel.observed_difference is not None or is_suspect:
             return None
         # A replica that waits for the end of another version's epoch may have to end that epoch itself. It must then
         # find the frames that say so behind its snapshot.
