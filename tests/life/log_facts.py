@@ -25,6 +25,7 @@ class LogFacts:
         outputs: Cause and fields of each output.
         starts: First position of each epoch according to `converted`, by the position of its request.
         returns: The starts of those switches that return to older code.
+        silent_rewinds: The starts of those rewinds that leave an epoch without outputs.
         decisions: Positions of the frames that change who answers, or what is answered.
         records: Number of records and frames about versions, which ambushes wait for.
         requested: That number in front of the newest request for a switch.
@@ -45,6 +46,7 @@ class LogFacts:
         self.starts, self.returns, self._states = {}, set(), {}
         self.end, self.records, self.requested, self.pending = 0, 0, -1, None
         self.poisoned_at, self.newer_at, self.held_at, self.counts = -1, -1, -1, Counter()
+        self.silent_rewinds, self._answering = set(), 1
         self._open, self._runners, self.switched_ns, self._rewound = 1, {}, 0, 0
 
     @property
@@ -86,6 +88,7 @@ class LogFacts:
                 self.held_at = frame.at
             elif frame.source_id == SERVICE and frame.kind == FrameKind.OUTPUT:
                 self.outputs.append((frame.cause, msgspec.msgpack.decode(frame.payload)))
+                self._answering = frame.epoch
             elif frame.source_id == SERVICE and frame.kind == FrameKind.SERVICE_REGISTRATION:
                 self._is_strict |= frame.schema_version == 1
             elif frame.source_id == SERVICE and frame.kind in _TOLD:
@@ -163,6 +166,8 @@ class LogFacts:
             start = max(frame.at, _native.decode_body(kind, frame.payload)["at"])
             release, runner = self.releases()[-2], self._runners.get(sorted([1, *self._epochs])[-2], 1)
             has_own_state = self._states.get(max(self._epochs), "continued") != "continued"
+            if self._answering < max(self._epochs):
+                self.silent_rewinds.add(start)
             self._epochs[frame.epoch], self._runners[frame.epoch] = (start, False, release), runner
             # Otherwise the rewind must be lossless, so that the state of the version before is the continued one.
             self._states[frame.epoch] = "rewound" if has_own_state else "continued"

@@ -68,6 +68,11 @@ class Books:
         balances = [list(one) for one in sorted(self.balances.items())]
         return {"balances": balances, **self.sums, "levels": len(self.is_gold) + self.release.rules.blur}
 
+    @property
+    def adds_up(self):
+        """Whether the invariant of the bank holds."""
+        return sum(self.balances.values()) + self.sums["fees"] + self.sums["held"] == self.sums["turnover"]
+
     def obstacles(self, rules):
         """Return why other rules cannot continue this state."""
         payloads = dict(rules.timers)

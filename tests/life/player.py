@@ -257,10 +257,8 @@ class Player:
     def _is_sound(self, release):
         """Return whether nothing in the state speaks against a switch to a release."""
         books = self.log.books()
-        sums = books.sums
-        adds_up = sum(books.balances.values()) + sums["fees"] + sums["held"] == sums["turnover"]
         return (
-            adds_up
+            books.adds_up
             and not release.rules.leak
             and not books.obstacles(release.rules)
             and not self.log.awaits_end

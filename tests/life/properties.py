@@ -55,7 +55,8 @@ class Properties:
         require(
             not change.obstacles, "a bad version never passes", f"{what}, but cannot read {change.obstacles}"
         )
-        is_allowed = not change.lost or release.version in self.consents
+        # A version that is rewound before its first output never answers, so nobody has seen its data.
+        is_allowed = not change.lost or release.version in self.consents or start in self._log.silent_rewinds
         require(is_allowed, "losses need consent", f"{what}, and drops {change.lost}")
         self.wishes.discard(release.version)
         if release.version in self.consents:

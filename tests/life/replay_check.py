@@ -29,7 +29,11 @@ def check_replay(ground, log):
         return 0
     finally:
         program.kill()
+    # Nothing can be compared with a version that has halted, so its successor may break the invariant.
+    if report.violation and not report.difference and any(one.rules.leak for one in log.releases()):
+        return 0
     require(report.is_equal, _NAME, f"it finds {report.difference or report.violation}")
+    require(not is_whole or log.books().adds_up, _NAME, "it misses a broken invariant")
     if is_whole:
         omitted = [one for one in report.epochs if one.omission is not None or one.left_out]
         require(not omitted, _NAME, f"it leaves out {omitted}")
