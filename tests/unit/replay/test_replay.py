@@ -241,6 +241,17 @@ def test_silence_of_the_version_in_charge_proves_nothing(tmp_path: Path) -> None
     assert replay(Shop, tmp_path).waiting >= 1
 
 
+@pytest.mark.parametrize(("machine", "differing"), [(Wrong, 1), (Silent, 1), (Shop, 0)])
+def test_a_shadow_finds_that_the_last_output_of_the_log_differs(tmp_path, machine, differing):
+    log = MemoryLog()
+    log.start(Shop)
+    fill(log)
+    record(log.frames, tmp_path / "whole")
+    at = replay(Wrong, tmp_path / "whole", version=2, shadow=True).shadow.differences[0].position
+    record([one for one in log.frames if one.position <= at], tmp_path / "cut")
+    assert replay(machine, tmp_path / "cut", version=2, shadow=True).shadow.differing == differing
+
+
 def test_a_log_that_was_trimmed_is_replayed_from_a_snapshot(tmp_path: Path) -> None:
     log = MemoryLog()
     service = log.start(Shop)

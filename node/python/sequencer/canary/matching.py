@@ -119,12 +119,8 @@ class Matching:
             elif item[KIND] == FrameKind.OUTPUT and item[CAUSE] not in self._early:
                 logged = self._logged.setdefault(item[CAUSE], [])
                 logged.append(item)
-                computed = self._computed.get(item[CAUSE], ())
-                if (
-                    self._is_early
-                    and len(computed) >= len(logged)
-                    and computed[len(logged) - 1] != item[SCHEMA_ID:]
-                ):
+                own = self._computed.get(item[CAUSE], [])[len(logged) - 1 : len(logged)]
+                if self._is_early and own != [item[SCHEMA_ID:]]:
                     self._early.add(item[CAUSE])
             self.upto = max(self.upto, item[CAUSE])
             if self._progress:

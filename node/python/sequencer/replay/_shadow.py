@@ -38,7 +38,7 @@ class Shadow:
         self, service: int, *, begin: Position, own_epochs: Callable[[int], bool], read: Read
     ) -> None:
         self._begin = begin
-        self._matching = Matching(service, own_epochs=own_epochs)
+        self._matching = Matching(service, own_epochs=own_epochs, is_early=True)
         self._read = read
         self._causes = 0
         self._differing = 0
