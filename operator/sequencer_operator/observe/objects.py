@@ -2,7 +2,7 @@
 
 import json
 import re
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import Final
 
 from sequencer_operator.api.cluster import NetworkMode, SequencerCluster
@@ -17,7 +17,7 @@ from sequencer_operator.plan.names import (
     TEMPLATE_LABEL,
     members_name,
 )
-from sequencer_operator.plan.times import created_at
+from sequencer_operator.plan.times import created_at, optional_time
 from sequencer_operator.plan.wordings import NO_LOG, Wording
 
 _SIGNALLED: Final = 128
@@ -53,7 +53,7 @@ def owner_of(kind: str, found: JsonObject) -> Owner:
         generation=int(metadata.get("generation", 0)),
         annotations=metadata.get("annotations") or {},
         finalizers=tuple(metadata.get("finalizers") or ()),
-        deleted_at=_time(metadata.get("deletionTimestamp")),
+        deleted_at=optional_time(metadata.get("deletionTimestamp")),
     )
 
 
@@ -73,7 +73,7 @@ def pod_facts(pod: JsonObject) -> PodFacts:
         kube_node=pod.get("spec", {}).get("nodeName", ""),
         created_at=created_at(pod),
         is_ready=ready.get("status") == "True",
-        ready_at=_time(ready.get("lastTransitionTime")) if ready.get("status") == "True" else None,
+        ready_at=optional_time(ready.get("lastTransitionTime")) if ready.get("status") == "True" else None,
         unready_at=None if ready.get("status") == "True" else _unready_at(own, ready),
         has_started=phase == "Running" and bool(own.get("started")),
         is_deleting="deletionTimestamp" in metadata,
@@ -109,8 +109,8 @@ def set_facts(found: JsonObject, refused: str = "") -> SetFacts:
         replicas=int(found.get("spec", {}).get("replicas", 0)),
         update_revision=found.get("status", {}).get("updateRevision", ""),
         refused=refused,
-        retried_at=_time(annotations.get(RETRIED_ANNOTATION)),
-        rehearsed_at=_time(annotations.get(REHEARSED_ANNOTATION)),
+        retried_at=optional_time(annotations.get(RETRIED_ANNOTATION)),
+        rehearsed_at=optional_time(annotations.get(REHEARSED_ANNOTATION)),
     )
 
 
@@ -132,7 +132,7 @@ def kube_node_facts(found: JsonObject, taken: dict[str, set[int]]) -> KubeNode:
         name=metadata["name"],
         address=addresses.get("InternalIP", ""),
         is_ready=ready.get("status") == "True",
-        changed_at=_time(ready.get("lastTransitionTime")),
+        changed_at=optional_time(ready.get("lastTransitionTime")),
         is_schedulable=not spec.get("unschedulable", False),
         labels=metadata.get("labels") or {},
         taints=tuple(
@@ -182,10 +182,6 @@ def taken_ports(
     return taken
 
 
-def _time(text: str | None) -> datetime | None:
-    return datetime.fromisoformat(text).astimezone(UTC) if text else None
-
-
 def _state(container: JsonObject, name: str) -> JsonObject:
     return (container.get("state") or {}).get(name) or {}
 
@@ -193,11 +189,11 @@ def _state(container: JsonObject, name: str) -> JsonObject:
 def _unready_at(own: JsonObject, ready: JsonObject) -> datetime | None:
     first_run = {} if own.get("restartCount") else _state(own, "running")
     times = (ready.get("lastTransitionTime"), first_run.get("startedAt"))
-    return max(filter(None, map(_time, times)), default=None)
+    return max(filter(None, map(optional_time, times)), default=None)
 
 
 def _containers(status: JsonObject, own: JsonObject) -> list[JsonObject]:
-    """Return the statuses that explain the operator's container: its own, and those of init containers it waits for."""
+    """Return the status of the operator's container. While it waits for init containers, theirs come first."""
     has_begun = own and _state(own, "waiting").get("reason") != "PodInitializing"
     return [own] if has_begun else [*(status.get("initContainerStatuses") or []), own]
 

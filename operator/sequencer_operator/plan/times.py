@@ -10,7 +10,11 @@ def parse_time(text: str) -> datetime:
     return datetime.fromisoformat(text)
 
 
+def optional_time(text: str | None) -> datetime | None:
+    """Parse a time that may be missing, and return it in UTC."""
+    return parse_time(text).astimezone(UTC) if text else None
+
+
 def created_at(found: JsonObject) -> datetime | None:
     """Return the time at which the API server has created an object."""
-    text = found["metadata"].get("creationTimestamp")
-    return parse_time(text).astimezone(UTC) if text else None
+    return optional_time(found["metadata"].get("creationTimestamp"))

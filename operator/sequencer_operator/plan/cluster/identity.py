@@ -195,7 +195,7 @@ def _restore_state(facts: ClusterFacts, identity: Identity) -> RestoreState | No
 
 
 def identity_manifest(facts: ClusterFacts, identity: Identity) -> JsonObject:
-    """Build the ConfigMap that records the identity. It has no owner, so it is kept with the data."""
+    """Build the ConfigMap that records the identity. Without an owner, it outlives the resource, as the data does."""
     data = {
         "cluster": identity.cluster,
         "addresses": addresses(facts.spec, identity),

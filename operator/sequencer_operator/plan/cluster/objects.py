@@ -71,7 +71,7 @@ def config_manifest(facts: ClusterFacts, identity: Identity, template: str) -> J
 
 
 def credentials_manifest(facts: ClusterFacts) -> tuple[JsonObject, tuple[str, ...]]:
-    """Build the cluster's Secret without values, and list its keys. It has no owner, so it is kept with the data."""
+    """Build the cluster's Secret without values, and list its keys. Without an owner, it outlives the resource."""
     keys = (*(name for name, _ in CREDENTIALS), ADMIN_TOKEN_KEY)
     manifest = {
         "apiVersion": "v1",

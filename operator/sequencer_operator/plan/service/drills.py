@@ -8,7 +8,7 @@ such a pod by its deadline, which keeps the pod and its log. Kubernetes then cal
 """
 
 from collections.abc import Iterator
-from datetime import datetime, timedelta
+from datetime import timedelta
 from typing import Final
 
 from sequencer_operator.api.cluster import Backup
@@ -31,7 +31,7 @@ from sequencer_operator.plan.service.user_settings import add_user_settings
 from sequencer_operator.plan.service.versions import serving
 from sequencer_operator.plan.service_facts import ServiceFacts
 from sequencer_operator.plan.store_variables import store_credentials, store_variables
-from sequencer_operator.plan.times import parse_time
+from sequencer_operator.plan.times import optional_time, parse_time
 
 SCRATCH_PATH = "/var/lib/sequencer"
 DRILL_S_MAX: Final = 6 * 3600
@@ -121,7 +121,10 @@ def _container(facts: ServiceFacts, backup: Backup) -> JsonObject:
 def open_drill(facts: ServiceFacts) -> str:
     """Return the name of the newest scheduled Job, unless it has succeeded; otherwise an empty string."""
     status = _status(facts)
-    succeeded, scheduled = _time(status, "lastSuccessfulTime"), _time(status, "lastScheduleTime")
+    succeeded, scheduled = (
+        optional_time(status.get("lastSuccessfulTime")),
+        optional_time(status.get("lastScheduleTime")),
+    )
     if scheduled is None or (succeeded is not None and succeeded >= scheduled):
         return ""
     # Kubernetes names a Job after the minute of its schedule.
@@ -139,7 +142,10 @@ def plan_drill(facts: ServiceFacts) -> list[Action]:
 def drill_claims(facts: ServiceFacts) -> Iterator[Claim]:
     """Judge the newest drill that has ended, or that is overdue. Without any, there is no condition."""
     name, status, pod = drill_name(facts.owner.name), _status(facts), facts.drill_pod
-    succeeded, scheduled = _time(status, "lastSuccessfulTime"), _time(status, "lastScheduleTime")
+    succeeded, scheduled = (
+        optional_time(status.get("lastSuccessfulTime")),
+        optional_time(status.get("lastScheduleTime")),
+    )
     jobs = f"`kubectl get jobs -n {facts.owner.namespace}` lists the Job, whose name begins with {name}"
     if scheduled is not None and open_drill(facts):
         drill = f"The drill of {scheduled:%Y-%m-%d %H:%M} UTC"
@@ -172,7 +178,3 @@ def drill_claims(facts: ServiceFacts) -> Iterator[Claim]:
 
 def _status(facts: ServiceFacts) -> JsonObject:
     return facts.objects.get(("CronJob", drill_name(facts.owner.name)), {}).get("status") or {}
-
-
-def _time(status: JsonObject, key: str) -> datetime | None:
-    return datetime.fromisoformat(status[key]) if status.get(key) else None
