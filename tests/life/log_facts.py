@@ -70,9 +70,10 @@ class LogFacts:
             else next(one for one in releases[::-1] if one.version == version)
         )
 
-    def releases(self):
-        """Return the release of each epoch."""
-        return [self._first, *(release for _, (_, _, release) in sorted(self._epochs.items()))]
+    def releases(self, upto=inf):
+        """Return the release of each epoch, up to the epoch with a number."""
+        later = (release for epoch, (_, _, release) in sorted(self._epochs.items()) if epoch <= upto)
+        return [self._first, *later]
 
     def read(self):
         """Read the frames that are new."""

@@ -39,7 +39,7 @@ class Switch(NamedTuple):
 
 
 class Change(NamedTuple):
-    """A switch as it has happened: where, which data it has dropped, and why it should have been impossible."""
+    """A switch that has happened, with the data that it has dropped, and any reasons to have refused it."""
 
     switch: Switch
     at: int

@@ -30,7 +30,8 @@ def check_replay(ground, log):
     finally:
         program.kill()
     # Nothing can be compared with a version that has halted, so its successor may break the invariant.
-    if report.violation and not report.difference and any(one.rules.leak for one in log.releases()):
+    violation = None if report.difference else report.violation
+    if violation and any(one.rules.leak for one in log.releases(upto=violation.epoch)):
         return 0
     require(report.is_equal, _NAME, f"it finds {report.difference or report.violation}")
     require(not is_whole or log.books().adds_up, _NAME, "it misses a broken invariant")

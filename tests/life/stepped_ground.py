@@ -64,7 +64,7 @@ class Replica:
     """A replica as a program of the stepped cluster.
 
     Attributes:
-        error: The sentence with which it has ended by itself.
+        error: Its last message, if it has ended with an error.
     """
 
     def __init__(self, ground, name, module, settings, machines, options):
@@ -239,7 +239,7 @@ class SteppedGround:
             self._delay_switch()
 
     def _delay_rewind(self, *, at):
-        """Do the same between the checks of a rewind and its frame."""
+        """Delay the frame of a rewind by some rounds, after its checks have passed."""
         self._delay_switch()
         return rollback_body(at=at)
 
@@ -329,7 +329,7 @@ class SteppedGround:
         """Run the command line of a replica with a state machine of a module.
 
         Args:
-            digests: Those of its code, and of the code in `--previous`.
+            digests: Digests of its own code, and of the code in `--previous`.
             older: The state machines in `--previous`, by version.
             packages: Stands for the installed packages.
         """
