@@ -9,7 +9,7 @@ import pytest
 from sequencer._native import CLUSTER_VERSION
 from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.replay._secondary_drills import DrilledCode, _Prover
-from sequencer.service._identity import build_of
+from sequencer.service._identity import Build
 from sequencer.state_machine import BadInputPolicy
 from support.machines.bank import Bank, FragileTill, Till
 from support.stepped.backup import Backup
@@ -45,7 +45,8 @@ class Sites:
 
     def wait(self, machine, *, is_trusted=False):
         """Return the function with which a waiting replica looks at the store."""
-        self.build = build_of([machine])
+        build = Build.of([machine])
+        self.build = build.own
         code = DrilledCode(
             primary=self.backup.uuid,
             stores=[self.backup.url("store")],
@@ -53,7 +54,7 @@ class Sites:
             previous=(),
             service="till",
             version=1,
-            build=self.build,
+            build=build,
             is_trusted=is_trusted,
             bad_input=BadInputPolicy.SKIP,
         )

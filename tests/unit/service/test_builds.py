@@ -5,7 +5,7 @@ Input: real replicas on a stepped cluster. Checked: who is compared, what the lo
 
 import pytest
 from sequencer import _native
-from sequencer._records._switch_records import Converted
+from sequencer._records._switch_records import Converted, SwitchMethod
 from sequencer.errors import RejectedError
 from sequencer.service import Mode
 from sequencer.service._check_extent import OUTPUTS_MIN
@@ -15,7 +15,9 @@ from support.machines.bank import SERVICE
 from support.machines.switching_bank import FeeTill, FreeTill, SwitchingBank
 from unit.service.test_code_acceptance import (
     DoublePoints,
+    InventingTill,
     Points,
+    SameFeeTill,
     SamePoints,
     SameTill,
     is_refused,
@@ -63,7 +65,7 @@ def test_a_changed_rule_is_refused_and_a_harmless_change_is_recorded_with_its_ev
     assert start(bank, SameTill, 12) is None
     first, second = builds(bank)
     assert (first["compared"], second["compared"], second["checked_from"]) == (0, 2, 0)
-    assert second["build"] == bank.replicas[12].host.snapshots.build != first["build"]
+    assert second["build"] == bank.replicas[12].host.snapshots.build.own != first["build"]
     assert bank.replicas[12].host.outputs == 0
     bank.kill(10)
     bank.deposit(1)
@@ -122,6 +124,54 @@ def test_a_few_equal_outputs_behind_a_stored_snapshot_are_not_enough(bank):
     bank.check_books()
     assert outcome(bank, SameTill, 12) is None
     assert builds(bank)[-1]["compared"] == OUTPUTS_MIN
+
+
+def test_other_code_than_the_promoted_one_is_refused_before_the_log_names_a_build(bank):
+    bank.start_version(FreeTill, 1)
+    bank.deposit(100)
+    bank.start_version(FeeTill, 2, previous={1: [FreeTill]})
+    host = bank.start(FeeTill, 30, previous={1: [FreeTill], 2: [FeeTill]})
+    bank.switch(2, method=SwitchMethod.IN_PROCESS)
+    bank.deposit(100)
+    bank.check_books()
+    host.save()
+    bank.begin_switch(3, method=SwitchMethod.IN_PROCESS, votes=1, code=host.identity.code)
+    bank.cluster.run_until(lambda: len(bank.records(Converted)) == 2)
+    bank.kill()
+    assert not bank.whereabouts().builds
+    assert "cannot be checked" in str(start(bank, InventingTill, 30, previous={2: [FeeTill]}))
+    assert start(bank, FeeTill, 30, previous={2: [FeeTill]}) is None
+
+
+@pytest.mark.parametrize("loses_disk", [False, True])
+def test_previous_code_is_part_of_the_build_while_it_answers(bank, loses_disk):
+    bank.options["replicas"] = 1
+    start(bank, FreeTill, 10)
+    host = bank.start(FeeTill, 20, previous={1: [FreeTill]})
+    bank.cluster.run_until(lambda: host.reader.has_read_all)
+    bank.switch(2, method=SwitchMethod.IN_PROCESS, votes=1)
+    bank.kill(10)
+    bank.cluster.run(0.5)
+    bank.switch(1, runner=2, method=SwitchMethod.IN_PROCESS, votes=1)
+    bank.deposit(100)
+    bank.check_books()
+    host.save()
+    bank.kill(20, loses_disk=loses_disk)
+    assert is_refused(start(bank, FeeTill, 20, previous={1: [SameFeeTill]}))
+    assert start(bank, FeeTill, 20, previous={1: [FreeTill]}) is None
+    assert not bank.replicas[20].host.snapshots.code.is_new
+    bank.deposit(100)
+    bank.check_books()
+
+
+def test_previous_code_is_no_part_of_the_build_while_the_own_code_answers(bank):
+    start(bank, FreeTill, 10)
+    bank.start_version(FeeTill, 2, previous={1: [FreeTill]})
+    bank.switch(2, method=SwitchMethod.IN_PROCESS)
+    bank.cluster.run_until(lambda: bank.whereabouts().base and bank.whereabouts().builds)
+    named = builds(bank)
+    assert start(bank, FeeTill, 22) is None
+    assert builds(bank) == named
 
 
 class NotingTill(FeeTill, name="Till"):

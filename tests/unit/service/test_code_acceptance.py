@@ -11,6 +11,7 @@ from sequencer.errors import FailedError
 from sequencer.hosting.snapshots import list_snapshots
 from sequencer.object_store import ObjectStore
 from sequencer.service import Mode
+from sequencer.service._check_extent import OUTPUTS_MIN
 from sequencer.service._code_acceptance import PATIENCE_S
 from sequencer.service._divergence import DivergenceError
 from sequencer.service._readiness import ReadyState
@@ -106,6 +107,13 @@ def with_store(bank, machine=FreeTill):
     return store_snapshot
 
 
+def delete_older_snapshots(bank):
+    (url,) = bank.options["stores"]
+    store = SnapshotStore(ObjectStore(url), cluster=bank.cluster.connection.cluster, service=SERVICE)
+    for one in list(store.newest())[1:]:
+        store.delete(one)
+
+
 # An empty directory behind a stored snapshot.
 
 
@@ -149,6 +157,60 @@ def test_the_check_goes_back_as_far_as_the_log_reaches(bank, is_archived):
         archive.save(bank.log.data[:start], 0, Term(0))
     assert is_refused(outcome(bank, FeeTill, 12))
     assert outcome(bank, SameTill) is None
+
+
+@pytest.mark.parametrize("snapshots", [1, 3])
+def test_a_new_pod_of_the_same_build_is_compared_with_the_log_before_its_snapshot(
+    bank, monkeypatch, snapshots
+):
+    store_snapshot = with_store(bank)
+    bank.deposit(100)
+    for _ in range(snapshots):
+        store_snapshot()
+    bank.kill(10, loses_disk=True)
+    with monkeypatch.context() as variable:
+        variable.setattr(FreeTill, "fee", FeeTill.fee)
+        assert is_refused(outcome(bank, FreeTill))
+        assert is_refused(outcome(bank, FreeTill)), (
+            "also with the snapshots that the first attempt has fetched"
+        )
+    assert outcome(bank, FreeTill, 12) is None
+    bank.deposit(100)
+    bank.check_books()
+
+
+@pytest.mark.parametrize("changes_build", [False, True])
+def test_a_lost_pod_is_not_compared_with_log_that_the_last_check_has_left_out(
+    bank, monkeypatch, changes_build
+):
+    store_snapshot = with_store(bank)
+    bank.deposit(7)
+    store_snapshot()
+    for _ in range(OUTPUTS_MIN):
+        bank.deposit(1)
+    bank.check_books()
+    machine = SameTill if changes_build else FreeTill
+    monkeypatch.setattr(machine, "fee", lambda _, cents: int(cents == 7))
+    assert outcome(bank, machine, 11) is None
+    bank.kill(10)
+    store_snapshot()
+    bank.kill(11, loses_disk=True)
+    if changes_build:
+        delete_older_snapshots(bank)
+    assert outcome(bank, machine, 12) is None
+
+
+@pytest.mark.parametrize(("store_bytes", "is_read"), [(4096, False), (2**20, True)])
+def test_the_check_of_a_lost_pod_reads_no_long_log(bank, store_bytes, is_read):
+    store_snapshot = with_store(bank)
+    for _ in range(200):
+        bank.deposit(1)
+    bank.check_books()
+    store_snapshot()
+    bank.kill(10, loses_disk=True)
+    delete_older_snapshots(bank)
+    assert outcome(bank, FreeTill, snapshot_bytes=4096, store_bytes=store_bytes) is None
+    assert (bank.replicas[11].host.inputs >= 200) == is_read
 
 
 def test_a_version_that_has_halted_at_its_base_starts_in_an_empty_directory(bank):

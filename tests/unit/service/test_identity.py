@@ -36,6 +36,29 @@ def test_code_and_environment_follow_their_files_and_not_the_previous_version(tm
     assert changes() == [True, True, True]
 
 
+def test_the_build_with_previous_code_follows_all_that_this_code_imports(tmp_path, request):
+    late = "from support.machines.bank import Till\nclass Own(Till):\n    def fee(self):\n        import rules.fees\n"
+    (tmp_path / "old/rules").mkdir(parents=True)
+    for name in ("own.py", "old/own.py"):
+        (tmp_path / name).write_text(late)
+    program = """
+from sequencer.service._identity import Build
+from sequencer.service.program import ReplicaCode
+code = ReplicaCode.load(["own:Own"], previous=["1=old"])
+print(*map(Build.of(code.machines, code.previous).running, (1, 2)))
+"""
+
+    def builds_after(name, text):
+        (tmp_path / "old" / name).write_text(text)
+        paths = {"PYTHONPATH": f"{request.config.rootpath}/tests", "PYTHONDONTWRITEBYTECODE": "1"}
+        return subprocess.check_output([sys.executable, "-c", program], cwd=tmp_path, env=paths).split()
+
+    first = builds_after("rules/fees.py", "FEE = 1\n")
+    assert builds_after("unused.py", "FEE = 3\n") == first
+    changed = [first, builds_after("rules/fees.py", "FEE = 2\n"), builds_after("own.py", late + "FEE = 4\n")]
+    assert [len(set(one)) for one in zip(*changed, strict=True)] == [3, 1]
+
+
 @pytest.mark.parametrize(
     "statement", ["import rules.fees", "from rules import fees", "from rules.fees import FEE"]
 )

@@ -395,6 +395,7 @@ class Whereabouts(Struct, frozen=True, kw_only=True):
         strict: Numbers of the strict epochs among the first one and `epochs`.
         skips: Position and timer of the newest skips in strict epochs.
         builds: The last builds that have begun in the first of `epochs`, oldest first.
+        code: Digest of the code that was approved for that epoch; empty for none.
     """
 
     end: Position
@@ -408,6 +409,7 @@ class Whereabouts(Struct, frozen=True, kw_only=True):
     strict: tuple[int, ...] = ()
     skips: tuple[tuple[Position, int], ...] = ()
     builds: tuple[NamedBuild, ...] = ()
+    code: str = ""
 
 
 def find_base_request() -> bytes:

@@ -31,14 +31,26 @@ class CodeCheck:
         recorded = self._read()
         self.is_new = bool(identity) and recorded != identity
         self._is_shared = self.is_new and bool(recorded)
+        self._is_named = True
 
     @property
     def names_other_code(self) -> bool:
         """Whether other code has run in the directory, and would start from its newest snapshot without a check."""
         return self.is_new and self._is_shared
 
-    def doubt(self, *, is_shared: bool) -> None:
-        """Demand a check, because the log names another build. `is_shared` says that other code has snapshots here."""
+    @property
+    def may_save(self) -> bool:
+        """Whether the replica may take snapshots. The build that the directory or the log names would trust them."""
+        return not self.is_new or (self._is_named and not self._is_shared)
+
+    def doubt(self, *, is_named: bool, is_shared: bool) -> None:
+        """Demand a check, because the log does not vouch for the replica's start.
+
+        Args:
+            is_named: Whether the log names this build as the newest one.
+            is_shared: Whether other code has snapshots in the directory.
+        """
+        self._is_named = is_named
         if not self.is_new:
             self.is_new, self._is_shared = True, is_shared
 

@@ -68,11 +68,12 @@ def named_modules(words: Iterable[str]) -> list[str]:
     return [one for name in names if re.fullmatch(r"\w+(\.\w+)*", name) for one in (name, f"{name}.__main__")]
 
 
-def imported_sources(modules: Iterable[str], *, without: Iterable[str] = ()) -> Sources:
+def imported_sources(modules: Iterable[str], *, without: Iterable[str] = (), folder: str = "") -> Sources:
     """Return the project's files of these modules, and of all that their import statements name.
 
     Args:
         without: Modules that are neither returned nor searched.
+        folder: The only place to search; by default, all places from which the project imports.
     """
     PathFinder.invalidate_caches()
     files: dict[str, bytes] = {}
@@ -84,7 +85,7 @@ def imported_sources(modules: Iterable[str], *, without: Iterable[str] = ()) -> 
         seen.add(name)
         parent = name.rpartition(".")[0]
         waiting += [parent] if parent else []
-        if (file := _file_of(name)) is None or str(file) in files:
+        if (file := _file_of(name, folder)) is None or str(file) in files:
             continue
         try:
             files[str(file)] = file.read_bytes()
@@ -158,8 +159,11 @@ class _PinnedLoader(SourceFileLoader):
 _PINNED: Final = _PinnedFinder()
 
 
-def _file_of(name: str) -> Path | None:
+def _file_of(name: str, only: str = "") -> Path | None:
     top, *rest = name.split(".")
+    if only:
+        places = Path(only, top, *rest, "__init__.py"), Path(only, f"{name.replace('.', '/')}.py")
+        return next(filter(_paths.is_file, places), None)
     try:
         # The second search also finds packages that are installed as editable.
         spec = PathFinder.find_spec(top, [str(Path.cwd()), *sys.path]) or find_spec(top)

@@ -43,6 +43,7 @@ from sequencer.object_store import ObjectStore
 from sequencer.replay._drill import run_drill
 from sequencer.replay._report import ReplayReport
 from sequencer.service._check_extent import OUTPUTS_MIN
+from sequencer.service._identity import Build
 from sequencer.state_machine import BadInputPolicy
 from sequencer.types import Position, service_id
 
@@ -59,7 +60,7 @@ _BUILDS_SINCE: Final = 5
 
 @dataclass(frozen=True, kw_only=True)
 class DrilledCode:
-    """The replica, and its primary. `build_of` describes `build`, and `run_drill` the other fields."""
+    """The replica, and its primary. `run_drill` describes most fields."""
 
     primary: str
     stores: Sequence[str]
@@ -67,7 +68,7 @@ class DrilledCode:
     previous: Sequence[str]
     service: str
     version: int
-    build: int
+    build: Build
     is_trusted: bool
     """Whether a person vouches for this build, with `--no-check-code`."""
     bad_input: BadInputPolicy
@@ -208,7 +209,7 @@ class _Prover:
             self._result = code.status(f"The drill of epoch {active.epoch} has not ended yet.")
             self._send(self._result)
         named = state.active_build(service_id(code.service))
-        is_same_build = named == code.build
+        is_same_build = code.build.has(named)
         is_admitted = is_same_build or code.is_trusted or state.version < _BUILDS_SINCE
         before, self._refusal = self._refusal, "" if is_admitted else _other_build(code, named).render()
         if self._refusal and not before:
@@ -236,7 +237,7 @@ class _Prover:
         return replace(
             self._result,
             obstacle=" ".join(filter(None, (self._refusal, self._result.obstacle))),
-            build=f"{code.build:016x}" if is_same_build else "",
+            build=f"{named:016x}" if is_same_build else "",
             start_s=self._cadence.estimate_s(state.position),
         )
 
@@ -322,8 +323,8 @@ def _other_build(code: DrilledCode, named: int | None) -> Problem:
         step = Step("Run a replica with the code and the packages of this one at the primary.")
     else:
         text = (
-            f"This replica has another build of {code.service} ({code.build:016x}) than the primary ({named:016x}), "
-            "so it may compute another state."
+            f"This replica has another build of {code.service} ({code.build.own:016x}) than the primary "
+            f"({named:016x}), so it may compute another state."
         )
         step = Step("Deploy the code and the packages that the primary runs.")
     return Problem("secondary_not_ready", text, {}, (step,))

@@ -23,16 +23,16 @@ _FINALIZED_S: Final = 10.0
 class BuildRecord:
     """The record of one replica. Times are in seconds of a monotonic clock."""
 
-    def __init__(
-        self, leader: Leader, settings: ServiceSettings, build: int, declaration: Declaration
-    ) -> None:
-        self._settings, self._build, self._declaration = settings, build, declaration
+    def __init__(self, leader: Leader, settings: ServiceSettings, declaration: Declaration) -> None:
+        self._settings, self._declaration = settings, declaration
         self._request = Request(leader, self._on_reply)
         self._asked = self._ruled = 0
         """Epochs of the last request, and of the last one on which the leader has ruled."""
         self._due_s = -math.inf
 
-    def turn(self, epoch: int, extent: CheckExtent, now_s: float, *, checked: int | None = None) -> bool:
+    def turn(
+        self, epoch: int, build: int, extent: CheckExtent, now_s: float, *, checked: int | None = None
+    ) -> bool:
         """Send the record if it is due; return whether the leader has admitted it, or will not.
 
         Args:
@@ -46,7 +46,7 @@ class BuildRecord:
             body = build_body(
                 part,
                 epoch=epoch,
-                build=self._build,
+                build=build,
                 checked_from=extent.start,
                 compared=0 if checked is None else extent.compared,
                 catalogue_at=catalogue_at,

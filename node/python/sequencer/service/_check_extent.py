@@ -6,6 +6,10 @@ ones. The check then begins at the end of the log, where no code can differ.
 Invariant: changed code passes only if it has reproduced `OUTPUTS_MIN` outputs of the log, or has computed as much log
 as lies between two snapshots, or all log from the base, the registration, the conversion that has begun its epoch, or a
 state of its own build on. If the log does not reach back that far, one output is enough.
+
+With `check_code`, a build also goes back in front of its own snapshot, because a variable or a data file may have
+changed. Invariant: a lack of older state or log never keeps that build down, and it reads no log from before its first
+check.
 """
 
 from typing import Final
@@ -26,6 +30,7 @@ class CheckExtent:
 
     Attributes:
         start: Position at which the present kernel has begun.
+        floor: Position in front of which no kernel of the check may begin; 0 for none.
         cut_at: Position at which the kernel pauses, so that its digest can be compared with the log; 0 for none.
         has_skipped: Whether the check has left out log that this code cannot decode.
     """
@@ -38,7 +43,9 @@ class CheckExtent:
         self._compared = 0
         self._readable_from: Position | None = None
         """Start of the last check that has reached the end of the log, and was too short."""
-        self.cut_at = Position(0)
+        self._is_optional = False
+        """Whether the check goes back only as far as it can."""
+        self.floor = self.cut_at = Position(0)
         self._begin(kernel)
 
     def follow(self, kernel: Kernel | NativeKernel) -> None:
@@ -80,7 +87,7 @@ class CheckExtent:
         return (
             self._was_enough
             or self.compared >= (1 if self._goes_stepwise else OUTPUTS_MIN)
-            or self.start <= self._point.taken_over_at
+            or self.start <= self._point.own_from
             or computed >= self._settings.snapshot_bytes
         )
 
@@ -95,18 +102,39 @@ class CheckExtent:
             return self._settle()
         self._readable_from = self.start
         far = self._kernel.position - self._settings.snapshot_bytes
-        return Position(max(self._point.taken_over_at, self.start - 1 if self._goes_stepwise else far))
+        return Position(max(self._point.own_from, self.start - 1 if self._goes_stepwise else far))
+
+    def step_back(self, checked_from: Position) -> Position | None:
+        """As `widen`, for a build that has begun at its own snapshot; None if it need not go back.
+
+        It takes one snapshot at a time, so it compares no older log than the check that has last let it pass.
+
+        Args:
+            checked_from: Position from which the log says that this build has computed it.
+        """
+        reach = 2 * max(self._settings.store_bytes, self._settings.snapshot_bytes)
+        floor = Position(max(checked_from, self._point.own_from, self._kernel.position - reach))
+        if self.start <= floor:
+            self._was_enough = True
+            return None
+        self._readable_from, self.floor, self._is_optional = self.start, floor, True
+        return Position(self.start - 1)
 
     def narrow(self) -> Position:
         """As `widen`, when the log does not reach back that far. The check now goes back one snapshot at a time.
 
+        After `step_back`, it returns to its last start instead.
+
         Raises:
             FailedError: It does so already.
         """
+        if self._is_optional and (start := self._readable_from) is not None:
+            self._was_enough, self._readable_from = True, None
+            return start
         if self._goes_stepwise or self._readable_from is None:
             return self._settle()
         self._goes_stepwise = True
-        return Position(max(self._point.taken_over_at, self._readable_from - 1))
+        return Position(max(self._point.own_from, self._readable_from - 1))
 
     def _settle(self) -> Position:
         """Return to the short check, once, if it has compared anything."""

@@ -135,8 +135,8 @@ class CodeAcceptance:
         needs_proof = follower.kernel.is_in_charge and follower.dispute is None
         if needs_proof:
             self._check_migrations()
-        if needs_proof and not (snapshots.is_of_own_build or follower.extent.is_enough):
-            follower.restart(Restart(follower.extent.widen()))
+        if needs_proof and (earlier := self._earlier_start()) is not None:
+            follower.restart(Restart(earlier))
             return
         if not (is_permitted and self._has_reproduced(mode, has_caught_up=has_caught_up)):
             return
@@ -153,6 +153,16 @@ class CodeAcceptance:
             )
         snapshots.code.accept()
 
+    def _earlier_start(self) -> Position | None:
+        """Return the newest position from which the check must begin again; None if it is long enough."""
+        extent, build = self._follower.extent, self._snapshots.build
+        if extent.is_enough:
+            return None
+        if not self._snapshots.is_of_own_build:
+            return extent.widen()
+        own = [one for one in self._follower.start.builds(build) if build.has(one.build)]
+        return extent.step_back(own[-1].checked_from) if own and self._settings.check_code else None
+
     def _check_migrations(self) -> None:
         start, snapshots = self._follower.start, self._snapshots
         if start.begins_with_conversion and start.is_unknown(snapshots.build) and snapshots.lacks_migrations:
@@ -166,13 +176,11 @@ class CodeAcceptance:
     def _check_first_state(self) -> None:
         """A conversion in process, or a recomputed state, has no digest in the log, and outputs show little of it."""
         start, begin, epoch = self._follower.start, self._follower.extent.start, self._follower.kernel.epoch
-        has_digest = any(at > begin and one.epoch == epoch for at, one in self._logged.items())
         if (
             start.is_unknown(self._snapshots.build)
             and start.computes_first_state(epoch, begin)
-            and not has_digest
+            and not any(at > begin and one.epoch == epoch for at, one in self._logged.items())
         ):
-            self._snapshots.set_unchecked_aside()
             text = (
                 f"The code of this replica ({self._settings.replica}) has changed, and cannot be checked: it computes "
                 f"the state with which epoch {epoch} has begun, and the log has no digest of that state yet. It has "
@@ -229,7 +237,8 @@ class CodeAcceptance:
         if kernel.awaited is not None or not kernel.is_registered:
             return True
         version = kernel.acting.version if isinstance(kernel, Kernel) else self._settings.version
-        return term > 0 and self._record.turn(kernel.epoch, self._follower.extent, now_s, checked=version)
+        build, extent = self._snapshots.running_build, self._follower.extent
+        return term > 0 and self._record.turn(kernel.epoch, build, extent, now_s, checked=version)
 
     def _has_reproduced(self, mode: Mode, *, has_caught_up: bool) -> bool:
         """Code that stops at an input which no replica has handled counts too: a switch needs its outputs and state."""

@@ -133,7 +133,7 @@ class Duties:
         if is_running and kernel.is_registered and kernel.is_in_charge and kernel.awaited is None:
             if self._declaration.is_orphaned(now_s):
                 self._build.renew()
-            self._build.turn(kernel.epoch, self._follower.extent, now_s)
+            self._build.turn(kernel.epoch, host.snapshots.running_build, self._follower.extent, now_s)
             if isinstance(kernel, Kernel):
                 self._declaration.turn(kernel, now_s)
 

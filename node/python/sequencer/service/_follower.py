@@ -178,12 +178,13 @@ class Follower:
             is_agreed=self.dispute is not None,
         )
         self.read_to = Position(0)
-        if kernel.position == 0 and start.origin is not None:
+        lacks_state = kernel.position == 0 and start.origin is None and not start.can_compute
+        if self.needs_old_log and (lacks_state or (kernel.position or self.origin) < self.extent.floor):
+            self.restart(Restart(self.extent.narrow()))
+        elif kernel.position == 0 and start.origin is not None:
             self._use(kernel, Stage.RESTORING)
             self._reader.subscribe(start.origin.position)
-        elif kernel.position == 0 and not start.can_compute and self.needs_old_log:
-            self.restart(Restart(self.extent.narrow()))
-        elif kernel.position == 0 and not start.can_compute:
+        elif lacks_state:
             self.stand_by_at_end()
         else:
             self._use(kernel, Stage.APPLYING)

@@ -161,7 +161,7 @@ class Host(ReplicaView):
             timing=self.timing,
             listener=Listener(self._on_kernel, self._on_applied, self._on_passed, self._on_awaited),
         )
-        build = BuildRecord(leader, settings, keeper.build, self._declaration)
+        build = BuildRecord(leader, settings, self._declaration)
         self._acceptance = CodeAcceptance(
             settings, self._follower, keeper, self.requests, build, self._declaration
         )

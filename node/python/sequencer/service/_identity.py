@@ -10,9 +10,10 @@ import hashlib
 import os
 import re
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cache, lru_cache
 from pathlib import Path
+from types import MappingProxyType
 from typing import Final, NamedTuple
 
 import msgspec
@@ -26,7 +27,7 @@ from sequencer.hosting.imports import (
     package_records,
     pin_sources,
 )
-from sequencer.service.machine_loader import Machines
+from sequencer.service.machine_loader import Machines, Previous
 from sequencer.service.previous_code import PACKAGE_PREFIX
 
 _INSTALLED: Final = ("site-packages", "dist-packages")
@@ -60,11 +61,51 @@ class Identity(NamedTuple):
         return cls(environment, _digest([own, _previous_digest()]), _digest([own, declared])[:16] + own[:16])
 
 
-def build_of(machines: Machines) -> int:
-    """Return the build as a number above 0. It also covers a package that was rebuilt under the same version."""
-    folders = tuple(folder for folder in sys.path if Path(folder).name in _INSTALLED)
-    digest = _digest([environment_digest(machines), code_digest(machines), _installed_digest(folders)])
-    return int(digest[:16], 16) >> 1 | 1
+class Build(NamedTuple):
+    """The numbers by which the log knows the build of a replica. All are above 0."""
+
+    own: int
+    """While its own code answers. Unlike `Identity`, this covers a package that was rebuilt under the same version."""
+    with_previous: Mapping[int, int]
+    """While the code of a previous version answers, by that version. These cover that code too."""
+    code: str
+    """Second half of `Identity.code`."""
+
+    @classmethod
+    def of(cls, machines: Machines, previous: Previous = MappingProxyType({})) -> "Build":
+        """Compute the numbers, after the state machines have been imported."""
+        parts = [environment_digest(machines), code_digest(machines)]
+        folders = tuple(folder for folder in sys.path if Path(folder).name in _INSTALLED)
+        own = _number([*parts, _installed_digest(folders)])
+        others = {version: _number([own, _digest_of_previous(code)]) for version, code in previous.items()}
+        return cls(own, others, _digest(parts)[:16])
+
+    def running(self, version: int) -> int:
+        """Return the number for an epoch in which the code of this version answers."""
+        return self.with_previous.get(version, self.own)
+
+    def has(self, number: int | None) -> bool:
+        """Return whether a number in the log or in a snapshot names this build."""
+        return number == self.own or number in self.with_previous.values()
+
+
+def _number(parts: Sequence[object]) -> int:
+    return int(_digest(parts)[:16], 16) >> 1 | 1
+
+
+def _digest_of_previous(machines: Sequence[type]) -> str:
+    """Return the digest of a previous version's classes, and of all that they import from its directory."""
+    package, contents = machines[0].__module__.partition(".")[0], list[str]()
+    if package.startswith(PACKAGE_PREFIX):
+        loaded = {
+            name.removeprefix(f"{package}."): file
+            for name, file in loaded_files()
+            if name.startswith(f"{package}.")
+        }
+        late = (one for name, file in loaded.items() for one in _late_imports(name, file_digest(file), file))
+        later = imported_sources(late, without=loaded, folder=sys.modules[package].__path__[0])
+        contents = sorted(map(file_digest, [*loaded.values(), *later.files]))
+    return _digest([[one.__qualname__ for one in machines], contents])
 
 
 @cache

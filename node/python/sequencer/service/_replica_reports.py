@@ -112,7 +112,7 @@ class ReplicaReports:
             contracts=host.contract.found,
             declaration=host.declaration,
             waits_for=host.obstacle,
-            build=f"{host.snapshots.build:016x}",
+            build=f"{host.snapshots.build.own:016x}",
             is_ready=self._is_ready,
             table_bytes=table_bytes(host.kernel) if isinstance(host.kernel, Kernel) else 0,
             chain_at=host.exporter.chain_at,

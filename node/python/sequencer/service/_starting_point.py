@@ -23,6 +23,7 @@ from sequencer._records._switch_records import (
     OpenEpoch,
     Whereabouts,
 )
+from sequencer.service._identity import Build
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import Position
 
@@ -92,23 +93,31 @@ class StartingPoint:
         """Whether this version answers, or continues a version that does."""
         return self.is_due or any(self.has_code(epoch.version) for epoch in self.epochs)
 
-    @property
-    def named_build(self) -> NamedBuild | None:
-        """The build that has begun last, if this version answers. One that has begun with its epoch has all the log."""
-        found = self.found
-        if found is None or not found.builds or not self.is_own(found.epochs[0].version):
-            return None
-        newest = found.builds[-1]
-        return (
-            newest._replace(checked_from=Position(0))
-            if newest.checked_from <= found.epochs[0].start
-            else newest
-        )
+    def builds(self, own: Build) -> Sequence[NamedBuild]:
+        """Return the last builds of the epoch, oldest first. One that has begun with its epoch has all the log.
 
-    def is_unknown(self, build: int) -> bool:
+        A strict epoch gets its first record just after the switch. Until then, the approval says whether the own code
+        was promoted; other code counts as build 0.
+        """
+        if (found := self.found) is None or not self.is_own(found.epochs[0].version):
+            return ()
+        epoch = found.epochs[0]
+        if (
+            not found.builds
+            and epoch.number in found.strict
+            and found.code
+            and not found.code.endswith(own.code)
+        ):
+            return [NamedBuild(0, Position(0))]
+        return [
+            one._replace(checked_from=Position(0)) if one.checked_from <= epoch.start else one
+            for one in found.builds
+        ]
+
+    def is_unknown(self, own: Build) -> bool:
         """Return whether the log names builds in this epoch, and this one is not among them."""
-        known = [] if self.found is None else [one.build for one in self.found.builds]
-        return bool(known) and build not in known
+        known = self.builds(own)
+        return bool(known) and not any(own.has(one.build) for one in known)
 
     @property
     def begins_with_conversion(self) -> bool:
@@ -128,8 +137,8 @@ class StartingPoint:
         return any(one.number == epoch > 1 and begin <= one.start for one in self.found.epochs[:1])
 
     @property
-    def taken_over_at(self) -> Position:
-        """Position up to which other code has computed the state: the base, or the conversion that begins the epoch."""
+    def own_from(self) -> Position:
+        """Position from which this version computes the state: the base, or the conversion that begins its epoch."""
         converted = (
             epoch.start
             for epoch in self.epochs

@@ -167,8 +167,8 @@ class Wayfinder:
             is_loaded &= self._follow_rules(found) & self._follow_start(found.start)
         origin, code = start.origin, self._snapshots.code
         had_begun_check = code.is_new and origin is None
-        if not self._has_met_build and (named := start.named_build) is not None:
-            self._snapshots.meet_build(*named, follower.origin)
+        if not self._has_met_build and (builds := start.builds(self._snapshots.build)):
+            self._snapshots.meet_build(*builds[-1], follower.origin)
         self._has_met_build = True
         # Changed code begins its check at an older snapshot, or at the base.
         is_valid = (had_begun_check or not code.names_other_code) and (

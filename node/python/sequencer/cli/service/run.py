@@ -332,7 +332,7 @@ def run(
     who = {"service": name, "version": version, "replica": this.replica}
     if secondary_of is not None:
         from sequencer.replay._secondary_drills import DrilledCode, secondary_drills
-        from sequencer.service._identity import build_of
+        from sequencer.service._identity import Build
 
         start_logging(who, level=log_level)
         drilled = DrilledCode(
@@ -342,7 +342,7 @@ def run(
             previous=versions.previous or (),
             service=name,
             version=version,
-            build=build_of(code.machines),
+            build=Build.of(code.machines, code.previous),
             is_trusted=versions.check_code is False,
             bad_input=bad_input,
         )

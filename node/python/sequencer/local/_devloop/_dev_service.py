@@ -274,7 +274,7 @@ class ServiceSupervisor:
         self.notify("rejected", f"{error}\n{subject} does not run. {self._options.next_step}")
 
     def _complete_answers(self, leader: NodeStatus) -> None:
-        """Have the log prove that the newest message has all its answers, so that the replay also finds an additional one.
+        """Have the log prove that the newest message has all its answers, so that the replay finds additional ones.
 
         The digest of a snapshot proves that. A service that does not answer has nothing to add.
         """

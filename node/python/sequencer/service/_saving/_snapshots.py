@@ -33,7 +33,7 @@ from sequencer.hosting.snapshots import (
 )
 from sequencer.hosting.uploads import Uploads
 from sequencer.service._file_chores import FileChores
-from sequencer.service._identity import build_of
+from sequencer.service._identity import Build
 from sequencer.service._mode import mode_of
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._saving._replica_markers import ReplicaMarkers
@@ -97,12 +97,12 @@ class ReplicaSnapshots:
     ) -> None:
         self._settings = settings
         owner = StateOwner(settings.service, settings.name, settings.version, settings.replica)
-        self.build, self.is_of_own_build = build_of(machines), False
+        self.build, self.is_of_own_build = Build.of(machines, previous), False
         self._saved = SavedState(
             settings,
             owner,
             directory,
-            build=self.build,
+            build=self.build.own,
             earlier_versions=previous.keys(),
             environment=environment,
         )
@@ -135,8 +135,6 @@ class ReplicaSnapshots:
         self.marked: Progress | None = None
         self.is_paused = False
         self.is_recounting = False
-        self._is_named = True
-        """False if the log has named another build at the start."""
         if self._saved.uploads is not None:
             self.store_with(self._saved.uploads)
 
@@ -164,6 +162,12 @@ class ReplicaSnapshots:
             if loaded is not None and loaded.end == position
             else anchor_before(*self.applying, position)
         )
+
+    @property
+    def running_build(self) -> int:
+        """Number of the build, with the code that computes the state now."""
+        kernel = self._kernel
+        return self.build.running(kernel.acting.version) if isinstance(kernel, Kernel) else self.build.own
 
     @property
     def size_bytes(self) -> int:
@@ -244,7 +248,7 @@ class ReplicaSnapshots:
         self._use(loaded.kernel, loaded.inherited, newest=loaded.newest, size=loaded.size)
         self._loaded, self.unseen = loaded.anchor, self.directory.anchors_behind(loaded.kernel.position)
         self._migrations[loaded.kernel.epoch] = max(loaded.migrations, self._count_migrations())
-        self.is_of_own_build |= loaded.build == self.build and not self.code.names_other_code
+        self.is_of_own_build |= self.build.has(loaded.build) and not self.code.names_other_code
         if loaded.is_fetched:
             self.markers.secure(loaded.kernel.epoch)
         return loaded.kernel
@@ -260,11 +264,10 @@ class ReplicaSnapshots:
         is_checked = (
             origin >= checked_from if head is None else head.build != 0 and head.position >= checked_from
         )
-        self._is_named = build == self.build
-        if self._is_named and is_checked:
+        if (is_named := self.build.has(build)) and is_checked:
             self.is_of_own_build |= not self.code.names_other_code
         elif self._settings.check_code is not False:
-            self.code.doubt(is_shared=head is not None and head.build != self.build)
+            self.code.doubt(is_named=is_named, is_shared=head is not None and not self.build.has(head.build))
 
     @property
     def lacks_migrations(self) -> bool:
@@ -423,10 +426,8 @@ class ReplicaSnapshots:
             return None
         if self.is_refused and not kernel.is_registered:
             return None
-        # Invariant: state that may differ from the log is never saved where a restart would trust it. The code in the
-        # record would trust the snapshots of code that has not passed its check, and that code would not check them.
-        is_suspect = self.code.names_other_code or (self.code.is_new and not self._is_named)
-        if kernel.observed_difference is not None or is_suspect:
+        # Invariant: state that may differ from the log is never saved where a restart would trust it.
+        if kernel.observed_difference is not None or not self.code.may_save:
             return None
         # A replica that waits for the end of another version's epoch may have to end that epoch itself. It must then
         # find the frames that say so behind its snapshot.
@@ -446,7 +447,7 @@ class ReplicaSnapshots:
         if self.code.is_new:
             self.unchecked.add(kernel.position)
         is_known = kernel.is_in_charge and (self.is_of_own_build or not self.code.is_new)
-        return head.built_by(self.build) if is_known else head
+        return head.built_by(self.running_build) if is_known else head
 
     # Ending.
 
