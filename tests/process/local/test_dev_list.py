@@ -404,6 +404,8 @@ def test_other_code_replaces_a_restored_state_only_on_request():
         events = copy.events_until("not_ready")
         assert (named(events, "rejected"), named(events, "serving")) == (["billing"], ["orders", "stock"])
         assert any("--no-project" in one.get("text", "") for one in events)
+    named_alone = sequencer("dev", "billing:Billing", "--dir", "copy")
+    assert "would replace the restored state of billing" in named_alone.stderr
     save("door.py", COUNTING_DOOR + "# edited\n")
     with running(Path("copy"), "--reload") as copy:
         events = copy.events_until("ready")

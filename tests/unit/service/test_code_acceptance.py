@@ -4,6 +4,8 @@ Input: real replicas on a stepped cluster, with and without a store, and a new p
 Checked: wrong code is never ready and leaves no trace, the running replica keeps answering, and harmless code passes.
 """
 
+from unittest import mock
+
 import pytest
 from sequencer._records._switch_records import SwitchMethod
 from sequencer.backup import LogArchive, SnapshotStore
@@ -15,10 +17,11 @@ from sequencer.service._check_extent import OUTPUTS_MIN
 from sequencer.service._code_acceptance import PATIENCE_S
 from sequencer.service._divergence import DivergenceError
 from sequencer.service._readiness import ReadyState
-from sequencer.state_machine import Context, StateMachine, handles, migrates
+from sequencer.state_machine import Context, Kernel, StateMachine, handles, migrates
 from sequencer.types import FrameKind, Term
 from support.machines.bank import SERVICE, Deposit
 from support.machines.switching_bank import POISON, FeeTill, FreeTill, HaltingTill, SwitchingBank
+from support.stepped.backup import Backup
 
 
 class SameTill(FreeTill, name="Till"):
@@ -92,9 +95,9 @@ def now_s(bank):
     return bank.cluster.environment.clock.monotonic()
 
 
-def with_store(bank, machine=FreeTill):
+def with_store(bank, machine=FreeTill, name="store"):
     """Run replica 10 with a store, and return a function that stores a snapshot."""
-    url = str(bank.directory / "store")
+    url = str(bank.directory / name)
     bank.options["stores"] = (url,)
     assert outcome(bank, machine, 10) is None
     store = SnapshotStore(ObjectStore(url), cluster=bank.cluster.connection.cluster, service=SERVICE)
@@ -131,7 +134,7 @@ def test_the_check_begins_in_front_of_a_stored_snapshot(bank, runs_alone):
     bank.check_books()
 
 
-def test_without_older_log_only_the_build_of_the_snapshot_starts(bank):
+def test_without_older_log_only_the_build_of_the_snapshot_starts(bank, caplog):
     store_snapshot = with_store(bank)
     bank.deposit(100)
     floor = bank.cluster.end_segment()
@@ -141,6 +144,7 @@ def test_without_older_log_only_the_build_of_the_snapshot_starts(bank):
     error = outcome(bank, FeeTill, 12)
     assert isinstance(error, FailedError) and "cannot be checked" in str(error)
     assert outcome(bank, FreeTill) is None
+    assert "a changed rule would pass" in caplog.text
 
 
 @pytest.mark.parametrize("is_archived", [False, True])
@@ -160,9 +164,7 @@ def test_the_check_goes_back_as_far_as_the_log_reaches(bank, is_archived):
 
 
 @pytest.mark.parametrize("snapshots", [1, 3])
-def test_a_new_pod_of_the_same_build_is_compared_with_the_log_before_its_snapshot(
-    bank, monkeypatch, snapshots
-):
+def test_a_new_pod_of_the_same_build_is_compared_with_the_last_output(bank, monkeypatch, snapshots):
     store_snapshot = with_store(bank)
     bank.deposit(100)
     for _ in range(snapshots):
@@ -179,25 +181,44 @@ def test_a_new_pod_of_the_same_build_is_compared_with_the_log_before_its_snapsho
     bank.check_books()
 
 
-@pytest.mark.parametrize("changes_build", [False, True])
-def test_a_lost_pod_is_not_compared_with_log_that_the_last_check_has_left_out(
-    bank, monkeypatch, changes_build
-):
+def test_a_lost_pod_comes_back_with_a_variable_that_has_changed_in_its_directory(bank, monkeypatch):
+    store_snapshot = with_store(bank)
+    bank.deposit(100)
+    store_snapshot()
+    monkeypatch.setattr(FreeTill, "fee", FeeTill.fee)
+    bank.deposit(100)
+    store_snapshot()
+    bank.kill(10, loses_disk=True)
+    assert outcome(bank, FreeTill) is None
+    assert bank.balances() == [100, 199]
+
+
+def test_a_lost_pod_is_not_compared_with_log_from_before_the_check_of_its_build(bank, monkeypatch):
     store_snapshot = with_store(bank)
     bank.deposit(7)
     store_snapshot()
     for _ in range(OUTPUTS_MIN):
         bank.deposit(1)
     bank.check_books()
-    machine = SameTill if changes_build else FreeTill
-    monkeypatch.setattr(machine, "fee", lambda _, cents: int(cents == 7))
-    assert outcome(bank, machine, 11) is None
+    monkeypatch.setattr(SameTill, "fee", lambda _, cents: int(cents == 7))
+    assert outcome(bank, SameTill, 11) is None
     bank.kill(10)
     store_snapshot()
     bank.kill(11, loses_disk=True)
-    if changes_build:
-        delete_older_snapshots(bank)
-    assert outcome(bank, machine, 12) is None
+    delete_older_snapshots(bank)
+    assert outcome(bank, SameTill, 12) is None
+
+
+def test_the_check_of_a_lost_pod_loads_only_one_more_snapshot(bank):
+    store_snapshot = with_store(bank)
+    for _ in range(2):
+        bank.deposit(100)
+        for _ in range(3):
+            store_snapshot()
+    bank.kill(10, loses_disk=True)
+    with mock.patch.object(Kernel, "restore", wraps=Kernel.restore) as loads:
+        assert outcome(bank, FreeTill, replicas=1) is None
+    assert 2 <= loads.call_count <= 3, "the newest, the one before the output, and that one again for the digest"
 
 
 @pytest.mark.parametrize(("store_bytes", "is_read"), [(4096, False), (2**20, True)])
@@ -206,11 +227,31 @@ def test_the_check_of_a_lost_pod_reads_no_long_log(bank, store_bytes, is_read):
     for _ in range(200):
         bank.deposit(1)
     bank.check_books()
+    bank.deposit(1)
     store_snapshot()
     bank.kill(10, loses_disk=True)
     delete_older_snapshots(bank)
     assert outcome(bank, FreeTill, snapshot_bytes=4096, store_bytes=store_bytes) is None
     assert (bank.replicas[11].host.inputs >= 200) == is_read
+
+
+@pytest.mark.parametrize("changes_build", [False, True])
+def test_the_gap_of_a_restore_does_not_count_as_checked_log(bank, monkeypatch, changes_build):
+    backup = Backup(bank.directory)
+    backup.cluster = bank.cluster
+    backup.start("regular")
+    store_snapshot = with_store(bank, name="regular")
+    bank.deposit(100)
+    store_snapshot()
+    backup.publish()
+    bank.kill(10, loses_disk=True)
+    backup.program.kill()
+    backup.restore()
+    with monkeypatch.context() as variable:
+        if not changes_build:
+            variable.setattr(FreeTill, "fee", FeeTill.fee)
+        assert is_refused(outcome(bank, FeeTill if changes_build else FreeTill))
+    assert outcome(bank, SameTill if changes_build else FreeTill, 12) is None
 
 
 def test_a_version_that_has_halted_at_its_base_starts_in_an_empty_directory(bank):

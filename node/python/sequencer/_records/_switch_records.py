@@ -396,6 +396,7 @@ class Whereabouts(Struct, frozen=True, kw_only=True):
         skips: Position and timer of the newest skips in strict epochs.
         builds: The last builds that have begun in the first of `epochs`, oldest first.
         code: Digest of the code that was approved for that epoch; empty for none.
+        last_cause: Cause of the newest output.
     """
 
     end: Position
@@ -410,6 +411,7 @@ class Whereabouts(Struct, frozen=True, kw_only=True):
     skips: tuple[tuple[Position, int], ...] = ()
     builds: tuple[NamedBuild, ...] = ()
     code: str = ""
+    last_cause: Position = Position(0)
 
 
 def find_base_request() -> bytes:

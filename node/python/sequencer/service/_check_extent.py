@@ -7,9 +7,9 @@ Invariant: changed code passes only if it has reproduced `OUTPUTS_MIN` outputs o
 as lies between two snapshots, or all log from the base, the registration, the conversion that has begun its epoch, or a
 state of its own build on. If the log does not reach back that far, one output is enough.
 
-With `check_code`, a build also goes back in front of its own snapshot, because a variable or a data file may have
-changed. Invariant: a lack of older state or log never keeps that build down, and it reads no log from before its first
-check.
+With `check_code`, a build that finds no output behind its own snapshot goes back once, to the last output, because a
+variable or a data file may have changed. Invariant: a lack of older state or log never keeps that build down, and it
+reads no log from before its first check.
 """
 
 from typing import Final
@@ -23,6 +23,8 @@ from sequencer.state_machine import Kernel
 from sequencer.types import Position
 
 OUTPUTS_MIN: Final = 1000
+_RESTORE_STEP: Final = 1 << 41
+"""The log of a restored cluster begins at a multiple of this, and at least this far behind the log before it."""
 
 
 class CheckExtent:
@@ -56,7 +58,16 @@ class CheckExtent:
 
     def _begin(self, kernel: Kernel | NativeKernel) -> None:
         self._kernel, self._inherited = kernel, (kernel.epoch, kernel.k)
-        self.start, self._is_skipping = kernel.position, False
+        self.start, self._is_skipping, self._gaps = kernel.position, False, 0
+
+    def pass_over(self, upto: Position) -> None:
+        """Note that the kernel is about to continue at a later position, because a restore has left a gap."""
+        self._gaps += max(0, upto - self._kernel.position)
+
+    @property
+    def _computed(self) -> int:
+        """Bytes of log that the present kernel has computed."""
+        return self._kernel.position - self.start - self._gaps
 
     def skip(self) -> None:
         """Note that the next kernel begins behind log that this code cannot decode, and that none may go back."""
@@ -83,12 +94,11 @@ class CheckExtent:
     @property
     def is_enough(self) -> bool:
         """Whether the check is long enough for code of any build. A service may have halted at its base."""
-        computed = self._kernel.position - self.start
         return (
             self._was_enough
             or self.compared >= (1 if self._goes_stepwise else OUTPUTS_MIN)
             or self.start <= self._point.own_from
-            or computed >= self._settings.snapshot_bytes
+            or self._computed >= self._settings.snapshot_bytes
         )
 
     def widen(self) -> Position:
@@ -101,29 +111,31 @@ class CheckExtent:
         if self._readable_from is not None and self.start >= self._readable_from:
             return self._settle()
         self._readable_from = self.start
-        far = self._kernel.position - self._settings.snapshot_bytes
+        far = self.start + self._computed - self._settings.snapshot_bytes
         return Position(max(self._point.own_from, self.start - 1 if self._goes_stepwise else far))
 
-    def step_back(self, checked_from: Position) -> Position | None:
+    def reach_last_output(self, cause: Position, checked_from: Position) -> Position | None:
         """As `widen`, for a build that has begun at its own snapshot; None if it need not go back.
 
-        It takes one snapshot at a time, so it compares no older log than the check that has last let it pass.
-
         Args:
+            cause: Cause of the newest output in the log.
             checked_from: Position from which the log says that this build has computed it.
         """
-        reach = 2 * max(self._settings.store_bytes, self._settings.snapshot_bytes)
-        floor = Position(max(checked_from, self._point.own_from, self._kernel.position - reach))
-        if self.start <= floor:
-            self._was_enough = True
+        settings, end, own_from = self._settings, self._kernel.position, self._point.own_from
+        # Without a snapshot, the way to that output may be the whole life of the service.
+        needs_snapshot = cause - own_from > 2 * max(settings.store_bytes, settings.snapshot_bytes)
+        floor = Position(max(checked_from, own_from + needs_snapshot))
+        behind = end - cause if end - cause < _RESTORE_STEP else end % _RESTORE_STEP
+        is_missed = self.left_out and not self.compared and floor <= cause < self.start
+        if self._is_optional or not is_missed or behind >= settings.snapshot_bytes:
             return None
         self._readable_from, self.floor, self._is_optional = self.start, floor, True
-        return Position(self.start - 1)
+        return cause
 
     def narrow(self) -> Position:
         """As `widen`, when the log does not reach back that far. The check now goes back one snapshot at a time.
 
-        After `step_back`, it returns to its last start instead.
+        After `reach_last_output`, it returns to its last start instead.
 
         Raises:
             FailedError: It does so already.

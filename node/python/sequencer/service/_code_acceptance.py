@@ -147,21 +147,25 @@ class CodeAcceptance:
             self._check_first_state()
             if self._looks_for_gained() or self._lacks_outputs() or not self._is_named(now_s, term):
                 return
-            _LOG.info(
-                "the changed code has passed its check",
-                extra={"facts": {"outputs": follower.extent.compared}},
-            )
+            facts = {"outputs": follower.extent.compared}
+            _LOG.info("the changed code has passed its check", extra={"facts": facts})
+            if follower.extent.left_out and not follower.extent.compared:
+                _LOG.warning(
+                    "the check has reached none of the service's outputs, so a changed rule would pass"
+                )
         snapshots.code.accept()
 
     def _earlier_start(self) -> Position | None:
         """Return the newest position from which the check must begin again; None if it is long enough."""
-        extent, build = self._follower.extent, self._snapshots.build
+        extent, start, build = self._follower.extent, self._follower.start, self._snapshots.build
         if extent.is_enough:
             return None
         if not self._snapshots.is_of_own_build:
             return extent.widen()
-        own = [one for one in self._follower.start.builds(build) if build.has(one.build)]
-        return extent.step_back(own[-1].checked_from) if own and self._settings.check_code else None
+        own = [one for one in start.builds(build) if build.has(one.build)]
+        if not (own and self._settings.check_code) or start.found is None:
+            return None
+        return extent.reach_last_output(start.found.last_cause, own[-1].checked_from)
 
     def _check_migrations(self) -> None:
         start, snapshots = self._follower.start, self._snapshots

@@ -58,8 +58,9 @@ def changed_code_error(divergence: Divergence) -> DivergenceError:
     """Return the error for a replica whose code has changed, and computes something else than the log contains."""
     return _error(
         f"The code of this replica ({divergence.replica}) has changed, and differs from the log in "
-        f"{_what(divergence)}. It has sent nothing. Run the code that has answered last. To change the results, "
-        "give this code a higher version, and promote it beside that one, which hands over the state.",
+        f"{_what(divergence)}. It has sent nothing. Run the code that has answered last, with its variables and "
+        "data files. To change the results, give this code a higher version, and promote it beside that one, which "
+        "hands over the state.",
         divergence,
         code="code_differs",
     )

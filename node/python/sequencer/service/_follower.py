@@ -342,6 +342,7 @@ class Follower:
     def pass_over(self, upto: Position) -> None:
         """Continue at a later position, because a restore has left out the log before it."""
         if self.stage in _KERNEL_RUNS and self.kernel.stopped is None:
+            self.extent.pass_over(upto)
             self.kernel.pass_over(upto)
 
     def finish(self, frames: bytes, at: Position, stop: object) -> None:

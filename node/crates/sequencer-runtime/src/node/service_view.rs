@@ -180,6 +180,7 @@ pub(crate) fn whereabouts(core: &Core, id: u32) -> Option<Value> {
         "base": base,
         "builds": builds.map(|it| json!([it.build, it.checked_from])).collect::<Value>(),
         "code": state.versions.entry(state.current.epoch).map_or("", |it| &*it.code),
+        "last_cause": state.last_cause,
         "start": state.versions.start.map(|it| json!([it.from, it.at, it.version])),
         "epochs": std::iter::once(&state.current).chain(&state.switches).map(epoch).collect::<Value>(),
         "strict": state.versions.strict,

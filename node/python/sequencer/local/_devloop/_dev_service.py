@@ -154,7 +154,7 @@ class ServiceSupervisor:
         differences = () if replayed.shadow is None else replayed.shadow.differences
         if differences and leader.retention.restores and not self.code.version and not self._options.reload:
             if not self.is_rejected:
-                active = max(one.run_by or one.version for one in self._own(leader))
+                active = max(one.run_by or one.version for one in leader.services if one.name == code.name)
                 step = Step(
                     "To keep the restored state, start the cluster with --no-project, and its replicas with {command}.",
                     "service run",
