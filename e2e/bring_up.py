@@ -26,6 +26,9 @@ def cluster_for_tests(provider: Provider, say: Callable[[str], None]) -> Iterato
         new_operator = None if operator.is_installed() else operator
         say("installing the operator")
         operator.upgrade()
+        if new_operator is None:
+            # The image has the same tag as before, so Helm leaves the pods running.
+            operator.restart()
         yield
     finally:
         if not keeps and not was_running:

@@ -53,6 +53,11 @@ class Installation:
         ]
         self._run(*command, "--set", f"leaseSeconds={LEASE_S},userId={USER_ID}", *options)
 
+    def restart(self) -> None:
+        """Replace the pods of the operator, and wait until the new ones are ready."""
+        self.namespace.run("rollout", "restart", "deployment/sequencer-operator")
+        self.namespace.run("rollout", "status", "deployment/sequencer-operator", "--timeout=120s")
+
     def uninstall(self) -> None:
         """Remove the release; definitions, clusters and their data stay."""
         self._run("uninstall", RELEASE, "--wait", "--timeout=120s")
