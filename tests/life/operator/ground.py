@@ -65,6 +65,7 @@ class Ground(Objects):
         self.zones, self.secondary = Zones(self), Secondary(self)
         self.application, self.store = Application(self), Store(self)
         self._added, self._deleted_at, self._runs = 0, {}, {}
+        self._backs_off_until = {}
         for _ in range(setting.machines):
             self.add_machine()
 
@@ -181,6 +182,11 @@ class Ground(Objects):
             name, member = whose(pod)
             self.clusters[name].stop(member)
 
+    def back_off(self, pod, seconds):
+        """End the process in a pod, and let the kubelet wait before it starts the next one there."""
+        self.kill(pod)
+        self._backs_off_until[pod["metadata"]["uid"]] = self.now() + timedelta(seconds=seconds)
+
     def may_evict(self, pod):
         """Return whether the disruption budget allows an eviction, by the rules of the Eviction API."""
         name = whose(pod)[0]
@@ -290,6 +296,8 @@ class Ground(Objects):
         may_init = self._value(reference["name"], reference["key"])
         if may_init is None:
             return _waiting("CreateContainerConfigError")
+        if self.now() < self._backs_off_until.get(pod["metadata"]["uid"], self.now()):
+            return _waiting("CrashLoopBackOff", "Terminated")
         if container["image"] == CRASHING:
             return _waiting("CrashLoopBackOff", "ImportError")
         text = dict(re.findall(r'^(\w+) = "(.*)"$', config.partition("\n\n")[0], re.MULTILINE))

@@ -187,10 +187,10 @@ class History(Player):
             self._tell(f"{kind} {chosen} is deleted")
             self.ground.remove(kind, chosen)
 
-    def crash(self):
-        """End the process of a member."""
+    def crash(self, what="once"):
+        """End the process of a member `once`, or so often (`again`) that the kubelet backs off."""
         if pods := self.ground.pods():
-            self.ground.kill(self._dice.choice(pods))
+            self.ground.back_off(self._dice.choice(pods), 40 if what == "again" else 0)
 
     def fail(self, what="any"):
         """Switch a Kubernetes node off."""

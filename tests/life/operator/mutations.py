@@ -51,6 +51,10 @@ MUTATIONS = {
         ("operation:judge_rejection", "not machine.is_ready", "not getattr(machine, 'is_ready', True)"),
         ("operation:judge_rejection", "machine.changed_at", "getattr(machine, 'changed_at', None)"),
     ),
+    # A faulty image reaches a majority.
+    "crash-loop-spreads-an-image": _mutation(
+        150, "upgrade diverging.*crash again", ("trial:may_try", "", "return True")
+    ),
     # Acknowledged messages vanish, or have no effect.
     "empty-cluster-beside-its-backup": _mutation(
         4, "lose namespace", ("search:_would_begin_empty", "", "return False")

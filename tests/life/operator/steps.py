@@ -173,6 +173,8 @@ def plan(seed):
     steps = [parse(word, dice.getrandbits(32)) for word in words]
     if seed % 16 == 12 and seed % 9 != 8 and seed % 13 not in (9, 12):
         steps += _secondary(random.Random(f"secondary {seed}"))  # noqa: S311
+    if seed % 11 == 7:
+        steps[1:1] = _crash_loop(random.Random(f"crash loop {seed}"))  # noqa: S311
     if seed % 4 == 2:
         _mix_in_application(dice, steps)
     if seed % 9 == 8:
@@ -180,6 +182,22 @@ def plan(seed):
     if seed % 13 in (9, 12):
         return _in_sites(dice, setting, steps)
     return setting, steps
+
+
+def _crash_loop(dice):
+    """Let members crash again and again during an upgrade, whatever their image."""
+    upgrade = dice.choice(("upgrade", "upgrade:diverging", "upgrade:diverging", "upgrade:lagging"))
+    crashes = ["crash:again"] * dice.randint(1, 2)
+    words = [
+        "settle",
+        upgrade,
+        "until:Restarting",
+        *["wait:one"] * dice.randint(0, 1),
+        *crashes,
+        "wait",
+        "heal",
+    ]
+    return [parse(word, dice.getrandbits(32)) for word in words]
 
 
 def _secondary(dice):

@@ -218,7 +218,9 @@ def test_the_check_of_a_lost_pod_loads_only_one_more_snapshot(bank):
     bank.kill(10, loses_disk=True)
     with mock.patch.object(Kernel, "restore", wraps=Kernel.restore) as loads:
         assert outcome(bank, FreeTill, replicas=1) is None
-    assert 2 <= loads.call_count <= 3, "the newest, the one before the output, and that one again for the digest"
+    assert 2 <= loads.call_count <= 3, (
+        "the newest, the one before the output, and that one again for the digest"
+    )
 
 
 @pytest.mark.parametrize(("store_bytes", "is_read"), [(4096, False), (2**20, True)])

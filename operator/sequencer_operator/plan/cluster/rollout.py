@@ -3,7 +3,7 @@
 An upgrade to another image is prepared first; see `preparation`.
 
 1. A pod that cannot recover by itself (it has ended, or its image or configuration is wrong) is replaced at once if its
-   template is outdated. This stops no running member, and nothing else can repair the pod.
+   template is outdated. This stops no running member. `trial.may_try` says whether it gets a new image.
 2. Otherwise one pod is replaced at a time, and only while all other members are healthy: first the followers, by id,
    then the leader, which transfers its leadership before. If the transfer takes longer than `TRANSFER_S_MAX`, the pod
    is deleted anyway: the leader hands over as it stops, and the other members form a quorum.
@@ -32,6 +32,7 @@ from sequencer_operator.plan.cluster.member_set import member_set, template_hash
 from sequencer_operator.plan.cluster.objects import config_manifest, quorum
 from sequencer_operator.plan.cluster.placement import preferred_leaders
 from sequencer_operator.plan.cluster.preparation import is_preparing, plan_preparation
+from sequencer_operator.plan.cluster.trial import may_try
 from sequencer_operator.plan.facts import ClusterFacts, Identity, Member
 from sequencer_operator.plan.names import config_name
 from sequencer_operator.plan.references import find_missing, pod_references
@@ -47,6 +48,7 @@ def plan_rollout(facts: ClusterFacts, identity: Identity, health: Health) -> lis
         return []
     is_early = is_preparing(facts)
     actions: list[Action] = []
+    repaired: set[int] = set()
     for member in identity.members:
         if not is_outdated(facts, identity, member):
             continue
@@ -59,7 +61,11 @@ def plan_rollout(facts: ClusterFacts, identity: Identity, health: Health) -> lis
         if is_early and (pod is None or not (pod.kube_node or member.is_initialised)):
             # Its StatefulSet creates a pod with the old template again, or a new member only waits for its node.
             continue
-        actions += _repair(facts, identity, member)
+        if repair := _repair(
+            facts, identity, member, is_free=may_try(facts, identity, health, member, repaired)
+        ):
+            actions += repair
+            repaired.add(member.id)
     if actions:
         return actions
     if is_early:
@@ -119,7 +125,7 @@ def lacks_identity(facts: ClusterFacts) -> bool:
     return bool(find_missing(facts.references, pod_references(facts.spec.pod)))
 
 
-def _repair(facts: ClusterFacts, identity: Identity, member: Member) -> list[Action]:
+def _repair(facts: ClusterFacts, identity: Identity, member: Member, *, is_free: bool) -> list[Action]:
     """Replace a pod before its turn. It gets an image on trial only if nothing else can repair it.
 
     Invariant: a new address, a lost disk, a missing ConfigMap or Secret, or a pod that is deleted or not scheduled
@@ -139,6 +145,10 @@ def _repair(facts: ClusterFacts, identity: Identity, member: Member) -> list[Act
             is_untried |= Wording.OBJECT_MISSING.is_in(pod.trouble)
         if is_untried or not is_broken(facts, member) or why_lost(facts, member):
             return []
+        if not is_free:
+            # The kubelet restarts a container, but no pod that has ended.
+            has_ended = pod is not None and pod.is_finished
+            return replace_pod(same, identity, member, Reason.BROKEN) if has_ended else []
     return replace_pod(facts, identity, member, Reason.BROKEN)
 
 

@@ -53,6 +53,7 @@ from sequencer_operator.plan.cluster.salvage import salvage_claims
 from sequencer_operator.plan.cluster.search import why_not_founded
 from sequencer_operator.plan.cluster.secondary import secondary_claims, secondary_state
 from sequencer_operator.plan.cluster.tls_status import tls_claims, tls_status
+from sequencer_operator.plan.cluster.trial import differing_member
 from sequencer_operator.plan.cluster.zones import zone_claims
 from sequencer_operator.plan.conditions import PLACED, REFERENCES_FOUND, Claim, merge_conditions, write_time
 from sequencer_operator.plan.facts import ClusterFacts, Identity, Member
@@ -233,7 +234,7 @@ def _claims(
     sick = "; ".join(f"member {member}: {why}" for member, why in sorted(health.reasons.items()))
     count = f"{len(health.healthy)} of {max(facts.spec.replicas, len(identity.members))} members are healthy"
     claims = [
-        _ready(facts, health, operation, count, sick),
+        _ready(facts, identity, health, operation, count, sick),
         _available(facts, health, count, sick),
         _quorum(facts, identity, health, count, sick),
         Claim(
@@ -295,6 +296,12 @@ def _blocked(
             "another image, or change spec.restart to try again."
         )
         return Claim("UpgradeBlocked", True, "Rejected", why)
+    if (member := differing_member(facts, identity, health)) is not None:
+        why = (
+            f"Member {member} runs {facts.spec.image}, and {health.reasons[member]}. No other member gets that image. "
+            f"To return, set spec.image to {identity.image}."
+        )
+        return Claim("UpgradeBlocked", True, "ImageFailed", why)
     if operation is not None and operation.state in PREPARING:
         found = why_unprepared(facts, identity, health, operation)
         if found is not None and found.blocked:
@@ -359,7 +366,12 @@ def _deletion(facts: ClusterFacts) -> list[Claim]:
 
 
 def _ready(
-    facts: ClusterFacts, health: Health, operation: OperationStatus | None, count: str, sick: str
+    facts: ClusterFacts,
+    identity: Identity,
+    health: Health,
+    operation: OperationStatus | None,
+    count: str,
+    sick: str,
 ) -> Claim:
     if health.reasons:
         # Only the reason `Restarting` tells the plugin that nobody needs to act.
@@ -379,6 +391,8 @@ def _ready(
         reason, next_steps = advise_all(advice, otherwise)
         if health.quorum_is_lost and _REPLACE.keys() & health.causes.values():
             next_steps = "No member can be replaced without a quorum: see condition QuorumLost."
+        if differing_member(facts, identity, health) is not None:
+            next_steps = "The new image is the likely cause: see condition UpgradeBlocked."
         return Claim("Ready", False, reason, f"{count}; {sick}. {next_steps}")
     if operation is not None:
         # Between two steps, all members are healthy for a moment.

@@ -1,20 +1,50 @@
-"""Takes an image on trial back from a member of a cluster that has no quorum, where `rollout` restarts nothing.
+"""Keeps an image that not all members have had from a majority, and takes it back if the cluster has no quorum.
 
-If one member fails with a new image and another one loses its data, each repair waits for the other. The operator then
-deletes the StatefulSet of the first one, and the next round creates it with the recorded image. This rejects no image,
-since none can catch up without a quorum. The upgrade continues once all members are healthy.
+Without a quorum, `rollout` restarts nothing. If one member fails with a new image and another one loses its data, each
+repair waits for the other. The operator then deletes the StatefulSet of the first one, and the next round creates it
+with the recorded image. This rejects no image, since none can catch up without a quorum. The upgrade continues once all
+members are healthy.
 
 Invariant: the operator stops no member that a working majority may need. It acts only if a majority of the voters
 answers, and has no leader that commits. Otherwise a condition leaves the step to a person.
 """
 
+from collections.abc import Set
 from datetime import timedelta
 
 from sequencer_operator.api.cluster import UpgradeFailure
 from sequencer_operator.plan.actions import Action, DeleteObject, Reason
-from sequencer_operator.plan.cluster.health import Health, proved_leader
-from sequencer_operator.plan.facts import ClusterFacts, Identity
+from sequencer_operator.plan.cluster.causes import Cause
+from sequencer_operator.plan.cluster.health import Health, is_failing, proved_leader
+from sequencer_operator.plan.facts import ClusterFacts, Identity, Member
 from sequencer_operator.plan.times import parse_time
+
+
+def may_try(
+    facts: ClusterFacts, identity: Identity, health: Health, member: Member, repaired: Set[int]
+) -> bool:
+    """Return whether a broken pod may get the new image before its turn.
+
+    Invariant: while one voter has that image and is not healthy, a second one gets it only if it has failed for the
+    member's time limit, and no majority can run without it. Two such voters could outvote the comparison.
+
+    Args:
+        repaired: Members whose pods are replaced in the same round.
+    """
+    trying = {one for one, held in facts.sets.items() if held.image == facts.spec.image} | repaired
+    if not member.is_initialised or not trying & health.voters - health.healthy:
+        return True
+    pod, limit = facts.pods.get(member.id), timedelta(seconds=facts.spec.upgrade.member_timeout_seconds)
+    since = None if pod is None else pod.unready_at or pod.created_at
+    able = {one for one in health.voters if one in repaired or not is_failing(facts, one)}
+    is_lasting = since is None or facts.now - since >= limit
+    return is_lasting and len(able) < health.quorum and differing_member(facts, identity, health) is None
+
+
+def differing_member(facts: ClusterFacts, identity: Identity, health: Health) -> int | None:
+    """Return a member whose state differs while it tries the new image."""
+    trying = (one for one, held in facts.sets.items() if held.image == facts.spec.image != identity.image)
+    return min((one for one in trying if health.causes.get(one) is Cause.STATE_DIFFERS), default=None)
 
 
 def plan_end_of_trial(facts: ClusterFacts, identity: Identity, health: Health) -> list[Action]:
