@@ -8,7 +8,7 @@ audit every command. The report has the longest wait of a client for each case.
 import json
 import re
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, nullcontext
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from typing import Any
 
 import pytest
@@ -22,7 +22,7 @@ from support.processes.load import Load
 
 from bench.client_waits import Events
 from e2e.bank import SMALL, Bank, bank_image, load_banks
-from e2e.cluster import Provider, until
+from e2e.cluster import ClusterError, Provider, until
 from e2e.exchange import READY_S, Exchange, Trading
 from e2e.faulty_nodes import load_faulty, load_released, released_operator
 from e2e.images import image_named
@@ -50,6 +50,10 @@ def wait(cluster: OperatedCluster, what: str, holds: Callable[[dict[str, Any]], 
         limit_s=READY_S,
         look="See `kubectl describe seq`.",
     )
+
+
+def causes(status: dict[str, Any]) -> dict[int, str | None]:
+    return {one["id"]: one.get("cause") or None for one in status["members"]}
 
 
 def begin(cluster: OperatedCluster, image: str) -> None:
@@ -119,6 +123,35 @@ def test_a_faulty_image_reaches_one_member_at_most(exchange: Exchange, provider:
                 assert len(before.items() - cluster.uids().items()) == 1
 
     trade_and_audit(exchange, disturb)
+
+
+def test_a_crash_loop_does_not_spread_a_diverging_image(namespace: Namespace, provider: Provider) -> None:
+    cluster, image = (
+        new_cluster(namespace, upgrade={"onFailure": "Pause"}),
+        load_faulty(provider, "diverging"),
+    )
+    before = cluster.uids()
+    cluster.resource.patch({"image": image})
+    wait(cluster, "a state differs", lambda status: "StateDiffers" in causes(status).values())
+    during = cluster.uids()
+    crashing = min(one for one, _ in before.items() & during.items() if one != cluster.leader())
+
+    def backs_off(status: dict[str, Any]) -> bool:
+        if causes(status)[crashing] == "PodFails":
+            return True
+        # Between two starts, there is no container.
+        with suppress(ClusterError):
+            namespace.run("exec", cluster.pod(crashing), "--", "sh", "-c", "kill 1")
+        return False
+
+    wait(cluster, "the operator sees a crash loop", backs_off)
+    wait(cluster, "the member runs again", lambda status: causes(status)[crashing] in (None, "StateDiffers"))
+    assert cluster.uids() == during
+    blocked = cluster.resource.wait_for_condition("UpgradeBlocked", "True")
+    assert blocked["reason"] == "ImageFailed"
+    assert NODE.reference in blocked["message"]
+    cluster.resource.patch({"image": NODE.reference})
+    ends_with(cluster, NODE.reference)
 
 
 def test_an_upgrade_ends_well_whatever_happens_midway(

@@ -55,7 +55,11 @@ MARKED = {
         "members_and_services_are_upgraded_alone_and_together",
         "a_faulty_image_reaches_one_member_at_most",
     ),
-    "e2e-upgrade-faults": _in("upgrade_soak", "an_upgrade_ends_well_whatever_happens_midway"),
+    "e2e-upgrade-faults": _in(
+        "upgrade_soak",
+        "a_crash_loop_does_not_spread_a_diverging_image",
+        "an_upgrade_ends_well_whatever_happens_midway",
+    ),
     "e2e-upgrade-released": _in("upgrade_soak", "a_release_can_come_back_until_the_upgrade_is_finalized"),
 }
 """Folders, files and tests in which a suite runs all tests with the marker `soak`."""
