@@ -256,6 +256,20 @@ def test_the_gap_of_a_restore_does_not_count_as_checked_log(bank, monkeypatch, c
     assert outcome(bank, SameTill if changes_build else FreeTill, 12) is None
 
 
+@pytest.mark.parametrize("has_output", [False, True])
+def test_a_check_warns_if_the_promoted_version_has_no_output_yet(bank, caplog, has_output):
+    bank.start_version(FreeTill, 1)
+    bank.deposit(100)
+    bank.start_version(FeeTill, 2, standby=True)
+    bank.switch(2)
+    if has_output:
+        bank.deposit(100)
+    bank.check_books()
+    caplog.clear()
+    assert outcome(bank, SameFeeTill, 29) is None
+    assert ("reached no output" in caplog.text) != has_output
+
+
 def test_a_version_that_has_halted_at_its_base_starts_in_an_empty_directory(bank):
     bank.start_version(HaltingTill, 1)
     poison = bank.deposit(POISON)

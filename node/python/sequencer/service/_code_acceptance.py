@@ -149,9 +149,9 @@ class CodeAcceptance:
                 return
             facts = {"outputs": follower.extent.compared}
             _LOG.info("the changed code has passed its check", extra={"facts": facts})
-            if follower.extent.left_out and not follower.extent.compared:
+            if (follower.extent.left_out or follower.kernel.epoch > 1) and not follower.extent.compared:
                 _LOG.warning(
-                    "the check has reached none of the service's outputs, so a changed rule would pass"
+                    "the check has reached no output, so a changed rule would pass if it leaves the state alone"
                 )
         snapshots.code.accept()
 

@@ -30,7 +30,11 @@ def save_diverged_state(directory: Path, kernel: Kernel) -> None:
     except (OSError, MisuseError) as error:
         _LOG.warning("the state cannot be saved for a comparison", extra={"facts": {"why": str(error)}})
     else:
-        step = Step("{command} names the attributes that differ", "replay", ("--diverged", str(path)))
+        step = Step(
+            "{command} compares this state with a replay; name the class that has written the log",
+            "replay",
+            ("MODULE:CLASS", "--diverged", str(path)),
+        )
         _LOG.info("%s", step.render())
 
 

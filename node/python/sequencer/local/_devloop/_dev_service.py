@@ -156,7 +156,8 @@ class ServiceSupervisor:
             if not self.is_rejected:
                 active = max(one.run_by or one.version for one in leader.services if one.name == code.name)
                 step = Step(
-                    "To keep the restored state, start the cluster with --no-project, and its replicas with {command}.",
+                    "To keep the restored state, start the cluster with --no-project, and the code that has written "
+                    "its log with {command}.",
                     "service run",
                     ("MODULE:CLASS", "--name", code.name, "--version", str(active)),
                 )
