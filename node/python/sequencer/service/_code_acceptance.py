@@ -135,7 +135,7 @@ class CodeAcceptance:
         needs_proof = follower.kernel.is_in_charge and follower.dispute is None
         if needs_proof:
             self._check_migrations()
-        if needs_proof and (earlier := self._earlier_start()) is not None:
+        if needs_proof and (earlier := self._earlier_start(is_permitted=is_permitted)) is not None:
             follower.restart(Restart(earlier))
             return
         if not (is_permitted and self._has_reproduced(mode, has_caught_up=has_caught_up)):
@@ -155,7 +155,7 @@ class CodeAcceptance:
                 )
         snapshots.code.accept()
 
-    def _earlier_start(self) -> Position | None:
+    def _earlier_start(self, *, is_permitted: bool) -> Position | None:
         """Return the newest position from which the check must begin again; None if it is long enough."""
         extent, start, build = self._follower.extent, self._follower.start, self._snapshots.build
         if extent.is_enough:
@@ -163,7 +163,8 @@ class CodeAcceptance:
         if not self._snapshots.is_of_own_build:
             return extent.widen()
         own = [one for one in start.builds(build) if build.has(one.build)]
-        if not (own and self._settings.check_code) or start.found is None:
+        # The contract comes first: it names the newer build, which a replay of older log would take for a lost handler.
+        if not (own and is_permitted and self._settings.check_code) or start.found is None:
             return None
         return extent.reach_last_output(start.found.last_cause, own[-1].checked_from)
 
