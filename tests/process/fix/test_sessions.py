@@ -4,6 +4,7 @@ Cluster, gateway, JVM and sockets are real. Each case has a session of its own i
 concurrently. Each is played once, so its timeouts leave a busy host several seconds.
 """
 
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -40,13 +41,13 @@ RUNS = {
 SESSIONS = list(RUNS.values())
 
 
-def play_all(acceptor, port):
+def play_all(acceptor, port, **options):
     """Play all cases, and fail with the history of each that has gone wrong."""
 
     def run(key):
         case, version = CASES[key[0]], key[1]
         try:
-            play(case.script(acceptor, version), port, RUNS[key].comp_id, version)
+            play(case.script(acceptor, version), port, RUNS[key].comp_id, version, **options)
         except AssertionError as error:
             return f"=== {version}: the counterparty {case.action}\n{error}"
         return None
@@ -59,8 +60,20 @@ def play_all(acceptor, port):
 
 
 def test_quickfix_behaves_as_the_cases_say(tmp_path):
-    with Acceptor(tmp_path, SESSIONS) as acceptor:
-        play_all(THEIRS, acceptor.port)
+    turn = threading.Lock()
+
+    def catch_up():
+        """QuickFIX/J closes a session's new connection if it finds a message of the old one in its queue.
+
+        All sessions share that queue, so an answer in another session shows that the message has left it.
+        """
+        with turn:
+            spare.send("35=1|112=done")
+            assert spare.receive().get(112) == "done"
+
+    with Acceptor(tmp_path, [*SESSIONS, Terms("SPARE")]) as acceptor, Peer(acceptor.port, "SPARE") as spare:
+        assert spare.log_on(heartbeat_s=0).type == "A"
+        play_all(THEIRS, acceptor.port, catch_up=catch_up)
 
 
 def make_patient(config):

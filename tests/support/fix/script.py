@@ -9,7 +9,7 @@ import re
 import shlex
 import socket
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from support.fix.wire import ACCEPTOR, Message, Peer, order, timestamp, to_bytes, with_checksum
 from support.processes.dev_cluster import WAIT_S
@@ -38,14 +38,19 @@ _LAST_REASON_OF_FIX_42 = 11
 _CHAT_S = 0.2
 
 
-def play(script: Sequence[str], port: int, comp_id: str, version: str, wait_s: float = WAIT_S) -> None:
+def play(
+    script: Sequence[str], port: int, comp_id: str, version: str, catch_up: Callable[[], None] = lambda: None
+) -> None:
     """Play a script on a session that has not been used.
+
+    Args:
+        catch_up: Waits until the acceptor has handled all that it has received. Called before each further connection.
 
     Raises:
         AssertionError: The acceptor has behaved in another way. The text has all messages.
     """
     with contextlib.ExitStack() as stack:
-        player = _Player(stack, port, comp_id, version, wait_s)
+        player = _Player(stack, port, comp_id, version, catch_up)
         try:
             for line in script:
                 player.history.append(line)
@@ -60,16 +65,11 @@ def play(script: Sequence[str], port: int, comp_id: str, version: str, wait_s: f
 
 class _Player:
     def __init__(
-        self, stack: contextlib.ExitStack, port: int, comp_id: str, version: str, wait_s: float
+        self, stack: contextlib.ExitStack, port: int, comp_id: str, version: str, catch_up: Callable[[], None]
     ) -> None:
         self.history: list[str] = []
-        self._stack, self._port, self._comp_id, self._version, self._wait_s = (
-            stack,
-            port,
-            comp_id,
-            version,
-            wait_s,
-        )
+        self._stack, self._port, self._comp_id, self._version = stack, port, comp_id, version
+        self._catch_up = catch_up
         self._next_out = self._next_in = 1
         self._originals: dict[int, Message] = {}
         self._unsent = b""
@@ -114,6 +114,7 @@ class _Player:
             case "next", [number]:
                 self._next_out = int(number)
             case "connect", []:
+                self._catch_up()
                 self._connect()
             case "back", []:
                 self._peers.pop()
@@ -181,15 +182,15 @@ class _Player:
         known = {"second": timestamp()[:-4], "version": self._version, "other": other, "password": PASSWORD}
         return re.sub(r"\{([a-z]+)\}", lambda found: known[found[1]], text)
 
-    def _receive(self, timeout_s: float | None = None) -> Message | None:
-        found = self._peers[-1].receive(timeout_s or self._wait_s)
-        deadline = time.monotonic() + self._wait_s
+    def _receive(self, timeout_s: float = WAIT_S) -> Message | None:
+        found = self._peers[-1].receive(timeout_s)
+        deadline = time.monotonic() + WAIT_S
         # An acceptor may close a dropped connection before it has freed the session.
         while found is None and self._repeatable is not None and time.monotonic() < deadline:
             self._peers.pop().close()
             self._connect()
             self._peers[-1].socket.sendall(self._repeatable)
-            found = self._peers[-1].receive(self._wait_s)
+            found = self._peers[-1].receive()
         self._repeatable = None
         self.history.append(f"    got {found!r:.400}")
         self.is_open = found is not None
@@ -198,7 +199,7 @@ class _Player:
         return found
 
     def _chat(self) -> Message | None:
-        deadline = time.monotonic() + self._wait_s
+        deadline = time.monotonic() + WAIT_S
         while time.monotonic() < deadline:
             with contextlib.suppress(TimeoutError):
                 return self._receive(_CHAT_S)
