@@ -146,7 +146,7 @@ class Ground(Objects):
         return [key for key, place in self.places.items() if place == machine.name]
 
     def pods(self, name=None, *, on=None):
-        """Return the pods of members and learners: all, or those of a cluster, or those on a Kubernetes node."""
+        """Return the pods of members and learners. `name` selects a cluster, and `on` a Kubernetes node."""
         return [
             one
             for one in self.all("Pod")

@@ -105,7 +105,7 @@ class Duties:
         host.bad_inputs.turn(host.kernel, now_s)
         if host.canary is not None and now_s >= self.canary_due_s:
             host.canary.turn(now_s)
-            # A version costs the same whether it has been a canary or not.
+            # A promoted canary takes this turn rarely, so that it is as fast as any other replica.
             self.canary_due_s = now_s + _ANSWERING_CANARY_S if host.kernel.is_in_charge else -math.inf
         # Whoever reads `ready:` may send a message at once, and expects a canary to compare it, or an answer.
         if not host.snapshots.code.is_new and (host.canary is None or not host.canary.awaits_round):

@@ -103,7 +103,7 @@ class Host(ReplicaView):
         sending: Queue of outputs.
         bad_inputs: Inputs that reached no handler.
         runs: Native runs, and running ahead.
-        rest: What it waits for while it has no work.
+        rest: Tells the nodes which timers and messages must wake the idle replica.
         queries: Queue of queries.
         term: Term of the leader that accepts outputs; 0 while there is none.
         canary: Comparison with the active version; None if the replica has been neither a canary nor a standby.
