@@ -4,6 +4,8 @@ Input: real replicas on a stepped cluster, with and without a store, and a new p
 Checked: wrong code is never ready and leaves no trace, the running replica keeps answering, and harmless code passes.
 """
 
+import re
+from pathlib import Path
 from unittest import mock
 
 import pytest
@@ -144,7 +146,7 @@ def test_without_older_log_only_the_build_of_the_snapshot_starts(bank, caplog):
     error = outcome(bank, FeeTill, 12)
     assert isinstance(error, FailedError) and "cannot be checked" in str(error)
     assert outcome(bank, FreeTill) is None
-    assert "a changed rule would pass" in caplog.text
+    assert "reached no output" in caplog.text
 
 
 @pytest.mark.parametrize("is_archived", [False, True])
@@ -191,6 +193,62 @@ def test_a_lost_pod_comes_back_with_a_variable_that_has_changed_in_its_directory
     bank.kill(10, loses_disk=True)
     assert outcome(bank, FreeTill) is None
     assert bank.balances() == [100, 199]
+
+
+@pytest.mark.parametrize("end", ["killed", "refused"])
+def test_a_check_that_has_not_ended_well_is_repeated_as_in_an_empty_directory(bank, monkeypatch, end):
+    store_snapshot = with_store(bank)
+    for fee in (FreeTill.fee, FeeTill.fee):
+        monkeypatch.setattr(FreeTill, "fee", fee)
+        bank.deposit(100)
+        store_snapshot()
+    bank.kill(10, loses_disk=True)
+    if end == "killed":
+        host = bank.start(FreeTill, 11)
+        bank.cluster.run_until(lambda: host.inputs > 0)
+        assert host.snapshots.code.is_new
+        bank.kill(11)
+    else:
+        with monkeypatch.context() as typo:
+            typo.setattr(FreeTill, "fee", lambda _, cents: 7)
+            assert is_refused(outcome(bank, FreeTill))
+    assert outcome(bank, FreeTill) is None
+    bank.deposit(100)
+    bank.cluster.run_until(lambda: bank.balances() == [100, 199, 298])
+
+
+@pytest.mark.parametrize("snapshots", [1, 2])
+def test_a_new_pod_without_outputs_is_compared_with_the_last_digest(bank, monkeypatch, caplog, snapshots):
+    store_snapshot = with_store(bank, Points)
+    for _ in range(snapshots):
+        bank.deposit(100)
+        store_snapshot()
+    bank.kill(10, loses_disk=True)
+    with monkeypatch.context() as variable:
+        variable.setattr(Points, "factor", staticmethod(DoublePoints.factor))
+        assert is_refused(outcome(bank, Points))
+    caplog.clear()
+    assert outcome(bank, Points) is None
+    assert ("reached no output" in caplog.text) == (snapshots == 2), "only if it has left out some of the log"
+
+
+def test_each_refusal_leaves_its_state_and_the_first_one_stays(bank, caplog):
+    caplog.set_level("INFO")
+    store_snapshot = with_store(bank, Points)
+    bank.deposit(100)
+    store_snapshot()
+    saved = []
+    for factor in (2, 3, 4):
+        with mock.patch.object(DoublePoints, "factor", staticmethod(lambda factor=factor: factor)):
+            bank.start(DoublePoints, 11, may_fail=True)
+            bank.cluster.run_until(lambda: bank.replicas[11].program.error)
+            with pytest.raises(DivergenceError), bank.replicas[11].resources:
+                raise bank.replicas[11].program.error
+            bank.kill(11)
+        path = Path(re.findall(r"replay MODULE:CLASS --version 1 --diverged (\S+)`", caplog.text)[-1])
+        saved.append((path, path.read_bytes()))
+    assert len({data for _, data in saved}) == 3
+    assert saved[0][0].read_bytes() == saved[0][1]
 
 
 def test_a_lost_pod_is_not_compared_with_log_from_before_the_check_of_its_build(bank, monkeypatch):

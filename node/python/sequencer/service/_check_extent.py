@@ -8,8 +8,8 @@ as lies between two snapshots, or all log from the base, the registration, the c
 state of its own build on. If the log does not reach back that far, one output is enough.
 
 With `check_code`, a build that finds no output behind its own snapshot goes back once, to the last output, because a
-variable or a data file may have changed. Invariant: a lack of older state or log never keeps that build down, and it
-reads no log from before its first check.
+variable or a data file may have changed. In an epoch without outputs, it goes back by one snapshot. Invariant: a lack
+of older state or log never keeps that build down, and it reads no log from before its first check.
 """
 
 from typing import Final
@@ -122,11 +122,12 @@ class CheckExtent:
             checked_from: Position from which the log says that this build has computed it.
         """
         settings, end, own_from = self._settings, self._kernel.position, self._point.own_from
+        cause = cause if self.left_out else Position(self.start - 1)
         # Without a snapshot, the way to that output may be the whole life of the service.
         needs_snapshot = cause - own_from > 2 * max(settings.store_bytes, settings.snapshot_bytes)
         floor = Position(max(checked_from, own_from + needs_snapshot))
         behind = end - cause if end - cause < _RESTORE_STEP else end % _RESTORE_STEP
-        is_missed = self.left_out and not self.compared and floor <= cause < self.start
+        is_missed = not self.compared and floor <= cause < self.start
         if self._is_optional or not is_missed or behind >= settings.snapshot_bytes:
             return None
         self._readable_from, self.floor, self._is_optional = self.start, floor, True

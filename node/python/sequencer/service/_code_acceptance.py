@@ -147,11 +147,12 @@ class CodeAcceptance:
             self._check_first_state()
             if self._looks_for_gained() or self._lacks_outputs() or not self._is_named(now_s, term):
                 return
-            facts = {"outputs": follower.extent.compared}
-            _LOG.info("the changed code has passed its check", extra={"facts": facts})
-            if (follower.extent.left_out or follower.kernel.epoch > 1) and not follower.extent.compared:
+            extent = follower.extent
+            _LOG.info("the changed code has passed its check", extra={"facts": {"outputs": extent.compared}})
+            if (extent.start > 0 or follower.kernel.epoch > 1) and not extent.compared:
                 _LOG.warning(
-                    "the check has reached no output, so a changed rule would pass if it leaves the state alone"
+                    "the check has reached no output, so it may have missed a changed rule. If you have changed a "
+                    "rule, a variable or a data file, stop this replica, and release the change as a higher version"
                 )
         snapshots.code.accept()
 

@@ -122,7 +122,7 @@ def open_replica(
             raise
         except SequencerError as error:
             if isinstance(error, DivergenceError) and isinstance(host.kernel, Kernel) and not host.is_standby:
-                save_diverged_state(settings.state, host.kernel)
+                save_diverged_state(settings.state, host.kernel, is_checked=snapshots.code.is_new)
                 if outputs := host.kernel.describe_divergence():
                     error.args = (f"{error} It computed {outputs}.",)
             error.args = (with_service_name(str(error), settings.service, settings.name),)

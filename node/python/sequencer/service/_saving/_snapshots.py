@@ -106,7 +106,7 @@ class ReplicaSnapshots:
             earlier_versions=previous.keys(),
             environment=environment,
         )
-        self.loader = SnapshotLoader(settings, machines, previous, self._saved)
+        self.loader = SnapshotLoader(settings, machines, previous, self._saved, self.build)
         self._budget = WorkBudget(environment.clock, replica=settings.replica, replicas=settings.replicas)
         self._writer = SnapshotWriter(directory, self._saved.failures, self._budget, environment)
         self.chores = FileChores(environment)
