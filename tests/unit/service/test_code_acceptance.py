@@ -217,6 +217,48 @@ def test_a_check_that_has_not_ended_well_is_repeated_as_in_an_empty_directory(ba
     bank.cluster.run_until(lambda: bank.balances() == [100, 199, 298])
 
 
+@pytest.mark.parametrize("is_stored", [False, True])
+@pytest.mark.parametrize("then", ["the same", "corrected", "corrected, without a check"])
+def test_no_start_uses_the_state_of_an_interrupted_check(bank, monkeypatch, then, is_stored):
+    store_snapshot = with_store(bank, Points)
+    bank.deposit(0)
+    if is_stored:
+        store_snapshot()
+    bank.deposit(100)
+    bank.cluster.run(2 * PATIENCE_S)
+    bank.kill(10, loses_disk=True)
+    with monkeypatch.context() as typo:
+        typo.setattr(Points, "factor", staticmethod(DoublePoints.factor))
+        for _ in range(2):
+            host = bank.start(Points, 11)
+            bank.cluster.run_until(lambda host=host: host.snapshots.unchecked)
+            host.snapshots.finish()
+            assert host.snapshots.code.is_new
+            bank.kill(11)
+        if then == "the same":
+            assert is_refused(outcome(bank, Points))
+    for _ in range(2):
+        assert outcome(bank, Points, check_code="without" not in then) is None
+        bank.cluster.run(1)
+        assert bank.replicas[11].host.kernel.machines[0].points == 100
+        bank.kill(11)
+
+
+def test_a_long_check_keeps_its_progress(bank):
+    assert outcome(bank, FreeTill, 10) is None
+    for _ in range(300):
+        bank.deposit(1)
+        bank.cluster.run(0.001)
+    bank.kill(10, loses_disk=True)
+    host = bank.start(FreeTill, 11, snapshot_bytes=4096)
+    bank.cluster.run_until(lambda: host.snapshots.taken)
+    assert host.snapshots.code.is_new
+    bank.kill(11)
+    kept = set(list_snapshots(host.snapshots.directory.path))
+    bank.start(FreeTill, 11, snapshot_bytes=4096)
+    assert kept and kept <= set(list_snapshots(host.snapshots.directory.path))
+
+
 @pytest.mark.parametrize("snapshots", [1, 2])
 def test_a_new_pod_without_outputs_is_compared_with_the_last_digest(bank, monkeypatch, caplog, snapshots):
     store_snapshot = with_store(bank, Points)

@@ -22,6 +22,7 @@ class CodeCheck:
 
     Attributes:
         is_new: Whether the code has changed, and was not accepted yet.
+        is_recorded: Whether the directory named any code at the start.
     """
 
     def __init__(self, directory: Path, identity: str, failures: FailedSaves) -> None:
@@ -30,7 +31,8 @@ class CodeCheck:
         self._identity = identity
         recorded = self._read()
         self.is_new = bool(identity) and recorded != identity
-        self._is_shared = self.is_new and bool(recorded)
+        self.is_recorded = bool(recorded)
+        self._is_shared = self.is_new and self.is_recorded
         self._is_named = True
 
     @property

@@ -2,8 +2,7 @@
 
 1. Normally this is the newest usable snapshot in the directory. If there is none, it is the newest one in a store.
    Without either, the kernel starts at the beginning of the log.
-2. Changed code starts from an older snapshot, so that it has outputs and digests to compare with the log. A restart
-   during the check begins as the first attempt did, if that has found a snapshot of its own build.
+2. Changed code starts from an older snapshot, so that it has outputs and digests to compare with the log.
 3. A takeover limits the position, because state that another version has computed may be wrong behind it.
 4. Snapshots from before the base, or of an earlier epoch, are ignored: their state has not led to the present one.
 5. A snapshot that the code does not reproduce ends the replica. It takes no older one instead, and not the log: from
@@ -19,9 +18,8 @@ from sequencer._records._starts import ServiceStart
 from sequencer._records._switch_records import Base
 from sequencer.errors import CorruptionError, RejectedError, UnavailableError, UnsupportedError
 from sequencer.hosting.saved_state import SavedState
-from sequencer.hosting.snapshots import Snapshot, list_snapshots, position_of, read_head
+from sequencer.hosting.snapshots import Snapshot
 from sequencer.service._divergence import first_doubt
-from sequencer.service._identity import Build
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
 from sequencer.service.machine_loader import Machines, Previous, native_of, python_machines
@@ -77,14 +75,8 @@ class SnapshotLoader:
     """
 
     def __init__(
-        self,
-        settings: ServiceSettings,
-        machines: Machines,
-        previous: Previous,
-        saved: SavedState,
-        build: Build,
+        self, settings: ServiceSettings, machines: Machines, previous: Previous, saved: SavedState
     ) -> None:
-        self._build = build
         self._settings = settings
         self._machines = machines
         self._previous = previous
@@ -147,7 +139,7 @@ class SnapshotLoader:
     def _load_for_check(self, skips: frozenset[int], base: Base | None) -> Loaded | None:
         """Create a kernel that computes a part of the log again, because the code has changed."""
         directory = self._saved.directory
-        positions = [] if self._has_own_snapshot() else directory.positions()
+        positions = directory.positions()
         self._checked_to = next(iter(positions), Position(0))
         if not positions:
             return None
@@ -167,12 +159,6 @@ class SnapshotLoader:
         facts = {"begin": loaded.kernel.position, "end": self._checked_to}
         _LOG.info("the code has changed, so a part of the log is computed again", extra={"facts": facts})
         return loaded
-
-    def _has_own_snapshot(self) -> bool:
-        """Return whether this build has taken the newest snapshot, and no other code has run in the directory."""
-        newest = max(list_snapshots(self._saved.directory.path), key=position_of, default=None)
-        head = None if newest is None else read_head(newest)
-        return head is not None and self._build.has(head.build) and not self._saved.code.names_other_code
 
     def _load_newest(
         self,

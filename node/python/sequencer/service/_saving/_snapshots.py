@@ -36,6 +36,7 @@ from sequencer.service._file_chores import FileChores
 from sequencer.service._identity import Build
 from sequencer.service._mode import mode_of
 from sequencer.service._native_kernel import NativeKernel
+from sequencer.service._saving._first_check import FirstCheck
 from sequencer.service._saving._replica_markers import ReplicaMarkers
 from sequencer.service._saving._snapshot_loader import SnapshotLoader
 from sequencer.service._saving._snapshot_writer import MARKING_MAX, SnapshotWriter
@@ -106,7 +107,8 @@ class ReplicaSnapshots:
             earlier_versions=previous.keys(),
             environment=environment,
         )
-        self.loader = SnapshotLoader(settings, machines, previous, self._saved, self.build)
+        self._first_check = FirstCheck(directory, self._saved.code)
+        self.loader = SnapshotLoader(settings, machines, previous, self._saved)
         self._budget = WorkBudget(environment.clock, replica=settings.replica, replicas=settings.replicas)
         self._writer = SnapshotWriter(directory, self._saved.failures, self._budget, environment)
         self.chores = FileChores(environment)
@@ -385,6 +387,8 @@ class ReplicaSnapshots:
             is_ready: Whether the replica has caught up once. From then on, its work has a budget.
         """
         self._budget.is_routine = is_ready and not self.code.is_new
+        if not self.code.is_new:
+            self._first_check.end()
         while self._released and self._clock() >= self._released[0][0]:
             self._released.popleft()[1]._drop_state()
         kernel, writer = self._kernel, self._writer
@@ -402,6 +406,7 @@ class ReplicaSnapshots:
         head = self._head() if is_due and not writer.is_busy else None
         self._is_put_off = head is not None and not self._budget.allows_snapshot
         if head is not None and not self._is_put_off:
+            self._first_check.end()
             writer.save(kernel, head)
         self.markers.turn(reported_at=reported_at, is_writing=writer.is_busy, has_failed=self._has_failed)
 
