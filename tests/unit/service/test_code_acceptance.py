@@ -5,6 +5,7 @@ Checked: wrong code is never ready and leaves no trace, the running replica keep
 """
 
 import re
+import shutil
 from pathlib import Path
 from unittest import mock
 
@@ -244,19 +245,40 @@ def test_no_start_uses_the_state_of_an_interrupted_check(bank, monkeypatch, then
         bank.kill(11)
 
 
-def test_a_long_check_keeps_its_progress(bank):
-    assert outcome(bank, FreeTill, 10) is None
+def test_no_start_uses_the_state_of_an_interrupted_long_check(bank, monkeypatch):
+    assert outcome(bank, Points, 10) is None
+    bank.cluster.run(0.1)
+    bank.kill(10, loses_disk=True)
     for _ in range(300):
         bank.deposit(1)
         bank.cluster.run(0.001)
-    bank.kill(10, loses_disk=True)
-    host = bank.start(FreeTill, 11, snapshot_bytes=4096)
-    bank.cluster.run_until(lambda: host.snapshots.taken)
-    assert host.snapshots.code.is_new
+    with monkeypatch.context() as typo:
+        typo.setattr(Points, "factor", staticmethod(DoublePoints.factor))
+        host = bank.start(Points, 11, snapshot_bytes=4096)
+        bank.cluster.run_until(lambda: host.snapshots.taken)
+        assert host.snapshots.code.is_new
+        bank.kill(11)
+    (wrong,) = list_snapshots(host.snapshots.directory.path)
+    left = wrong.read_bytes()
+    assert outcome(bank, Points, snapshot_bytes=4096) is None
+    assert bank.replicas[11].host.kernel.machines[0].points == 300
+    assert left not in [one.read_bytes() for one in list_snapshots(wrong.parent)]
+
+
+def test_a_snapshot_that_is_copied_behind_a_failed_start_is_used(bank):
+    assert outcome(bank, FreeTill, 10) is None
+    bank.deposit(100)
+    floor = bank.cluster.end_segment()
+    bank.cluster.run(0.1)
+    at, healthy = bank.mark(), bank.replicas[10].host.snapshots.directory
+    bank.cluster.run_until(lambda: max(healthy.positions(), default=0) > at)
+    bank.cluster.trim(floor)
+    empty = bank.start(FreeTill, 11, may_fail=True).snapshots.directory
+    bank.cluster.run_until(lambda: bank.replicas[11].program.error)
+    assert "snapshot of another replica" in str(bank.replicas[11].program.error)
     bank.kill(11)
-    kept = set(list_snapshots(host.snapshots.directory.path))
-    bank.start(FreeTill, 11, snapshot_bytes=4096)
-    assert kept and kept <= set(list_snapshots(host.snapshots.directory.path))
+    shutil.copy(list_snapshots(healthy.path)[0], empty.path)
+    assert outcome(bank, FreeTill) is None
 
 
 @pytest.mark.parametrize("snapshots", [1, 2])

@@ -245,6 +245,7 @@ class ReplicaSnapshots:
         while self._released:
             self._released.popleft()[1]._drop_state()
         loaded = self.loader.load(skips, upto=upto, is_doubtful=is_doubtful, base=base, is_agreed=is_agreed)
+        self._first_check.note()
         # The leader, or the log before a restart, may have named the schemas of a later position.
         self.schemas.update(loaded.schemas | self.schemas)
         self._use(loaded.kernel, loaded.inherited, newest=loaded.newest, size=loaded.size)
@@ -387,8 +388,7 @@ class ReplicaSnapshots:
             is_ready: Whether the replica has caught up once. From then on, its work has a budget.
         """
         self._budget.is_routine = is_ready and not self.code.is_new
-        if not self.code.is_new:
-            self._first_check.end()
+        self._first_check.turn()
         while self._released and self._clock() >= self._released[0][0]:
             self._released.popleft()[1]._drop_state()
         kernel, writer = self._kernel, self._writer
@@ -406,7 +406,6 @@ class ReplicaSnapshots:
         head = self._head() if is_due and not writer.is_busy else None
         self._is_put_off = head is not None and not self._budget.allows_snapshot
         if head is not None and not self._is_put_off:
-            self._first_check.end()
             writer.save(kernel, head)
         self.markers.turn(reported_at=reported_at, is_writing=writer.is_busy, has_failed=self._has_failed)
 
@@ -439,7 +438,7 @@ class ReplicaSnapshots:
         if kernel.awaited is not None or self.is_paused or self.is_recounting:
             return None
         # A kernel from an export, or behind the gap of a restore, gets its anchor with the next frame.
-        if (anchor := self.anchor) is None:
+        if (anchor := self.anchor) is None or not self._first_check.note(kernel.position):
             return None
         schemas = {number: (one.version, int(one.kind), one.owner) for number, one in self.schemas.items()}
         head = (
