@@ -12,8 +12,7 @@ from sequencer.service._check_extent import OUTPUTS_MIN
 from sequencer.state_machine import migrates
 from sequencer.types import FrameKind
 from support.machines.bank import SERVICE
-from support.machines.switching_bank import FeeTill, FreeTill, SwitchingBank
-from unit.service.test_code_acceptance import (
+from support.machines.code_checks import (
     DoublePoints,
     InventingTill,
     Points,
@@ -24,6 +23,7 @@ from unit.service.test_code_acceptance import (
     outcome,
     with_store,
 )
+from support.machines.switching_bank import FeeTill, FreeTill, SwitchingBank
 
 
 class RareFeeTill(FreeTill, name="Till"):

@@ -5,7 +5,6 @@ Checked: wrong code is never ready and leaves no trace, the running replica keep
 """
 
 import re
-import shutil
 from pathlib import Path
 from unittest import mock
 
@@ -20,50 +19,22 @@ from sequencer.service._check_extent import OUTPUTS_MIN
 from sequencer.service._code_acceptance import PATIENCE_S
 from sequencer.service._divergence import DivergenceError
 from sequencer.service._readiness import ReadyState
-from sequencer.state_machine import Context, Kernel, StateMachine, handles, migrates
+from sequencer.state_machine import Kernel
 from sequencer.types import FrameKind, Term
-from support.machines.bank import SERVICE, Deposit
+from support.machines.bank import SERVICE
+from support.machines.code_checks import (
+    DoublePoints,
+    InventingTill,
+    Points,
+    SameFeeTill,
+    SamePoints,
+    SameTill,
+    is_refused,
+    outcome,
+    with_store,
+)
 from support.machines.switching_bank import POISON, FeeTill, FreeTill, HaltingTill, SwitchingBank
 from support.stepped.backup import Backup
-
-
-class SameTill(FreeTill, name="Till"):
-    """Another build with the same behaviour."""
-
-
-class SameFeeTill(FeeTill, name="Till"):
-    """Another build with the same behaviour."""
-
-
-class InventingTill(FeeTill, name="Till"):
-    """Another conversion."""
-
-    @migrates(from_version=2)
-    def convert(self, before: FeeTill) -> None:
-        self.cents += 1
-
-
-class Points(StateMachine):
-    """Has no outputs, so only a digest shows what it has computed."""
-
-    factor = staticmethod(lambda: 1)
-
-    def __init__(self) -> None:
-        self.points = 0
-
-    @handles(Deposit)
-    def add(self, deposit: Deposit, ctx: Context) -> None:
-        self.points += self.factor() * deposit.cents // (deposit.cents != POISON)
-
-
-class SamePoints(Points, name="Points"):
-    """Another build with the same behaviour."""
-
-
-class DoublePoints(Points, name="Points"):
-    """Another rule."""
-
-    factor = staticmethod(lambda: 2)
 
 
 @pytest.fixture
@@ -74,43 +45,8 @@ def bank(tmp_path):
     bank.kill()
 
 
-def outcome(bank, machine, number=11, **options):
-    """Start a replica, and return its error; None if it passes. It must not be ready before that."""
-    host = bank.start(machine, number, may_fail=True, **options)
-    program = bank.replicas[number].program
-
-    def is_decided():
-        assert host.ready_state is not ReadyState.READY or host.mode is Mode.RUNNING
-        return program.error or host.mode in (Mode.RUNNING, Mode.STOPPED)
-
-    bank.cluster.run_until(is_decided)
-    assert not bank.log.frames(kind=FrameKind.DIVERGENCE_REPORT)
-    if program.error:
-        bank.kill(number)
-    return program.error
-
-
-def is_refused(error):
-    return isinstance(error, DivergenceError) and "has changed, and differs" in str(error)
-
-
 def now_s(bank):
     return bank.cluster.environment.clock.monotonic()
-
-
-def with_store(bank, machine=FreeTill, name="store"):
-    """Run replica 10 with a store, and return a function that stores a snapshot."""
-    url = str(bank.directory / name)
-    bank.options["stores"] = (url,)
-    assert outcome(bank, machine, 10) is None
-    store = SnapshotStore(ObjectStore(url), cluster=bank.cluster.connection.cluster, service=SERVICE)
-
-    def store_snapshot():
-        bank.cluster.run(0.1)
-        at = bank.mark()
-        bank.cluster.run_until(lambda: any(one.position > at for one in store.newest()))
-
-    return store_snapshot
 
 
 def delete_older_snapshots(bank):
@@ -194,91 +130,6 @@ def test_a_lost_pod_comes_back_with_a_variable_that_has_changed_in_its_directory
     bank.kill(10, loses_disk=True)
     assert outcome(bank, FreeTill) is None
     assert bank.balances() == [100, 199]
-
-
-@pytest.mark.parametrize("end", ["killed", "refused"])
-def test_a_check_that_has_not_ended_well_is_repeated_as_in_an_empty_directory(bank, monkeypatch, end):
-    store_snapshot = with_store(bank)
-    for fee in (FreeTill.fee, FeeTill.fee):
-        monkeypatch.setattr(FreeTill, "fee", fee)
-        bank.deposit(100)
-        store_snapshot()
-    bank.kill(10, loses_disk=True)
-    if end == "killed":
-        host = bank.start(FreeTill, 11)
-        bank.cluster.run_until(lambda: host.inputs > 0)
-        assert host.snapshots.code.is_new
-        bank.kill(11)
-    else:
-        with monkeypatch.context() as typo:
-            typo.setattr(FreeTill, "fee", lambda _, cents: 7)
-            assert is_refused(outcome(bank, FreeTill))
-    assert outcome(bank, FreeTill) is None
-    bank.deposit(100)
-    bank.cluster.run_until(lambda: bank.balances() == [100, 199, 298])
-
-
-@pytest.mark.parametrize("is_stored", [False, True])
-@pytest.mark.parametrize("then", ["the same", "corrected", "corrected, without a check"])
-def test_no_start_uses_the_state_of_an_interrupted_check(bank, monkeypatch, then, is_stored):
-    store_snapshot = with_store(bank, Points)
-    bank.deposit(0)
-    if is_stored:
-        store_snapshot()
-    bank.deposit(100)
-    bank.cluster.run(2 * PATIENCE_S)
-    bank.kill(10, loses_disk=True)
-    with monkeypatch.context() as typo:
-        typo.setattr(Points, "factor", staticmethod(DoublePoints.factor))
-        for _ in range(2):
-            host = bank.start(Points, 11)
-            bank.cluster.run_until(lambda host=host: host.snapshots.unchecked)
-            host.snapshots.finish()
-            assert host.snapshots.code.is_new
-            bank.kill(11)
-        if then == "the same":
-            assert is_refused(outcome(bank, Points))
-    for _ in range(2):
-        assert outcome(bank, Points, check_code="without" not in then) is None
-        bank.cluster.run(1)
-        assert bank.replicas[11].host.kernel.machines[0].points == 100
-        bank.kill(11)
-
-
-def test_no_start_uses_the_state_of_an_interrupted_long_check(bank, monkeypatch):
-    assert outcome(bank, Points, 10) is None
-    bank.cluster.run(0.1)
-    bank.kill(10, loses_disk=True)
-    for _ in range(300):
-        bank.deposit(1)
-        bank.cluster.run(0.001)
-    with monkeypatch.context() as typo:
-        typo.setattr(Points, "factor", staticmethod(DoublePoints.factor))
-        host = bank.start(Points, 11, snapshot_bytes=4096)
-        bank.cluster.run_until(lambda: host.snapshots.taken)
-        assert host.snapshots.code.is_new
-        bank.kill(11)
-    (wrong,) = list_snapshots(host.snapshots.directory.path)
-    left = wrong.read_bytes()
-    assert outcome(bank, Points, snapshot_bytes=4096) is None
-    assert bank.replicas[11].host.kernel.machines[0].points == 300
-    assert left not in [one.read_bytes() for one in list_snapshots(wrong.parent)]
-
-
-def test_a_snapshot_that_is_copied_behind_a_failed_start_is_used(bank):
-    assert outcome(bank, FreeTill, 10) is None
-    bank.deposit(100)
-    floor = bank.cluster.end_segment()
-    bank.cluster.run(0.1)
-    at, healthy = bank.mark(), bank.replicas[10].host.snapshots.directory
-    bank.cluster.run_until(lambda: max(healthy.positions(), default=0) > at)
-    bank.cluster.trim(floor)
-    empty = bank.start(FreeTill, 11, may_fail=True).snapshots.directory
-    bank.cluster.run_until(lambda: bank.replicas[11].program.error)
-    assert "snapshot of another replica" in str(bank.replicas[11].program.error)
-    bank.kill(11)
-    shutil.copy(list_snapshots(healthy.path)[0], empty.path)
-    assert outcome(bank, FreeTill) is None
 
 
 @pytest.mark.parametrize("snapshots", [1, 2])

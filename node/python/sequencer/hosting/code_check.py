@@ -17,12 +17,11 @@ class CodeCheck:
 
     Args:
         directory: State directory of the replica.
-        identity: Identity of the running code; empty if the directory is to have no record.
+        identity: Identity of the running code. If it is empty, nothing is recorded.
         failures: Repeats a failed write of the record.
 
     Attributes:
         is_new: Whether the code has changed, and was not accepted yet.
-        is_recorded: Whether the directory named any code at the start.
     """
 
     def __init__(self, directory: Path, identity: str, failures: FailedSaves) -> None:
@@ -31,8 +30,7 @@ class CodeCheck:
         self._identity = identity
         recorded = self._read()
         self.is_new = bool(identity) and recorded != identity
-        self.is_recorded = bool(recorded)
-        self._is_shared = self.is_new and self.is_recorded
+        self._is_shared = self.is_new and bool(recorded)
         self._is_named = True
 
     @property

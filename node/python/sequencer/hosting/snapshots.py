@@ -7,6 +7,7 @@ snapshot-<position, 20 digits>[-marker]:
 secured-epoch:                   see `SnapshotDirectory.secured_epoch`
 borrowed-VERSION:                see `SnapshotDirectory.is_borrowed`
 marker-time:                     see `SnapshotDirectory.marker_time_ns`
+unchecked-POSITION:              see `service._saving._unchecked_snapshots`
 lock:                            held by the process that uses the directory
 ```
 A snapshot is written to a temporary file, synced, and then renamed, so a crash leaves it complete or absent. The two
@@ -143,6 +144,8 @@ class SnapshotDirectory:
         self._lock: int | None = None
         self.needed: Position | None = None
         """The newest snapshot up to this position is retained."""
+        self.retained: frozenset[Position] = frozenset()
+        """The snapshots at these positions are retained too."""
         self.distance = 0
         """If above 0, the newest snapshot that lies at least this far before the last one is retained, in bytes."""
 
@@ -195,7 +198,7 @@ class SnapshotDirectory:
                 file.flush()
                 sync(file.fileno())
             temporary.replace(path)
-            self._sync_directory()
+            self.sync()
             paths = self._paths()
             at_marker = next((path for path in paths if path.name.endswith(_MARKED)), None)
             needed = next(
@@ -203,7 +206,7 @@ class SnapshotDirectory:
             )
             distant = self.distant()
             for old in paths[_KEPT:]:
-                if old not in (at_marker, needed) and position_of(old) != distant:
+                if old not in (at_marker, needed) and position_of(old) not in (distant, *self.retained):
                     old.unlink(missing_ok=True)
         except OSError as error:
             text = f"The snapshot at {head.position} cannot be written to {path}: {error.strerror}."
@@ -284,9 +287,9 @@ class SnapshotDirectory:
         try:
             if borrowed_from is not None:
                 (self.path / f"{_BORROWED}{borrowed_from}").touch()
-                self._sync_directory()
+                self.sync()
             file.replace(path)
-            self._sync_directory()
+            self.sync()
         except OSError as error:
             raise StorageError(f"{file} cannot be renamed to {path}: {error.strerror}.") from error
 
@@ -298,7 +301,7 @@ class SnapshotDirectory:
         """
         try:
             path.replace(path.with_name(_DOUBTFUL + path.name))
-            self._sync_directory()
+            self.sync()
         except OSError as error:
             raise StorageError(f"{path} cannot be renamed: {error.strerror}.") from error
 
@@ -342,7 +345,8 @@ class SnapshotDirectory:
     def _paths(self) -> list[Path]:
         return list_snapshots(self.path)
 
-    def _sync_directory(self) -> None:
+    def sync(self) -> None:
+        """Make the names in the directory durable."""
         descriptor = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
         try:
             sync(descriptor)

@@ -114,8 +114,8 @@ class CheckExtent:
         far = self.start + self._computed - self._settings.snapshot_bytes
         return Position(max(self._point.own_from, self.start - 1 if self._goes_stepwise else far))
 
-    def reach_last_output(self, cause: Position, checked_from: Position) -> Position | None:
-        """As `widen`, for a build that has begun at its own snapshot; None if it need not go back.
+    def widen_own(self, cause: Position, checked_from: Position) -> Position | None:
+        """Return the position to which a build must go back that has begun at its own snapshot; None for none.
 
         Args:
             cause: Cause of the newest output in the log.
@@ -134,9 +134,9 @@ class CheckExtent:
         return cause
 
     def narrow(self) -> Position:
-        """As `widen`, when the log does not reach back that far. The check now goes back one snapshot at a time.
+        """Return a later position for the check, because the log does not reach back to the last one.
 
-        After `reach_last_output`, it returns to its last start instead.
+        The check now goes back one snapshot at a time. After `widen_own`, it returns to its last start instead.
 
         Raises:
             FailedError: It does so already.

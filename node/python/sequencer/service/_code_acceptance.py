@@ -154,7 +154,7 @@ class CodeAcceptance:
                     "the check has reached no output, so it may have missed a changed rule. If you have changed a "
                     "rule, a variable or a data file, stop this replica, and release the change as a higher version"
                 )
-        snapshots.code.accept()
+        snapshots.accept_code()
 
     def _earlier_start(self, *, is_permitted: bool) -> Position | None:
         """Return the newest position from which the check must begin again; None if it is long enough."""
@@ -167,7 +167,7 @@ class CodeAcceptance:
         # The contract comes first: it names the newer build, which a replay of older log would take for a lost handler.
         if not (own and is_permitted and self._settings.check_code) or start.found is None:
             return None
-        return extent.reach_last_output(start.found.last_cause, own[-1].checked_from)
+        return extent.widen_own(start.found.last_cause, own[-1].checked_from)
 
     def _check_migrations(self) -> None:
         start, snapshots = self._follower.start, self._snapshots
@@ -320,6 +320,6 @@ class CodeAcceptance:
         if extent.cut_at or not is_new:
             return False
         extent.cut_at = Position(newest)
-        own = [at for at in self._snapshots.unchecked if at < newest]
+        own = [at for at in self._snapshots.unchecked.own if at < newest]
         self._follower.restart(Restart(max(self._follower.origin, extent.start, *own)))
         return True

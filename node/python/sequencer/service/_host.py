@@ -98,7 +98,7 @@ class Host(ReplicaView):
         records: Typed records on their way to the leader.
         exporter: Exports of its state.
         switches: Its part in switches of versions.
-        watch: Stops it at a handler that does not return.
+        watch: Stops the replica if a handler does not return.
         timing: Processing times of messages.
         sending: Queue of outputs.
         bad_inputs: Inputs that reached no handler.

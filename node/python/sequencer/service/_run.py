@@ -40,8 +40,8 @@ def run_service(
 
     Args:
         is_stopping: Called between turns, at least ten times per second.
-        previous: State machines of previous versions, by version. If there are any, the replica is a canary until its
-            version is promoted; then it continues their state.
+        previous: State machines of previous versions, by version. With them, the replica is a canary until its
+            version is promoted. It then continues their state.
         expectations: Intended differences between this version and the active one.
         outside: Conditions for the promotion that other systems decide.
         recomputes: Whether to compare a version without `previous`, which computes its state from the start of the log.
@@ -122,7 +122,7 @@ def open_replica(
             raise
         except SequencerError as error:
             if isinstance(error, DivergenceError) and isinstance(host.kernel, Kernel) and not host.is_standby:
-                save_diverged_state(settings.state, host.kernel, is_checked=snapshots.code.is_new)
+                save_diverged_state(settings.state, host.kernel, is_of_check=snapshots.code.is_new)
                 if outputs := host.kernel.describe_divergence():
                     error.args = (f"{error} It computed {outputs}.",)
             error.args = (with_service_name(str(error), settings.service, settings.name),)

@@ -21,18 +21,18 @@ class DivergedState(msgspec.Struct, frozen=True):
     parts: dict[str, bytes]
 
 
-def save_diverged_state(directory: Path, kernel: Kernel, *, is_checked: bool = False) -> None:
+def save_diverged_state(directory: Path, kernel: Kernel, *, is_of_check: bool = False) -> None:
     """Save the state once per epoch: a restarted replica halts again, but has lost the state that differed.
 
     Args:
-        is_checked: Whether changed code has computed the state for its check. It then gets a second file, which the
+        is_of_check: Whether changed code has computed the state for its check. It then gets a second file, which the
             next refusal replaces.
     """
     path = directory / f"{_FILE}-{kernel.epoch}"
     try:
-        if is_checked and _paths.exists(path):
+        if is_of_check and _paths.exists(path):
             path = path.with_name(f"{path.name}-refused")
-        if is_checked or not _paths.exists(path):
+        if is_of_check or not _paths.exists(path):
             path.write_bytes(msgspec.msgpack.encode(DivergedState(kernel.position, kernel.state_parts())))
     except (OSError, MisuseError) as error:
         _LOG.warning("the state cannot be saved for a comparison", extra={"facts": {"why": str(error)}})

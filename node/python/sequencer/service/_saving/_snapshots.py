@@ -10,7 +10,6 @@ import contextlib
 import logging
 from collections import deque
 from collections.abc import Collection, Mapping
-from functools import partial
 from types import MappingProxyType
 from typing import Final
 
@@ -20,7 +19,6 @@ from sequencer._records._anchors import Anchor, anchor_before
 from sequencer._records._bodies import SchemaOwner
 from sequencer._records._starts import ServiceStart
 from sequencer._records._switch_records import Base
-from sequencer._system import _paths
 from sequencer.environment import SYSTEM, Environment
 from sequencer.hosting.failed_saves import SNAPSHOT
 from sequencer.hosting.saved_state import SavedState, StateOwner
@@ -36,10 +34,10 @@ from sequencer.service._file_chores import FileChores
 from sequencer.service._identity import Build
 from sequencer.service._mode import mode_of
 from sequencer.service._native_kernel import NativeKernel
-from sequencer.service._saving._first_check import FirstCheck
 from sequencer.service._saving._replica_markers import ReplicaMarkers
 from sequencer.service._saving._snapshot_loader import SnapshotLoader
 from sequencer.service._saving._snapshot_writer import MARKING_MAX, SnapshotWriter
+from sequencer.service._saving._unchecked_snapshots import UncheckedSnapshots
 from sequencer.service._saving._work_budget import WorkBudget
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._switching._held_tables import FREE_AFTER_S
@@ -69,7 +67,7 @@ class ReplicaSnapshots:
         build: Build of this replica, which its snapshots name once the code is checked.
         is_of_own_build: Whether this build has computed the replica's first state before, or has reproduced the log
             from there on. The log in front of that state then needs no check.
-        unchecked: Positions of the snapshots that this process has taken before its code was checked.
+        unchecked: Snapshots that have come into the directory while the code is being checked.
         failures: Files of the directory that could not be saved.
         schemas: Owners of schemas, according to the log read so far; each snapshot contains them.
         inherited: Position up to which another version has computed the state; 0 if there is none.
@@ -107,7 +105,9 @@ class ReplicaSnapshots:
             earlier_versions=previous.keys(),
             environment=environment,
         )
-        self._first_check = FirstCheck(directory, self._saved.code)
+        self.unchecked = UncheckedSnapshots(directory, self._saved.failures)
+        if self._saved.code.is_new:
+            self.unchecked.begin()
         self.loader = SnapshotLoader(settings, machines, previous, self._saved)
         self._budget = WorkBudget(environment.clock, replica=settings.replica, replicas=settings.replicas)
         self._writer = SnapshotWriter(directory, self._saved.failures, self._budget, environment)
@@ -124,7 +124,6 @@ class ReplicaSnapshots:
         self.unreported: deque[Progress] = deque(maxlen=_UNREPORTED_MAX)
         self.stores = self._saved.stores
         self.code = self._saved.code
-        self.unchecked: set[Position] = set()
         self.failures = self._saved.failures
         self.schemas: dict[int, SchemaOwner] = {}
         self.inherited = Position(0)
@@ -245,7 +244,7 @@ class ReplicaSnapshots:
         while self._released:
             self._released.popleft()[1]._drop_state()
         loaded = self.loader.load(skips, upto=upto, is_doubtful=is_doubtful, base=base, is_agreed=is_agreed)
-        self._first_check.note()
+        self.unchecked.mark_fetched()
         # The leader, or the log before a restart, may have named the schemas of a later position.
         self.schemas.update(loaded.schemas | self.schemas)
         self._use(loaded.kernel, loaded.inherited, newest=loaded.newest, size=loaded.size)
@@ -271,6 +270,12 @@ class ReplicaSnapshots:
             self.is_of_own_build |= not self.code.names_other_code
         elif self._settings.check_code is not False:
             self.code.doubt(is_named=is_named, is_shared=head is not None and not self.build.has(head.build))
+            self.unchecked.begin()
+
+    def accept_code(self) -> None:
+        """Trust the code and its snapshots, because it has passed the check."""
+        self.unchecked.accept()
+        self.code.accept()
 
     @property
     def lacks_migrations(self) -> bool:
@@ -339,11 +344,7 @@ class ReplicaSnapshots:
         """
         self.is_paused = True
         self.finish()
-        for at in self.unchecked:
-            for path in filter(_paths.exists, (self.directory.path_of(at), self.directory.marked_path(at))):
-                self.failures.write(
-                    "new name of a doubtful snapshot", partial(self.directory.set_aside, path)
-                )
+        self.unchecked.set_own_aside()
 
     def need(self, position: Position | None) -> None:
         """Retain the newest snapshot up to a position; None releases it."""
@@ -388,7 +389,6 @@ class ReplicaSnapshots:
             is_ready: Whether the replica has caught up once. From then on, its work has a budget.
         """
         self._budget.is_routine = is_ready and not self.code.is_new
-        self._first_check.turn()
         while self._released and self._clock() >= self._released[0][0]:
             self._released.popleft()[1]._drop_state()
         kernel, writer = self._kernel, self._writer
@@ -438,7 +438,9 @@ class ReplicaSnapshots:
         if kernel.awaited is not None or self.is_paused or self.is_recounting:
             return None
         # A kernel from an export, or behind the gap of a restore, gets its anchor with the next frame.
-        if (anchor := self.anchor) is None or not self._first_check.note(kernel.position):
+        if (anchor := self.anchor) is None:
+            return None
+        if self.code.is_new and not self.unchecked.mark_own(kernel.position):
             return None
         schemas = {number: (one.version, int(one.kind), one.owner) for number, one in self.schemas.items()}
         head = (
@@ -448,8 +450,6 @@ class ReplicaSnapshots:
             .anchored(anchor)
             .migrated_by(self._count_migrations())
         )
-        if self.code.is_new:
-            self.unchecked.add(kernel.position)
         is_known = kernel.is_in_charge and (self.is_of_own_build or not self.code.is_new)
         return head.built_by(self.running_build) if is_known else head
 

@@ -1,0 +1,201 @@
+"""No start uses the state that a killed or refused check of the code has computed.
+
+Input: real replicas on a stepped cluster, whose check runs with a wrong variable and does not end well.
+Checked: the next start has the snapshots that the first one had, and computes the right state.
+"""
+
+import errno
+import shutil
+from pathlib import Path
+from unittest import mock
+
+import pytest
+from sequencer.hosting.snapshots import list_snapshots
+from sequencer.service._code_acceptance import PATIENCE_S
+from sequencer.service._readiness import ReadyState
+from support.machines.code_checks import DoublePoints, Points, SamePoints, is_refused, outcome, with_store
+from support.machines.switching_bank import FeeTill, FreeTill, SwitchingBank
+
+
+@pytest.fixture
+def bank(tmp_path):
+    bank = SwitchingBank(tmp_path, hold_bytes=0)
+    bank.options = {"check_code": True}
+    yield bank
+    bank.kill()
+
+
+@pytest.mark.parametrize("end", ["killed", "refused"])
+def test_a_check_that_has_not_ended_well_is_repeated_as_in_an_empty_directory(bank, monkeypatch, end):
+    store_snapshot = with_store(bank)
+    for fee in (FreeTill.fee, FeeTill.fee):
+        monkeypatch.setattr(FreeTill, "fee", fee)
+        bank.deposit(100)
+        store_snapshot()
+    bank.kill(10, loses_disk=True)
+    if end == "killed":
+        host = bank.start(FreeTill, 11)
+        bank.cluster.run_until(lambda: host.inputs > 0)
+        assert host.snapshots.code.is_new
+        bank.kill(11)
+    else:
+        with monkeypatch.context() as typo:
+            typo.setattr(FreeTill, "fee", lambda _, cents: 7)
+            assert is_refused(outcome(bank, FreeTill))
+    assert outcome(bank, FreeTill) is None
+    bank.deposit(100)
+    bank.cluster.run_until(lambda: bank.balances() == [100, 199, 298])
+
+
+@pytest.mark.parametrize("is_stored", [False, True])
+@pytest.mark.parametrize("then", ["the same", "corrected", "corrected, without a check"])
+def test_no_start_uses_the_state_of_an_interrupted_check(bank, monkeypatch, then, is_stored):
+    store_snapshot = with_store(bank, Points)
+    bank.deposit(0)
+    if is_stored:
+        store_snapshot()
+    bank.deposit(100)
+    bank.cluster.run(2 * PATIENCE_S)
+    bank.kill(10, loses_disk=True)
+    with monkeypatch.context() as typo:
+        typo.setattr(Points, "factor", staticmethod(DoublePoints.factor))
+        for _ in range(2):
+            host = bank.start(Points, 11)
+            bank.cluster.run_until(lambda host=host: host.snapshots.unchecked.own)
+            host.snapshots.finish()
+            assert host.snapshots.code.is_new
+            bank.kill(11)
+        if then == "the same":
+            assert is_refused(outcome(bank, Points))
+    for _ in range(2):
+        assert outcome(bank, Points, check_code="without" not in then) is None
+        bank.cluster.run(1)
+        assert bank.replicas[11].host.kernel.machines[0].points == 100
+        bank.kill(11)
+
+
+def test_no_start_uses_the_state_of_an_interrupted_long_check(bank, monkeypatch):
+    assert outcome(bank, Points, 10) is None
+    bank.cluster.run(0.1)
+    bank.kill(10, loses_disk=True)
+    for _ in range(300):
+        bank.deposit(1)
+        bank.cluster.run(0.001)
+    with monkeypatch.context() as typo:
+        typo.setattr(Points, "factor", staticmethod(DoublePoints.factor))
+        host = bank.start(Points, 11, snapshot_bytes=4096)
+        bank.cluster.run_until(lambda: host.snapshots.taken)
+        assert host.snapshots.code.is_new
+        bank.kill(11)
+    (wrong,) = list_snapshots(host.snapshots.directory.path)
+    left = wrong.read_bytes()
+    assert outcome(bank, Points, snapshot_bytes=4096) is None
+    assert bank.replicas[11].host.kernel.machines[0].points == 300
+    assert left not in [one.read_bytes() for one in list_snapshots(wrong.parent)]
+
+
+def test_a_snapshot_that_is_copied_behind_a_failed_start_is_used(bank):
+    assert outcome(bank, FreeTill, 10) is None
+    bank.deposit(100)
+    floor = bank.cluster.end_segment()
+    bank.cluster.run(0.1)
+    at, healthy = bank.mark(), bank.replicas[10].host.snapshots.directory
+    bank.cluster.run_until(lambda: max(healthy.positions(), default=0) > at)
+    bank.cluster.trim(floor)
+    empty = bank.start(FreeTill, 11, may_fail=True).snapshots.directory
+    bank.cluster.run_until(lambda: bank.replicas[11].program.error)
+    assert "snapshot of another replica" in str(bank.replicas[11].program.error)
+    bank.kill(11)
+    shutil.copy(list_snapshots(healthy.path)[0], empty.path)
+    assert outcome(bank, FreeTill) is None
+
+
+def deposit_many(bank, cents=1):
+    """Send 600 deposits, with six markers."""
+    for _ in range(6):
+        for _ in range(100):
+            bank.deposit(cents)
+            bank.cluster.run(0.001)
+        bank.mark()
+
+
+def points_when_ready(bank, host):
+    bank.cluster.run_until(lambda: host.ready_state is ReadyState.READY)
+    return host.kernel.machines[0].points
+
+
+def interrupt_wrong_check(bank, monkeypatch, machine, number, snapshots=5):
+    """Kill a replica with a wrong variable once it has taken more snapshots than a directory retains."""
+    with monkeypatch.context() as typo:
+        typo.setattr(Points, "factor", staticmethod(DoublePoints.factor))
+        host = bank.start(machine, number, snapshot_bytes=4096)
+        bank.cluster.run_until(lambda: host.snapshots.taken >= snapshots)
+        assert host.snapshots.code.is_new
+        bank.kill(number)
+
+
+@pytest.mark.parametrize("checks_code", [False, True])
+def test_an_interrupted_check_leaves_the_snapshots_from_before_it(bank, monkeypatch, checks_code):
+    """The directory has no record of its code, because the replica has run without the option."""
+    assert outcome(bank, Points, 10, check_code=None) is None
+    bank.deposit(0)
+    at, directory = bank.mark(), bank.replicas[10].host.snapshots.directory
+    bank.cluster.run_until(lambda: max(directory.positions(), default=0) > at)
+    bank.kill(10)
+    before = list_snapshots(directory.path)
+    deposit_many(bank)
+    interrupt_wrong_check(bank, monkeypatch, Points, 10)
+    host = bank.start(Points, 10, check_code=checks_code)
+    assert list_snapshots(directory.path) == before
+    assert points_when_ready(bank, host) == 600
+
+
+def test_an_interrupted_check_leaves_nothing_with_the_default_options(bank, monkeypatch):
+    """The log names the build, but its first check has begun behind the start of this one."""
+    bank.options = {"snapshot_bytes": 4096}
+    assert outcome(bank, Points, 10) is None
+    deposit_many(bank, cents=0)
+    bank.kill(10)
+    assert points_when_ready(bank, bank.start(SamePoints, 10)) == 0
+    bank.kill(10, loses_disk=True)
+    deposit_many(bank)
+    interrupt_wrong_check(bank, monkeypatch, SamePoints, 11, snapshots=10)
+    assert points_when_ready(bank, bank.start(SamePoints, 11)) == 600
+
+
+def test_interrupted_checks_do_not_fill_the_disk(bank, monkeypatch):
+    assert outcome(bank, Points, 10) is None
+    bank.cluster.run(0.1)
+    bank.kill(10, loses_disk=True)
+    deposit_many(bank)
+    interrupt_wrong_check(bank, monkeypatch, Points, 11)
+    directory = bank.start(Points, 11).snapshots.directory
+    assert not list(directory.path.glob("*snapshot*"))
+
+
+def test_the_snapshots_of_a_passed_check_stay(bank):
+    assert outcome(bank, Points, 10) is None
+    bank.cluster.run(0.1)
+    bank.kill(10, loses_disk=True)
+    deposit_many(bank)
+    assert outcome(bank, Points, snapshot_bytes=4096) is None
+    snapshots = bank.replicas[11].host.snapshots
+    snapshots.finish()
+    taken = snapshots.directory.positions()
+    bank.kill(11)
+    assert taken
+    assert bank.start(Points, 11).snapshots.directory.positions() == taken
+
+
+def test_a_snapshot_that_cannot_be_marked_is_reported_as_failed(bank):
+    assert outcome(bank, Points, 10) is None
+    bank.cluster.run(0.1)
+    bank.kill(10, loses_disk=True)
+    deposit_many(bank)
+    with mock.patch.object(Path, "touch", side_effect=OSError(errno.ENOSPC, "No space left on device")):
+        snapshots = bank.start(Points, 11, snapshot_bytes=4096).snapshots
+        bank.cluster.run_until(lambda: snapshots.failures.why)
+        assert "No space left on device" in snapshots.failures.why
+        assert not snapshots.directory.positions()
+    bank.mark()
+    bank.cluster.run_until(lambda: snapshots.directory.positions() and not snapshots.failures.why)
