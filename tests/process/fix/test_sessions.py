@@ -16,6 +16,7 @@ from support.fix.script import PASSWORD, play
 from support.fix.venue import UNTIMED, Venue, counterparties
 from support.fix.wire import VERSIONS, Peer
 from support.processes.cluster import Cluster
+from support.processes.dev_cluster import wait_for
 
 CASES = read_cases()
 THREADS = 24
@@ -62,12 +63,15 @@ def play_all(acceptor, port, **options):
 def test_quickfix_behaves_as_the_cases_say(tmp_path):
     turn = threading.Lock()
 
-    def catch_up():
+    def catch_up(dropped):
         """QuickFIX/J closes a session's new connection if it finds a message of the old one in its queue.
 
         All sessions share that queue, so an answer in another session shows that the message has left it.
+        It also closes a dropped connection before it has freed the session.
         """
         with turn:
+            if dropped is not None:
+                wait_for(lambda: not acceptor.is_connected(dropped) or None, "the session is free")
             spare.send("35=1|112=done")
             assert spare.receive().get(112) == "done"
 

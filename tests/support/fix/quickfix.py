@@ -133,6 +133,12 @@ class Acceptor(_Jvm):
             self.close()
             raise AssertionError(f"The acceptor has not started:\n{self._errors.read_text()}")
 
+    def is_connected(self, comp_id: str) -> bool:
+        """Return whether the session of a counterparty still has a connection. Not thread-safe."""
+        self.process.stdin.write(f"{comp_id}\n".encode())
+        self.process.stdin.flush()
+        return {b"true\n": True, b"false\n": False}[self.process.stdout.readline()]
+
 
 class Session:
     """One session of an initiator.

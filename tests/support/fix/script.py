@@ -36,15 +36,17 @@ _HEADER = {
 _HEADER |= {"90", "91", "212", "213", "347", "369", "627", "628", "629", "630", "1128"}
 _LAST_REASON_OF_FIX_42 = 11
 _CHAT_S = 0.2
+CatchUp = Callable[[str | None], None]
 
 
 def play(
-    script: Sequence[str], port: int, comp_id: str, version: str, catch_up: Callable[[], None] = lambda: None
+    script: Sequence[str], port: int, comp_id: str, version: str, catch_up: CatchUp = lambda _: None
 ) -> None:
     """Play a script on a session that has not been used.
 
     Args:
         catch_up: Waits until the acceptor has handled all that it has received. Called before each further connection.
+            After `drop`, it gets the id of the session, and also waits until that session is free; otherwise None.
 
     Raises:
         AssertionError: The acceptor has behaved in another way. The text has all messages.
@@ -65,7 +67,7 @@ def play(
 
 class _Player:
     def __init__(
-        self, stack: contextlib.ExitStack, port: int, comp_id: str, version: str, catch_up: Callable[[], None]
+        self, stack: contextlib.ExitStack, port: int, comp_id: str, version: str, catch_up: CatchUp
     ) -> None:
         self.history: list[str] = []
         self._stack, self._port, self._comp_id, self._version = stack, port, comp_id, version
@@ -73,7 +75,6 @@ class _Player:
         self._next_out = self._next_in = 1
         self._originals: dict[int, Message] = {}
         self._unsent = b""
-        self._repeatable: bytes | None = None
         self._was_dropped = False
         self._peers: list[Peer] = []
         self._connect()
@@ -114,7 +115,8 @@ class _Player:
             case "next", [number]:
                 self._next_out = int(number)
             case "connect", []:
-                self._catch_up()
+                self._catch_up(self._comp_id if self._was_dropped else None)
+                self._was_dropped = False
                 self._connect()
             case "back", []:
                 self._peers.pop()
@@ -133,7 +135,6 @@ class _Player:
     def _send(self, data: bytes) -> None:
         data, self._unsent = self._unsent + data, b""
         self.history.append(f"    sent {Message(data)!r:.400}")
-        self._repeatable, self._was_dropped = data if self._was_dropped else None, False
         self._peers[-1].socket.sendall(data)
 
     def _encode(self, words: Sequence[str]) -> bytes:
@@ -184,14 +185,6 @@ class _Player:
 
     def _receive(self, timeout_s: float = WAIT_S) -> Message | None:
         found = self._peers[-1].receive(timeout_s)
-        deadline = time.monotonic() + WAIT_S
-        # An acceptor may close a dropped connection before it has freed the session.
-        while found is None and self._repeatable is not None and time.monotonic() < deadline:
-            self._peers.pop().close()
-            self._connect()
-            self._peers[-1].socket.sendall(self._repeatable)
-            found = self._peers[-1].receive()
-        self._repeatable = None
         self.history.append(f"    got {found!r:.400}")
         self.is_open = found is not None
         if found is not None:

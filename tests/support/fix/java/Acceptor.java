@@ -1,4 +1,5 @@
-import java.io.OutputStream;
+import java.io.BufferedReader;
+import java.io.InputStreamReader;
 import java.util.ArrayList;
 import java.util.List;
 import org.apache.mina.core.filterchain.IoFilterAdapter;
@@ -9,7 +10,8 @@ import quickfix.mina.SessionConnector;
 
 /**
  * A QuickFIX/J acceptor that acknowledges each order as `desk.py` does. Its argument is a file of settings.
- * It prints one line when it listens, and ends with its standard input.
+ * It prints one line when it listens, and ends with its standard input. Each line of input names a counterparty, and
+ * the answer says whether its session has a connection.
  */
 public final class Acceptor extends ApplicationAdapter {
     private final SessionSettings settings;
@@ -28,7 +30,9 @@ public final class Acceptor extends ApplicationAdapter {
         acceptor.setIoFilterChainBuilder(chain -> chain.addLast("old connections", new OldConnections()));
         acceptor.start();
         System.out.println("listening");
-        System.in.transferTo(OutputStream.nullOutputStream());
+        new BufferedReader(new InputStreamReader(System.in)).lines().forEach(name -> System.out.println(
+                acceptor.getManagedSessions().stream()
+                        .anyMatch(one -> one.getSessionID().getTargetCompID().equals(name) && one.hasResponder())));
         Runtime.getRuntime().halt(0);
     }
 
