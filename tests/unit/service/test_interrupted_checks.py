@@ -4,15 +4,15 @@ Input: real replicas on a stepped cluster, whose check runs with a wrong variabl
 Checked: the next start has the snapshots that the first one had, and computes the right state.
 """
 
-import errno
 import shutil
 from pathlib import Path
-from unittest import mock
 
 import pytest
-from sequencer.hosting.snapshots import list_snapshots
+from sequencer._records._switch_records import Converted
+from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead, list_snapshots, position_of
 from sequencer.service._code_acceptance import PATIENCE_S
 from sequencer.service._readiness import ReadyState
+from sequencer.types import FrameKind
 from support.machines.code_checks import DoublePoints, Points, SamePoints, is_refused, outcome, with_store
 from support.machines.switching_bank import FeeTill, FreeTill, SwitchingBank
 
@@ -61,7 +61,7 @@ def test_no_start_uses_the_state_of_an_interrupted_check(bank, monkeypatch, then
         typo.setattr(Points, "factor", staticmethod(DoublePoints.factor))
         for _ in range(2):
             host = bank.start(Points, 11)
-            bank.cluster.run_until(lambda host=host: host.snapshots.unchecked.own)
+            bank.cluster.run_until(lambda host=host: host.snapshots.unchecked)
             host.snapshots.finish()
             assert host.snapshots.code.is_new
             bank.kill(11)
@@ -87,7 +87,7 @@ def test_no_start_uses_the_state_of_an_interrupted_long_check(bank, monkeypatch)
         bank.cluster.run_until(lambda: host.snapshots.taken)
         assert host.snapshots.code.is_new
         bank.kill(11)
-    (wrong,) = list_snapshots(host.snapshots.directory.path)
+    (wrong,) = host.snapshots.directory.paths()
     left = wrong.read_bytes()
     assert outcome(bank, Points, snapshot_bytes=4096) is None
     assert bank.replicas[11].host.kernel.machines[0].points == 300
@@ -187,15 +187,66 @@ def test_the_snapshots_of_a_passed_check_stay(bank):
     assert bank.start(Points, 11).snapshots.directory.positions() == taken
 
 
-def test_a_snapshot_that_cannot_be_marked_is_reported_as_failed(bank):
+def test_a_snapshot_gets_its_normal_name_only_by_confirmation(tmp_path):
+    with SnapshotDirectory(tmp_path) as directory:
+        directory.is_unchecked = True
+        directory.save(SnapshotHead(cluster="c", service=1, name="s", version=1, position=64), b"state")
+        directory.is_unchecked = False
+        assert (directory.positions(), list_snapshots(tmp_path)) == ([64], [])
+        directory.confirm()
+    with SnapshotDirectory(tmp_path) as directory:
+        assert directory.positions() == [64]
+
+
+def test_an_interrupted_check_leaves_nothing_that_a_user_would_copy(bank, monkeypatch):
     assert outcome(bank, Points, 10) is None
     bank.cluster.run(0.1)
     bank.kill(10, loses_disk=True)
     deposit_many(bank)
-    with mock.patch.object(Path, "touch", side_effect=OSError(errno.ENOSPC, "No space left on device")):
-        snapshots = bank.start(Points, 11, snapshot_bytes=4096).snapshots
-        bank.cluster.run_until(lambda: snapshots.failures.why)
-        assert "No space left on device" in snapshots.failures.why
-        assert not snapshots.directory.positions()
-    bank.mark()
-    bank.cluster.run_until(lambda: snapshots.directory.positions() and not snapshots.failures.why)
+    interrupt_wrong_check(bank, monkeypatch, Points, 11)
+    assert not list((bank.directory / "11").glob("snapshot-*"))
+
+
+def test_snapshots_that_are_copied_behind_an_interrupted_check_stay(bank, monkeypatch):
+    assert outcome(bank, Points, 10) is None
+    deposit_many(bank, cents=0)
+    bank.cluster.run(0.1)
+    bank.kill(10)
+    interrupt_wrong_check(bank, monkeypatch, Points, 11, snapshots=6)
+    copies = [Path(shutil.copy(one, bank.directory / "11")) for one in list_snapshots(bank.directory / "10")]
+    assert copies
+    assert list_snapshots(bank.start(Points, 11).snapshots.directory.path) == copies
+
+
+def test_refusals_do_not_fill_the_disk(bank, monkeypatch):
+    assert outcome(bank, Points, 10) is None
+    bank.deposit(0)
+    bank.cluster.run_until(lambda: bank.log.frames(kind=FrameKind.PROGRESS))
+    bank.deposit(100)
+    bank.cluster.run_until(lambda: bank.replicas[10].host.kernel.machines[0].points)
+    monkeypatch.setattr(Points, "factor", staticmethod(DoublePoints.factor))
+    assert is_refused(outcome(bank, Points))
+    assert not list((bank.directory / "11").glob("*snapshot*"))
+
+
+def test_a_check_from_the_base_replaces_no_snapshot(bank):
+    bank.options = {}
+    bank.start_version(FreeTill, 1)
+    bank.deposit(100)
+    bank.start_version(FeeTill, 2, standby=True)
+    assert isinstance(bank.decision(bank.begin_switch(2)), Converted)
+    bank.kill(10, 11, 21)
+    directory = bank.replicas[20].host.snapshots.directory
+    bank.deposit(100)
+    at = bank.mark()
+    bank.cluster.run_until(lambda: max(directory.positions(), default=0) > at)
+    bank.cluster.run(0.1)
+    bank.kill(20)
+    before = {one: one.stat().st_ino for one in list_snapshots(directory.path)}
+    host = bank.start(FeeTill, 20, check_code=True)
+    bank.cluster.run_until(lambda: host.snapshots.unchecked & set(map(position_of, before)))
+    host.snapshots.finish()
+    assert host.snapshots.code.is_new
+    bank.kill(20)
+    assert bank.start(FeeTill, 20).snapshots.directory.paths() == list(before)
+    assert {one: one.stat().st_ino for one in before} == before

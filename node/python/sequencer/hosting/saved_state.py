@@ -5,13 +5,12 @@ from collections.abc import Callable, Collection, Iterator
 from typing import NamedTuple, Protocol, TypeVar
 
 from sequencer._records._anchors import Anchor
-from sequencer._system import _paths
 from sequencer.backup import SnapshotStore, StoredSnapshot
 from sequencer.environment import SYSTEM, Environment
 from sequencer.hosting.code_check import CodeCheck
 from sequencer.hosting.downloads import Downloads
 from sequencer.hosting.failed_saves import FailedSaves
-from sequencer.hosting.snapshots import Snapshot, SnapshotDirectory, SnapshotHead, check_belongs
+from sequencer.hosting.snapshots import Snapshot, SnapshotDirectory, SnapshotHead, check_belongs, position_of
 from sequencer.hosting.uploads import Uploads
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
@@ -147,8 +146,8 @@ class SavedState:
         text = "a snapshot is skipped: the cluster has lost the log from which it was computed"
         _LOG.error(text, extra={"facts": {"position": anchor.end}})
         self.downloads.lost.add(anchor)
-        for path in (self.directory.path_of(anchor.end), self.directory.marked_path(anchor.end)):
-            if _paths.exists(path):
+        for path in self.directory.paths():
+            if position_of(path) == anchor.end:
                 self.directory.set_aside(path)
 
     def restore(

@@ -7,7 +7,7 @@ snapshot-<position, 20 digits>[-marker]:
 secured-epoch:                   see `SnapshotDirectory.secured_epoch`
 borrowed-VERSION:                see `SnapshotDirectory.is_borrowed`
 marker-time:                     see `SnapshotDirectory.marker_time_ns`
-unchecked-POSITION:              see `service._saving._unchecked_snapshots`
+unchecked-snapshot-...:          see `SnapshotDirectory.is_unchecked`
 lock:                            held by the process that uses the directory
 ```
 A snapshot is written to a temporary file, synced, and then renamed, so a crash leaves it complete or absent. The two
@@ -55,6 +55,7 @@ _SECURED = "secured-epoch"
 _BORROWED = "borrowed-"
 _MARKER_TIME = "marker-time"
 _DOUBTFUL = "doubtful-"
+_UNCHECKED = "unchecked-"
 _BUILD, _MIGRATIONS = -1, -2
 """Keys in `SnapshotHead.schemas`; no frame ends at position 1 or 2, so no anchor has them."""
 
@@ -144,8 +145,11 @@ class SnapshotDirectory:
         self._lock: int | None = None
         self.needed: Position | None = None
         """The newest snapshot up to this position is retained."""
-        self.retained: frozenset[Position] = frozenset()
-        """The snapshots at these positions are retained too."""
+        self.is_unchecked = False
+        """Whether new snapshots, taken or fetched, belong to a check of the code, until `confirm`.
+
+        Invariant: only this process uses them, and they displace no other snapshot. The next start deletes them.
+        """
         self.distance = 0
         """If above 0, the newest snapshot that lies at least this far before the last one is retained, in bytes."""
 
@@ -155,8 +159,9 @@ class SnapshotDirectory:
             self.path.mkdir(parents=True, exist_ok=True)
             self._lock = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            for incomplete in [*self.path.glob(f"{_TEMPORARY}*"), *self.path.glob(f"{_EXPORT}*")]:
-                incomplete.unlink()
+            for prefix in (_TEMPORARY, _EXPORT, _UNCHECKED + _PREFIX):
+                for left in list(self.path.glob(f"{prefix}*")):
+                    left.unlink()
         except BlockingIOError:
             self._let_go()
             raise StorageError(
@@ -183,7 +188,7 @@ class SnapshotDirectory:
         pieces = chain([encoded], [kernel] if isinstance(kernel, bytes | memoryview) else kernel)
         # The snapshot at a marker may be written while another one is not finished.
         temporary = self.path / f"{_TEMPORARY}-{head.position}"
-        path = self._path(head.position, "" if head.digest is None else _MARKED)
+        path = self._new_path(head.position, "" if head.digest is None else _MARKED)
         try:
             with temporary.open("wb") as file:
                 size = file.seek(_HEAD.size)
@@ -198,15 +203,15 @@ class SnapshotDirectory:
                 file.flush()
                 sync(file.fileno())
             temporary.replace(path)
-            self.sync()
-            paths = self._paths()
-            at_marker = next((path for path in paths if path.name.endswith(_MARKED)), None)
+            self._sync_directory()
+            paths = self._unchecked() if path.name.startswith(_UNCHECKED) else self.paths()
+            at_marker = next((path for path in paths if is_marked(path)), None)
             needed = next(
                 (path for path in paths if self.needed is not None and position_of(path) <= self.needed), None
             )
             distant = self.distant()
             for old in paths[_KEPT:]:
-                if old not in (at_marker, needed) and position_of(old) not in (distant, *self.retained):
+                if old not in (at_marker, needed) and position_of(old) != distant:
                     old.unlink(missing_ok=True)
         except OSError as error:
             text = f"The snapshot at {head.position} cannot be written to {path}: {error.strerror}."
@@ -241,7 +246,7 @@ class SnapshotDirectory:
 
     def last_marker(self) -> Position:
         """Return the position of the newest snapshot that was taken at a marker; 0 for none."""
-        marked = (position_of(path) for path in self._paths() if path.name.endswith(_MARKED))
+        marked = (position_of(path) for path in self.paths() if is_marked(path))
         return next(marked, Position(0))
 
     def secured_epoch(self) -> int:
@@ -283,13 +288,13 @@ class SnapshotDirectory:
         Raises:
             StorageError: The file cannot be renamed.
         """
-        path = self.marked_path(position)
+        path = self._new_path(position, _MARKED)
         try:
             if borrowed_from is not None:
                 (self.path / f"{_BORROWED}{borrowed_from}").touch()
-                self.sync()
+                self._sync_directory()
             file.replace(path)
-            self.sync()
+            self._sync_directory()
         except OSError as error:
             raise StorageError(f"{file} cannot be renamed to {path}: {error.strerror}.") from error
 
@@ -301,9 +306,28 @@ class SnapshotDirectory:
         """
         try:
             path.replace(path.with_name(_DOUBTFUL + path.name))
-            self.sync()
+            self._sync_directory()
         except OSError as error:
             raise StorageError(f"{path} cannot be renamed: {error.strerror}.") from error
+
+    def confirm(self) -> None:
+        """Give the unchecked snapshots their normal names. None may be being written.
+
+        Raises:
+            StorageError: A file cannot be renamed.
+        """
+        try:
+            for path in self._unchecked():
+                path.replace(path.with_name(path.name.removeprefix(_UNCHECKED)))
+                self._sync_directory()
+        except OSError as error:
+            raise StorageError(f"A snapshot in {self.path} cannot be renamed: {error.strerror}.") from error
+
+    def delete_unchecked(self) -> None:
+        """Delete the unchecked snapshots, or leave them to the next start if that fails."""
+        for path in self._unchecked():
+            with contextlib.suppress(OSError):
+                path.unlink()
 
     def doubt(self, first: Position, upto: Position) -> None:
         """Set aside all snapshots up to a position, except those at a marker in front of the first difference.
@@ -311,17 +335,21 @@ class SnapshotDirectory:
         Raises:
             StorageError: A file cannot be renamed.
         """
-        for path in self._paths():
-            if position_of(path) <= upto and not (path.name.endswith(_MARKED) and position_of(path) < first):
+        for path in self.paths():
+            if position_of(path) <= upto and not (is_marked(path) and position_of(path) < first):
                 self.set_aside(path)
+
+    def paths(self) -> list[Path]:
+        """List the snapshots, unchecked ones included, newest first."""
+        return sorted([*self._unchecked(), *list_snapshots(self.path)], key=position_of, reverse=True)
 
     def positions(self) -> list[Position]:
         """Return the positions of the snapshots, newest first."""
-        return [position_of(path) for path in self._paths()]
+        return [position_of(path) for path in self.paths()]
 
     def anchors_behind(self, position: Position) -> list[Anchor]:
         """Return the anchors of the snapshots with a higher position, newest first."""
-        heads = (read_head(path) for path in self._paths() if position_of(path) > position)
+        heads = (read_head(path) for path in self.paths() if position_of(path) > position)
         return [head.anchor for head in heads if head is not None and head.anchor is not None]
 
     def distant(self) -> Position | None:
@@ -333,7 +361,7 @@ class SnapshotDirectory:
 
     def whole(self) -> Iterator[Snapshot]:
         """Read the snapshots, newest first; damaged ones are logged and skipped."""
-        for path in self._paths():
+        for path in self.paths():
             try:
                 yield read_snapshot(path)
             except (CorruptionError, OSError) as error:
@@ -342,11 +370,13 @@ class SnapshotDirectory:
     def _path(self, position: int, marked: str) -> Path:
         return self.path / f"{_PREFIX}{position:020d}{marked}"
 
-    def _paths(self) -> list[Path]:
-        return list_snapshots(self.path)
+    def _new_path(self, position: int, marked: str) -> Path:
+        return self.path / (_UNCHECKED * self.is_unchecked + self._path(position, marked).name)
 
-    def sync(self) -> None:
-        """Make the names in the directory durable."""
+    def _unchecked(self) -> list[Path]:
+        return sorted(self.path.glob(f"{_UNCHECKED}{_PREFIX}*"), reverse=True)
+
+    def _sync_directory(self) -> None:
         descriptor = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
         try:
             sync(descriptor)
@@ -366,7 +396,12 @@ def list_snapshots(directory: Path) -> list[Path]:
 
 def position_of(path: Path) -> Position:
     """Return the position of a snapshot, from its file name."""
-    return Position(int(path.name.removesuffix(_MARKED).removeprefix(_PREFIX)))
+    return Position(int(path.name.removesuffix(_MARKED).removeprefix(_UNCHECKED).removeprefix(_PREFIX)))
+
+
+def is_marked(path: Path) -> bool:
+    """Return whether a snapshot was taken at a marker, from its file name."""
+    return path.name.endswith(_MARKED)
 
 
 def read_snapshot(path: Path) -> Snapshot:

@@ -172,7 +172,7 @@ class CodeAcceptance:
     def _check_migrations(self) -> None:
         start, snapshots = self._follower.start, self._snapshots
         if start.begins_with_conversion and start.is_unknown(snapshots.build) and snapshots.lacks_migrations:
-            snapshots.set_unchecked_aside()
+            snapshots.drop_unchecked()
             raise FailedError(
                 f"The code of this replica ({self._settings.replica}) could not start from an empty disk, because it "
                 f"lacks a method that has converted the state at {self._follower.origin}. It has sent nothing. Put "
@@ -212,7 +212,7 @@ class CodeAcceptance:
             follower.restart(Restart(follower.extent.start))
             return True
         if self._gained_at >= max(self._logged, default=0):
-            self._snapshots.set_unchecked_aside()
+            self._snapshots.drop_unchecked()
             raise FailedError(
                 f"The code of this replica ({self._settings.replica}) handles the message at {self._gained_at}, which "
                 "the code before it has passed, and no digest shows that this leaves the state as it was. It has sent "
@@ -273,7 +273,7 @@ class CodeAcceptance:
         for own, logged in pairs:
             if own != logged:
                 where = own.epoch, own.k, own.applied, self._settings.replica
-                self._snapshots.set_unchecked_aside()
+                self._snapshots.drop_unchecked()
                 raise changed_code_error(Divergence(*where, Diverged.DIGEST, own.digest, logged.digest))
         return bool(pairs)
 
@@ -320,6 +320,6 @@ class CodeAcceptance:
         if extent.cut_at or not is_new:
             return False
         extent.cut_at = Position(newest)
-        own = [at for at in self._snapshots.unchecked.own if at < newest]
+        own = [at for at in self._snapshots.unchecked if at < newest]
         self._follower.restart(Restart(max(self._follower.origin, extent.start, *own)))
         return True

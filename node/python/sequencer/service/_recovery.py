@@ -83,7 +83,7 @@ class Recovery:
         if found is not None and found is not self._doubted and follower.mode is Mode.DIVERGED:
             self._doubt(found)
         elif follower.mode is Mode.REJECTED:
-            self._snapshots.set_unchecked_aside()
+            self._snapshots.drop_unchecked()
         if (dispute := follower.dispute) is None:
             reported = follower.kernel.reported if follower.ahead is None else follower.ahead.reported
             if (reported or follower.kernel.divergence) and self._reader.has_read_all:

@@ -18,7 +18,7 @@ from sequencer._records._starts import ServiceStart
 from sequencer._records._switch_records import Base
 from sequencer.errors import CorruptionError, RejectedError, UnavailableError, UnsupportedError
 from sequencer.hosting.saved_state import SavedState
-from sequencer.hosting.snapshots import Snapshot
+from sequencer.hosting.snapshots import Snapshot, is_marked
 from sequencer.service._divergence import first_doubt
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
@@ -178,8 +178,9 @@ class SnapshotLoader:
             nonlocal newest
             if snapshot.head.position < (oldest or 0):
                 return None
-            is_marked = snapshot.path == self._saved.directory.marked_path(Position(snapshot.head.position))
-            if (upto is None or snapshot.head.position <= upto) and (is_marked or not is_agreed):
+            if (upto is None or snapshot.head.position <= upto) and (
+                is_marked(snapshot.path) or not is_agreed
+            ):
                 loaded = self._load_one(snapshot, skips)
                 return loaded if loaded is not None and loaded.kernel.epoch >= epoch else None
             if is_doubtful and upto is not None and self._inherited(snapshot) > upto:

@@ -25,7 +25,6 @@ from sequencer.hosting.saved_state import SavedState, StateOwner
 from sequencer.hosting.snapshots import (
     SnapshotDirectory,
     SnapshotHead,
-    list_snapshots,
     position_of,
     read_head,
 )
@@ -37,7 +36,6 @@ from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._saving._replica_markers import ReplicaMarkers
 from sequencer.service._saving._snapshot_loader import SnapshotLoader
 from sequencer.service._saving._snapshot_writer import MARKING_MAX, SnapshotWriter
-from sequencer.service._saving._unchecked_snapshots import UncheckedSnapshots
 from sequencer.service._saving._work_budget import WorkBudget
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._switching._held_tables import FREE_AFTER_S
@@ -67,7 +65,7 @@ class ReplicaSnapshots:
         build: Build of this replica, which its snapshots name once the code is checked.
         is_of_own_build: Whether this build has computed the replica's first state before, or has reproduced the log
             from there on. The log in front of that state then needs no check.
-        unchecked: Snapshots that have come into the directory while the code is being checked.
+        unchecked: Positions of the snapshots that this process has taken before its code was checked.
         failures: Files of the directory that could not be saved.
         schemas: Owners of schemas, according to the log read so far; each snapshot contains them.
         inherited: Position up to which another version has computed the state; 0 if there is none.
@@ -105,9 +103,7 @@ class ReplicaSnapshots:
             earlier_versions=previous.keys(),
             environment=environment,
         )
-        self.unchecked = UncheckedSnapshots(directory, self._saved.failures)
-        if self._saved.code.is_new:
-            self.unchecked.begin()
+        self._has_unchecked = directory.is_unchecked = self._saved.code.is_new
         self.loader = SnapshotLoader(settings, machines, previous, self._saved)
         self._budget = WorkBudget(environment.clock, replica=settings.replica, replicas=settings.replicas)
         self._writer = SnapshotWriter(directory, self._saved.failures, self._budget, environment)
@@ -124,6 +120,7 @@ class ReplicaSnapshots:
         self.unreported: deque[Progress] = deque(maxlen=_UNREPORTED_MAX)
         self.stores = self._saved.stores
         self.code = self._saved.code
+        self.unchecked: set[Position] = set()
         self.failures = self._saved.failures
         self.schemas: dict[int, SchemaOwner] = {}
         self.inherited = Position(0)
@@ -244,7 +241,6 @@ class ReplicaSnapshots:
         while self._released:
             self._released.popleft()[1]._drop_state()
         loaded = self.loader.load(skips, upto=upto, is_doubtful=is_doubtful, base=base, is_agreed=is_agreed)
-        self.unchecked.mark_fetched()
         # The leader, or the log before a restart, may have named the schemas of a later position.
         self.schemas.update(loaded.schemas | self.schemas)
         self._use(loaded.kernel, loaded.inherited, newest=loaded.newest, size=loaded.size)
@@ -261,7 +257,7 @@ class ReplicaSnapshots:
         Invariant: only that build omits the check, and only if it starts from checked code's state, behind which it has
         reproduced the log before. So no older log runs under it, except to be compared.
         """
-        newest = max(list_snapshots(self.directory.path), key=position_of, default=None)
+        newest = next(iter(self.directory.paths()), None)
         head = None if newest is None or position_of(newest) < origin else read_head(newest)
         is_checked = (
             origin >= checked_from if head is None else head.build != 0 and head.position >= checked_from
@@ -270,12 +266,18 @@ class ReplicaSnapshots:
             self.is_of_own_build |= not self.code.names_other_code
         elif self._settings.check_code is not False:
             self.code.doubt(is_named=is_named, is_shared=head is not None and not self.build.has(head.build))
-            self.unchecked.begin()
+            self._has_unchecked = self.directory.is_unchecked = True
 
     def accept_code(self) -> None:
         """Trust the code and its snapshots, because it has passed the check."""
-        self.unchecked.accept()
+        self.directory.is_unchecked = False
+        self._confirm()
         self.code.accept()
+
+    def _confirm(self) -> None:
+        if self._has_unchecked and not (self.directory.is_unchecked or self._writer.is_busy):
+            self._has_unchecked = False
+            self.failures.write("new name of a checked snapshot", self.directory.confirm)
 
     @property
     def lacks_migrations(self) -> bool:
@@ -337,14 +339,14 @@ class ReplicaSnapshots:
         self.schemas.clear()
         self.markers.forget_log()
 
-    def set_unchecked_aside(self) -> None:
-        """Take no more snapshots, and set those of this process aside, because its code has failed the check.
+    def drop_unchecked(self) -> None:
+        """Take no more snapshots, and delete those of the check, because the code has failed it.
 
         Invariant: the correct code never starts from a state that refused code has computed.
         """
         self.is_paused = True
         self.finish()
-        self.unchecked.set_own_aside()
+        self.directory.delete_unchecked()
 
     def need(self, position: Position | None) -> None:
         """Retain the newest snapshot up to a position; None releases it."""
@@ -394,6 +396,7 @@ class ReplicaSnapshots:
         kernel, writer = self._kernel, self._writer
         for found in writer.turn(kernel):
             self._on_marked(found)
+        self._confirm()
         self.failures.turn()
         had_failed, self._has_failed = self._has_failed, SNAPSHOT in self.failures
         if self._has_failed:
@@ -407,7 +410,8 @@ class ReplicaSnapshots:
         self._is_put_off = head is not None and not self._budget.allows_snapshot
         if head is not None and not self._is_put_off:
             writer.save(kernel, head)
-        self.markers.turn(reported_at=reported_at, is_writing=writer.is_busy, has_failed=self._has_failed)
+        is_writing = writer.is_busy or self._has_unchecked
+        self.markers.turn(reported_at=reported_at, is_writing=is_writing, has_failed=self._has_failed)
 
     def awaits_digest(self, upto: Position) -> bool:
         """Return whether changed code may still turn out to differ from the log, by a digest up to this position."""
@@ -440,8 +444,6 @@ class ReplicaSnapshots:
         # A kernel from an export, or behind the gap of a restore, gets its anchor with the next frame.
         if (anchor := self.anchor) is None:
             return None
-        if self.code.is_new and not self.unchecked.mark_own(kernel.position):
-            return None
         schemas = {number: (one.version, int(one.kind), one.owner) for number, one in self.schemas.items()}
         head = (
             msgspec.structs.replace(
@@ -450,6 +452,8 @@ class ReplicaSnapshots:
             .anchored(anchor)
             .migrated_by(self._count_migrations())
         )
+        if self.code.is_new:
+            self.unchecked.add(kernel.position)
         is_known = kernel.is_in_charge and (self.is_of_own_build or not self.code.is_new)
         return head.built_by(self.running_build) if is_known else head
 
@@ -461,12 +465,13 @@ class ReplicaSnapshots:
         If that fails, an error is logged, and the next start uses the previous snapshot.
         """
         self.finish()
-        if (head := self._head()) is not None:
+        if not self.code.is_new and (head := self._head()) is not None:
             self._writer.save(self._kernel, head, may_copy=False)
 
     def finish(self) -> None:
         """Wait until all current snapshots are on disk, or have failed."""
         self._writer.finish()
+        self._confirm()
 
     def close(self) -> None:
         """Finish, and stop the writer and the chores. Uploads are not awaited: they continue after the next start."""
