@@ -1191,9 +1191,27 @@ spec:
                   reason:
                     description: Why it was rejected.
                     type: string
-                required:
+                required: &id003
                 - image
                 - running
+                type: object
+              diverged:
+                description: 'With `onFailure: Pause`: the image with which the state of a member has differed. No other member
+                  gets it.'
+                properties:
+                  image:
+                    description: The rejected image.
+                    type: string
+                  restart:
+                    description: Value of `spec.restart` at that time.
+                    type: string
+                  running:
+                    description: Image that the members have instead.
+                    type: string
+                  reason:
+                    description: Why it was rejected.
+                    type: string
+                required: *id003
                 type: object
               versions:
                 description: Versions of the formats and rules that the members share.
@@ -1230,7 +1248,7 @@ spec:
                           format: date-time
                           type: string
                           description: Newest moment; absent if the range reaches the end of the stored log.
-                      required: &id003
+                      required: &id004
                       - first
                       type: object
                     maxItems: 16
@@ -1258,7 +1276,7 @@ spec:
                                 format: date-time
                                 type: string
                                 description: Newest moment; absent if the range reaches the end of the stored log.
-                            required: *id003
+                            required: *id004
                             type: object
                           maxItems: 16
                           type: array

@@ -47,9 +47,9 @@ MUTATIONS = {
     "drain-rejects-a-good-image": _mutation(
         63,
         "upgrade.*drain",
-        ("operation:judge_rejection", "machine is None", "machine is not None and False"),
-        ("operation:judge_rejection", "not machine.is_ready", "not getattr(machine, 'is_ready', True)"),
-        ("operation:judge_rejection", "machine.changed_at", "getattr(machine, 'changed_at', None)"),
+        ("operation:judge_failure", "machine is None", "machine is not None and False"),
+        ("operation:judge_failure", "not machine.is_ready", "not getattr(machine, 'is_ready', True)"),
+        ("operation:judge_failure", "machine.changed_at", "getattr(machine, 'changed_at', None)"),
     ),
     # A faulty image reaches a majority.
     "crash-loop-spreads-an-image": _mutation(

@@ -415,6 +415,7 @@ class World:
             uid=pod.uid,
             template=pod.template,
             kube_node=self.machine(member),
+            created_at=pod.created_at,
             is_ready=is_up and self.is_well(member),
             ready_at=max(pod.created_at, self.ready_at) if self.is_well(member) else None,
             trouble="CrashLoopBackOff: /var/lib/sequencer contains no log."

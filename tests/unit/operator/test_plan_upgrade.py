@@ -343,26 +343,3 @@ def test_a_member_between_two_pods_gets_no_image_on_trial_while_another_one_trie
     pods = {member: pod for member, pod in facts.pods.items() if member == facts.status.operation.member}
     facts = replace(facts, pods=pods, nodes={})
     assert [words(one) for one in plan_cluster(facts) if "StatefulSet" in words(one)] == []
-
-
-def test_a_paused_upgrade_blames_a_diverging_image_and_its_advice_works():
-    world = settled()
-    world.spec = spec(image=DIVERGING, upgrade={"onFailure": "Pause"})
-    run(world, 30)
-    assert images(world) == ["node:1", DIVERGING, "node:1"]
-    assert (blocked(world).status, blocked(world).reason) == ("True", "ImageFailed")
-    assert not any("sequencer replace" in one.message for one in world.status.conditions)
-    world.spec = spec(image=blocked(world).message.rpartition("spec.image to ")[2].rstrip("."))
-    settle(world)
-    assert (images(world), world.status.phase) == (["node:1"] * 3, "Ready")
-
-
-@pytest.mark.parametrize(("failing_s", "repaired"), [(20, 1), (600, 2)])
-def test_if_all_members_crash_a_majority_gets_the_new_image_after_the_time_limit(failing_s, repaired):
-    world = settled()
-    for pod in world.pods.values():
-        pod.image = CRASHING
-    world.spec = spec(image="node:2")
-    facts, since = world.facts(), world.now - timedelta(seconds=failing_s)
-    facts = replace(facts, pods={key: replace(pod, unready_at=since) for key, pod in facts.pods.items()})
-    assert sum(isinstance(one, DeletePod) for one in plan_cluster(facts)) == repaired

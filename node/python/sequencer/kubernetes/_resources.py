@@ -186,6 +186,7 @@ class ClusterStatus(Part, frozen=True):
     conditions: list[Condition] = []
     orphaned_services: list[OrphanedService] = []
     learners: list[Member] = []
+    diverged: Rejected | None = None
 
 
 class Cluster(Part, frozen=True, tag_field="kind", tag="SequencerCluster"):

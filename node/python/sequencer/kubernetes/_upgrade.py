@@ -150,7 +150,9 @@ def _check_image(kubectl: Kubectl, cluster: Cluster) -> None:
     is_current = cluster.status.observed_generation >= cluster.metadata.generation
     for one in cluster.status.conditions:
         if is_current and (one.type, one.reason) == ("UpgradeBlocked", "ImageFailed"):
-            text = f"{one.message} The upgrade goes on as soon as that image runs."
+            text = one.message
+            if cluster.status.diverged is None:
+                text += " The upgrade goes on as soon as that image runs."
             step = kubectl_step(
                 kubectl,
                 "Or set another one with {command}.",

@@ -6,7 +6,7 @@ from it, or for another change of the resource.
 1. An upgrade is prepared before any member stops; see `preparation`.
 2. Then `rollout` restarts one member after another. The status names the member, and the step that it is in.
 3. If a member fails with the new image, the image is *rejected*: all members return to the previous image, the failed
-   one first. A change of `spec.image` or `spec.restart` ends the rejection.
+   one first. A change of `spec.image` or `spec.restart` ends the rejection. With `onFailure: Pause`, nothing returns.
 
 The status contains all that the next operator needs to continue.
 """
@@ -15,7 +15,6 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Literal
 
-from sequencer_operator.api.cluster import UpgradeFailure
 from sequencer_operator.api.cluster_status import OperationStatus, PastOperation, RejectedImage
 from sequencer_operator.plan.cluster.causes import Cause
 from sequencer_operator.plan.cluster.health import Health, committed
@@ -24,6 +23,7 @@ from sequencer_operator.plan.cluster.member_set import template_hash
 from sequencer_operator.plan.cluster.membership import is_changing, joining_members
 from sequencer_operator.plan.cluster.preparation import PREPARING, why_unprepared
 from sequencer_operator.plan.cluster.rollout import is_outdated, lacks_identity, next_to_restart
+from sequencer_operator.plan.cluster.trial import judge_divergence
 from sequencer_operator.plan.conditions import write_time
 from sequencer_operator.plan.facts import ClusterFacts, Identity, PodFacts
 from sequencer_operator.plan.names import config_name, members_name
@@ -43,7 +43,7 @@ State = Literal[
 
 def as_it_runs(facts: ClusterFacts) -> ClusterFacts:
     """Return the facts with the image that the members shall have: the previous one if the new one is rejected."""
-    rejected = _rejection(facts)
+    rejected = recorded_rejection(facts)
     if rejected is None:
         return facts
     return replace(facts, spec=facts.spec.model_copy(update={"image": rejected.running}))
@@ -69,6 +69,13 @@ def judge_operation(facts: ClusterFacts, identity: Identity, health: Health) -> 
     # Invariant: the operation names the member that `rollout` restarts, because only that one is compared afterwards.
     if (next_one := next_to_restart(facts, identity, health)) is not None:
         member = next_one
+    elif (
+        before is not None
+        and before.member in health.healthy
+        and judge_divergence(facts, identity, health) is not None
+    ):
+        paused = "The upgrade has paused: see condition UpgradeBlocked."
+        return before.model_copy(update={"state": "Waiting", "message": paused, "updated": updated})
     elif before is not None and (before.member in outdated or before.member in health.reasons):
         member = before.member
     elif not outdated:
@@ -123,17 +130,19 @@ def judge_operation(facts: ClusterFacts, identity: Identity, health: Health) -> 
     )
 
 
-def judge_rejection(
+def judge_failure(
     facts: ClusterFacts, identity: Identity, health: Health, operation: OperationStatus | None
 ) -> RejectedImage | None:
-    """Return the rejected image: the one before, or that of the current upgrade if a member has failed with it.
+    """Return the rejected image, or else that of the current upgrade if a member has failed with it.
 
     Args:
         facts: Facts with the image of the resource.
     """
-    known = _rejection(facts)
+    known = recorded_rejection(facts)
     if known is not None or operation is None or operation.type != "Upgrade" or operation.state in PREPARING:
-        return known
+        return known or judge_divergence(facts, identity, health)
+    if (diverged := judge_divergence(facts, identity, health)) is not None:
+        return diverged.model_copy(update={"running": operation.previous_image or diverged.running})
     why, pod = health.reasons.get(operation.member), facts.pods.get(operation.member)
     member = next(one for one in identity.members if one.id == operation.member)
     if why is None or pod is None or pod.template != template_hash(facts.spec, identity, member):
@@ -155,10 +164,8 @@ def judge_rejection(
     created = map(created_at, mounted)
     since = max(filter(None, (parse_time(operation.started_at), machine.changed_at, own, *others, *created)))
     limit_s = STUCK_S if pod.trouble else float(facts.spec.upgrade.member_timeout_seconds)
-    if (
-        facts.spec.upgrade.on_failure is not UpgradeFailure.RETURN
-        or not operation.previous_image
-        or (facts.now - since < timedelta(seconds=limit_s) and cause is not Cause.STATE_DIFFERS)
+    if not operation.previous_image or (
+        facts.now - since < timedelta(seconds=limit_s) and cause is not Cause.STATE_DIFFERS
     ):
         return None
     return RejectedImage(
@@ -259,7 +266,8 @@ def _with_gap(facts: ClusterFacts) -> OperationStatus | None:
     return operation.model_copy(update={"longest_gap_ms": longest_ms})
 
 
-def _rejection(facts: ClusterFacts) -> RejectedImage | None:
+def recorded_rejection(facts: ClusterFacts) -> RejectedImage | None:
+    """Return the rejection in the status, unless the resource has ended it."""
     rejected = facts.status.rejected
     if rejected is None or (rejected.image, rejected.restart) != (facts.spec.image, facts.spec.restart):
         return None

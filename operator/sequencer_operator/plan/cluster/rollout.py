@@ -32,7 +32,7 @@ from sequencer_operator.plan.cluster.member_set import member_set, template_hash
 from sequencer_operator.plan.cluster.objects import config_manifest, quorum
 from sequencer_operator.plan.cluster.placement import preferred_leaders
 from sequencer_operator.plan.cluster.preparation import is_preparing, plan_preparation
-from sequencer_operator.plan.cluster.trial import may_try
+from sequencer_operator.plan.cluster.trial import judge_divergence, may_try
 from sequencer_operator.plan.facts import ClusterFacts, Identity, Member
 from sequencer_operator.plan.names import config_name
 from sequencer_operator.plan.references import find_missing, pod_references
@@ -84,6 +84,8 @@ def plan_rollout(facts: ClusterFacts, identity: Identity, health: Health) -> lis
 def next_to_restart(facts: ClusterFacts, identity: Identity, health: Health) -> int | None:
     """Return the member to restart next; None if no member may be restarted now."""
     outdated = [member.id for member in identity.members if is_outdated(facts, identity, member)]
+    if judge_divergence(facts, identity, health) is not None:
+        outdated = [one for one in outdated if facts.sets[one].image == facts.spec.image]
     # An unhealthy member goes first, since the new template may repair it. The leader goes last.
     order = sorted(outdated, key=lambda one: (one in health.healthy, one == health.leader, one))
     if lacks_identity(facts):

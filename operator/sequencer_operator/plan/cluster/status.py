@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator
 from typing import Literal
 
-from sequencer_operator.api.cluster import ClusterDeletionPolicy, StorageType
+from sequencer_operator.api.cluster import ClusterDeletionPolicy, StorageType, UpgradeFailure
 from sequencer_operator.api.cluster_status import (
     FormerMember,
     MemberStatus,
@@ -40,9 +40,10 @@ from sequencer_operator.plan.cluster.membership import (
 from sequencer_operator.plan.cluster.node_image import why_no_image, with_image
 from sequencer_operator.plan.cluster.operation import (
     as_it_runs,
+    judge_failure,
     judge_history,
     judge_operation,
-    judge_rejection,
+    recorded_rejection,
 )
 from sequencer_operator.plan.cluster.orphans import judge_orphans
 from sequencer_operator.plan.cluster.ports import why_no_ports
@@ -53,7 +54,7 @@ from sequencer_operator.plan.cluster.salvage import salvage_claims
 from sequencer_operator.plan.cluster.search import why_not_founded
 from sequencer_operator.plan.cluster.secondary import secondary_claims, secondary_state
 from sequencer_operator.plan.cluster.tls_status import tls_claims, tls_status
-from sequencer_operator.plan.cluster.trial import differing_member
+from sequencer_operator.plan.cluster.trial import judge_divergence
 from sequencer_operator.plan.cluster.zones import zone_claims
 from sequencer_operator.plan.conditions import PLACED, REFERENCES_FOUND, Claim, merge_conditions, write_time
 from sequencer_operator.plan.facts import ClusterFacts, Identity, Member
@@ -113,9 +114,11 @@ def judge_cluster(facts: ClusterFacts) -> SequencerClusterStatus:
     asked, facts = facts, as_it_runs(facts)
     identity = reshape_learners(facts, identity)
     operation = judge_operation(facts, identity, health)
-    rejected = judge_rejection(asked, identity, health, operation)
+    failed = judge_failure(asked, identity, health, operation)
+    returns = facts.spec.upgrade.on_failure is UpgradeFailure.RETURN or recorded_rejection(asked) is not None
+    rejected = failed if returns else None
     hosts = judge_disks_and_clock(facts, identity, health.leader)
-    claims = [*_claims(facts, identity, health, operation, rejected), hosts.claim]
+    claims = [*_claims(facts, identity, health, operation, _failure(failed, returns=returns)), hosts.claim]
     gaps: Iterable[Gap] = cluster_gaps(facts, identity, health, {one.type: one for one in claims})
     if is_waiting := identity.is_waiting and facts.owner.deleted_at is None:
         claims, gaps = _as_secondary(facts, identity, claims)
@@ -143,6 +146,7 @@ def judge_cluster(facts: ClusterFacts) -> SequencerClusterStatus:
         operation=operation,
         history=judge_history(asked, identity, operation, rejected),
         rejected=rejected,
+        diverged=None if returns else judge_divergence(asked, identity, health),
         versions=judge_versions(facts, identity, health),
         backup=backup_state(facts),
         restore=identity.restore,
@@ -229,12 +233,12 @@ def _claims(
     identity: Identity,
     health: Health,
     operation: OperationStatus | None,
-    rejected: RejectedImage | None,
+    failure: Claim | None,
 ) -> list[Claim]:
     sick = "; ".join(f"member {member}: {why}" for member, why in sorted(health.reasons.items()))
     count = f"{len(health.healthy)} of {max(facts.spec.replicas, len(identity.members))} members are healthy"
     claims = [
-        _ready(facts, identity, health, operation, count, sick),
+        _ready(facts, health, operation, count, sick, failure),
         _available(facts, health, count, sick),
         _quorum(facts, identity, health, count, sick),
         Claim(
@@ -247,7 +251,7 @@ def _claims(
             else "Restarting",
             operation.message if operation is not None else "No change is in progress.",
         ),
-        _blocked(facts, identity, health, operation, rejected),
+        failure or _blocked(facts, identity, health, operation),
         _placement(facts, identity, health),
         Claim(
             "Paused",
@@ -283,25 +287,25 @@ def _quorum(facts: ClusterFacts, identity: Identity, health: Health, count: str,
     return Claim("QuorumLost", True, reason, f"{count}, and a quorum needs {health.quorum}; {sick}. {advice}")
 
 
-def _blocked(
-    facts: ClusterFacts,
-    identity: Identity,
-    health: Health,
-    operation: OperationStatus | None,
-    rejected: RejectedImage | None,
-) -> Claim:
-    if rejected is not None:
+def _failure(failed: RejectedImage | None, *, returns: bool) -> Claim | None:
+    if failed is None:
+        return None
+    if returns:
         why = (
-            f"The members have {rejected.running} instead of {rejected.image}. {rejected.reason} Set spec.image to "
+            f"The members have {failed.running} instead of {failed.image}. {failed.reason} Set spec.image to "
             "another image, or change spec.restart to try again."
         )
         return Claim("UpgradeBlocked", True, "Rejected", why)
-    if (member := differing_member(facts, identity, health)) is not None:
-        why = (
-            f"Member {member} runs {facts.spec.image}, and {health.reasons[member]}. No other member gets that image. "
-            f"To return, set spec.image to {identity.image}."
-        )
-        return Claim("UpgradeBlocked", True, "ImageFailed", why)
+    why = (
+        f"The upgrade to {failed.image} has paused. {failed.reason} To try again, change spec.restart. To return, set "
+        f"spec.image to {failed.running}."
+    )
+    return Claim("UpgradeBlocked", True, "ImageFailed", why)
+
+
+def _blocked(
+    facts: ClusterFacts, identity: Identity, health: Health, operation: OperationStatus | None
+) -> Claim:
     if operation is not None and operation.state in PREPARING:
         found = why_unprepared(facts, identity, health, operation)
         if found is not None and found.blocked:
@@ -319,6 +323,11 @@ def _blocked(
             f"No member gets {facts.spec.image} until all others are healthy, and form a majority without it: see "
             "condition Ready."
         )
+        if any(is_failing(facts, one) for one in health.voters):
+            why += (
+                " Only a member whose pod fails gets it sooner: one at once, and if no majority can run without it, "
+                "the next one after spec.upgrade.memberTimeoutSeconds."
+            )
         return Claim("UpgradeBlocked", True, "MembersUnwell", why)
     return Claim("UpgradeBlocked", False, "NotBlocked", "Nothing prevents an upgrade.")
 
@@ -367,11 +376,11 @@ def _deletion(facts: ClusterFacts) -> list[Claim]:
 
 def _ready(
     facts: ClusterFacts,
-    identity: Identity,
     health: Health,
     operation: OperationStatus | None,
     count: str,
     sick: str,
+    failure: Claim | None,
 ) -> Claim:
     if health.reasons:
         # Only the reason `Restarting` tells the plugin that nobody needs to act.
@@ -391,7 +400,7 @@ def _ready(
         reason, next_steps = advise_all(advice, otherwise)
         if health.quorum_is_lost and _REPLACE.keys() & health.causes.values():
             next_steps = "No member can be replaced without a quorum: see condition QuorumLost."
-        if differing_member(facts, identity, health) is not None:
+        if failure is not None and failure.reason == "ImageFailed":
             next_steps = "The new image is the likely cause: see condition UpgradeBlocked."
         return Claim("Ready", False, reason, f"{count}; {sick}. {next_steps}")
     if operation is not None:

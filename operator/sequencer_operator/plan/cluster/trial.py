@@ -10,9 +10,10 @@ answers, and has no leader that commits. Otherwise a condition leaves the step t
 """
 
 from collections.abc import Set
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from sequencer_operator.api.cluster import UpgradeFailure
+from sequencer_operator.api.cluster_status import RejectedImage
 from sequencer_operator.plan.actions import Action, DeleteObject, Reason
 from sequencer_operator.plan.cluster.causes import Cause
 from sequencer_operator.plan.cluster.health import Health, is_failing, proved_leader
@@ -25,26 +26,60 @@ def may_try(
 ) -> bool:
     """Return whether a broken pod may get the new image before its turn.
 
-    Invariant: while one voter has that image and is not healthy, a second one gets it only if it has failed for the
-    member's time limit, and no majority can run without it. Two such voters could outvote the comparison.
+    Invariant: no pod gets an image that has diverged. While one voter has the image and is not healthy, a second one
+    gets it only if no majority can run without it, and if both its failure and that trial have lasted for the member's
+    time limit. Two such voters could outvote the comparison.
 
     Args:
         repaired: Members whose pods are replaced in the same round.
     """
-    trying = {one for one, held in facts.sets.items() if held.image == facts.spec.image} | repaired
-    if not member.is_initialised or not trying & health.voters - health.healthy:
+    if judge_divergence(facts, identity, health) is not None:
+        return False
+    trying = (_trying(facts) | repaired) & health.voters - health.healthy
+    if not member.is_initialised or not trying:
         return True
-    pod, limit = facts.pods.get(member.id), timedelta(seconds=facts.spec.upgrade.member_timeout_seconds)
-    since = None if pod is None else pod.unready_at or pod.created_at
     able = {one for one in health.voters if one in repaired or not is_failing(facts, one)}
-    is_lasting = since is None or facts.now - since >= limit
-    return is_lasting and len(able) < health.quorum and differing_member(facts, identity, health) is None
+    if repaired & trying or len(able) >= health.quorum:
+        return False
+    pod, limit = facts.pods.get(member.id), timedelta(seconds=facts.spec.upgrade.member_timeout_seconds)
+    failed_at = None if pod is None else pod.unready_at or pod.created_at
+    return all(at is None or facts.now - at >= limit for at in (failed_at, _tried_at(facts, trying)))
 
 
-def differing_member(facts: ClusterFacts, identity: Identity, health: Health) -> int | None:
-    """Return a member whose state differs while it tries the new image."""
-    trying = (one for one, held in facts.sets.items() if held.image == facts.spec.image != identity.image)
-    return min((one for one in trying if health.causes.get(one) is Cause.STATE_DIFFERS), default=None)
+def _trying(facts: ClusterFacts) -> set[int]:
+    return {one for one, held in facts.sets.items() if held.image == facts.spec.image}
+
+
+def _tried_at(facts: ClusterFacts, members: Set[int]) -> datetime | None:
+    """Return when the last of these members got its pod with the new image; None if none can get one."""
+
+    def tried_at(member: int) -> datetime | None:
+        pod, held = facts.pods.get(member), facts.sets[member]
+        if pod is not None and pod.template == held.template:
+            return pod.created_at
+        return None if is_failing(facts, member) and (pod is None or pod.is_deleting) else facts.now
+
+    return max(filter(None, map(tried_at, members)), default=None)
+
+
+def judge_divergence(facts: ClusterFacts, identity: Identity, health: Health) -> RejectedImage | None:
+    """Return the new image if the state of a member differs with it, or has differed.
+
+    The status keeps this verdict, because a comparison needs a quorum and a member that runs the image.
+    """
+    spec, known = facts.spec, facts.status.diverged
+    if known is not None and (known.image, known.restart) == (spec.image, spec.restart):
+        return known
+    differing = (
+        one
+        for one in _trying(facts)
+        if health.causes.get(one) is Cause.STATE_DIFFERS
+        and facts.pods[one].template == facts.sets[one].template
+    )
+    if (member := min(differing, default=None)) is None or identity.image in ("", spec.image):
+        return None
+    reason = f"Member {member} failed with it: {health.reasons[member]}."
+    return RejectedImage(image=spec.image, restart=spec.restart, running=identity.image, reason=reason)
 
 
 def plan_end_of_trial(facts: ClusterFacts, identity: Identity, health: Health) -> list[Action]:

@@ -1,0 +1,108 @@
+"""A faulty image reaches no majority, also if members crash with the old image or the upgrade only pauses.
+
+Input: facts from `operator_world`; only the planner is real.
+"""
+
+import pytest
+from support.operator.world import CRASHING, DIVERGING, LAGGING, settle, settled, spec
+from unit.operator.test_plan_upgrade import blocked, images, run
+
+PAUSE = {"onFailure": "Pause", "memberTimeoutSeconds": 60}
+
+
+def crash(world, *members):
+    """Let the pods of members crash until they are replaced."""
+    for member in members:
+        world.pods[member].image = CRASHING
+
+
+def paused():
+    world = settled()
+    world.spec = spec(image=DIVERGING, upgrade=PAUSE)
+    run(world, 30)
+    assert images(world) == ["node:1", DIVERGING, "node:1"]
+    return world
+
+
+@pytest.mark.parametrize("image", [DIVERGING, CRASHING, LAGGING])
+def test_a_paused_upgrade_blames_the_image_and_its_advice_works(image):
+    world = settled()
+    world.spec = spec(image=image, upgrade=PAUSE)
+    run(world, 30)
+    assert images(world) == ["node:1", image, "node:1"]
+    assert (blocked(world).status, blocked(world).reason, world.status.rejected) == (
+        "True",
+        "ImageFailed",
+        None,
+    )
+    assert not any("sequencer replace" in one.message for one in world.status.conditions)
+    world.spec = spec(image=blocked(world).message.rpartition("spec.image to ")[2].rstrip("."))
+    settle(world)
+    assert (images(world), world.status.phase, world.status.diverged) == (["node:1"] * 3, "Ready", None)
+
+
+def test_a_paused_upgrade_continues_when_its_slow_member_has_caught_up():
+    world = settled()
+    world.spec = spec(image=LAGGING, upgrade=PAUSE)
+    run(world, 30)
+    world.pods[2].image = "node:2"
+    run(world, 10)
+    assert images(world) == ["node:1", "node:2", LAGGING]
+
+
+def test_a_divergence_is_not_forgotten_with_the_quorum():
+    world = paused()
+    crash(world, 1, 3)
+    run(world, 60)
+    assert images(world) == [CRASHING, DIVERGING, CRASHING]
+    assert (blocked(world).reason, world.status.diverged.image) == ("ImageFailed", DIVERGING)
+
+
+@pytest.mark.parametrize("crashes", [False, True])
+def test_a_divergence_is_not_forgotten_when_its_member_returns(crashes):
+    world = paused()
+    crash(world, *[1] * crashes)
+    del world.sets[2], world.pods[2]
+    run(world, 60)
+    assert images(world) == [CRASHING if crashes else "node:1", "node:1", "node:1"]
+    assert (blocked(world).reason, world.status.operation.state) == ("ImageFailed", "Waiting")
+
+
+def test_a_restart_tries_a_diverged_image_again():
+    world = paused()
+    before = world.pods[2].uid
+    world.spec = spec(image=DIVERGING, upgrade=PAUSE, restart="again")
+    run(world, 30)
+    assert world.pods[2].uid != before
+    assert (images(world), world.status.diverged.restart) == (["node:1", DIVERGING, "node:1"], "again")
+
+
+def test_a_paused_upgrade_returns_once_the_resource_allows_it():
+    world = paused()
+    world.spec = spec(image=DIVERGING)
+    run(world, 30)
+    assert (images(world), world.status.rejected.image) == (["node:1"] * 3, DIVERGING)
+
+
+def test_an_image_that_diverges_in_a_rescue_is_rejected_and_another_one_works():
+    world = settled()
+    crash(world, 2, 3)
+    world.spec = spec(image=DIVERGING, upgrade={"memberTimeoutSeconds": 60})
+    run(world, 60)
+    assert (images(world), world.status.rejected.image) == (["node:1", DIVERGING, CRASHING], DIVERGING)
+    world.spec = spec(image="node:2")
+    run(world, 60)
+    assert (images(world), world.status.phase) == (["node:2"] * 3, "Ready")
+
+
+@pytest.mark.parametrize("outage_rounds", [0, 30])
+def test_if_all_members_crash_the_second_one_waits_for_the_trial_of_the_first(outage_rounds):
+    world = settled()
+    crash(world, 1, 2, 3)
+    run(world, outage_rounds)
+    world.spec = spec(image="node:2", upgrade={"memberTimeoutSeconds": 60})
+    run(world, 10)
+    assert images(world) == ["node:2", CRASHING, CRASHING]
+    assert "memberTimeoutSeconds" in blocked(world).message
+    run(world, 40)
+    assert (images(world), world.status.phase) == (["node:2"] * 3, "Ready")
