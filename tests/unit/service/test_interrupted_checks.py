@@ -6,12 +6,14 @@ Checked: the next start has the snapshots that the first one had, and computes t
 
 import shutil
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from sequencer._records._switch_records import Converted
 from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead, list_snapshots, position_of
 from sequencer.service._code_acceptance import PATIENCE_S
 from sequencer.service._readiness import ReadyState
+from sequencer.service._saving._snapshot_writer import SnapshotWriter
 from sequencer.types import FrameKind
 from support.machines.code_checks import DoublePoints, Points, SamePoints, is_refused, outcome, with_store
 from support.machines.switching_bank import FeeTill, FreeTill, SwitchingBank
@@ -185,6 +187,16 @@ def test_the_snapshots_of_a_passed_check_stay(bank):
     bank.kill(11)
     assert taken
     assert bank.start(Points, 11).snapshots.directory.positions() == taken
+
+
+def test_the_snapshots_of_a_check_stay_if_it_passes_while_another_one_is_being_written(bank):
+    assert outcome(bank, Points, 10) is None
+    deposit_many(bank)
+    with mock.patch.object(SnapshotWriter, "is_busy", new=True):
+        assert outcome(bank, Points) is None
+        taken = bank.replicas[11].host.snapshots.directory.positions()
+        assert taken
+        assert list(map(position_of, list_snapshots(bank.directory / "11"))) == taken
 
 
 def test_a_snapshot_gets_its_normal_name_only_by_confirmation(tmp_path):

@@ -311,14 +311,16 @@ class SnapshotDirectory:
             raise StorageError(f"{path} cannot be renamed: {error.strerror}.") from error
 
     def confirm(self) -> None:
-        """Give the unchecked snapshots their normal names. None may be being written.
+        """Give the unchecked snapshots that are complete their normal names.
 
         Raises:
             StorageError: A file cannot be renamed.
         """
         try:
             for path in self._unchecked():
-                path.replace(path.with_name(path.name.removeprefix(_UNCHECKED)))
+                # The writer of a newer one may just have deleted it.
+                with contextlib.suppress(FileNotFoundError):
+                    path.replace(path.with_name(path.name.removeprefix(_UNCHECKED)))
                 self._sync_directory()
         except OSError as error:
             raise StorageError(f"A snapshot in {self.path} cannot be renamed: {error.strerror}.") from error

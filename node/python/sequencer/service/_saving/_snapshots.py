@@ -103,7 +103,7 @@ class ReplicaSnapshots:
             earlier_versions=previous.keys(),
             environment=environment,
         )
-        self._has_unchecked = directory.is_unchecked = self._saved.code.is_new
+        directory.is_unchecked = self._saved.code.is_new
         self.loader = SnapshotLoader(settings, machines, previous, self._saved)
         self._budget = WorkBudget(environment.clock, replica=settings.replica, replicas=settings.replicas)
         self._writer = SnapshotWriter(directory, self._saved.failures, self._budget, environment)
@@ -115,6 +115,8 @@ class ReplicaSnapshots:
         """Kernels that `release` has replaced, each with the time at which its state is freed."""
         self._began_at = Position(0)
         self._has_failed = self._is_put_off = False
+        self._is_confirming = False
+        """Whether a snapshot was being written when the code passed, so that it may have an unchecked name."""
         self.directory = directory
         self.previous = previous
         self.unreported: deque[Progress] = deque(maxlen=_UNREPORTED_MAX)
@@ -266,18 +268,17 @@ class ReplicaSnapshots:
             self.is_of_own_build |= not self.code.names_other_code
         elif self._settings.check_code is not False:
             self.code.doubt(is_named=is_named, is_shared=head is not None and not self.build.has(head.build))
-            self._has_unchecked = self.directory.is_unchecked = True
+            self.directory.is_unchecked, self._is_confirming = True, False
 
     def accept_code(self) -> None:
         """Trust the code and its snapshots, because it has passed the check."""
-        self.directory.is_unchecked = False
         self._confirm()
+        self.directory.is_unchecked = False
         self.code.accept()
 
     def _confirm(self) -> None:
-        if self._has_unchecked and not (self.directory.is_unchecked or self._writer.is_busy):
-            self._has_unchecked = False
-            self.failures.write("new name of a checked snapshot", self.directory.confirm)
+        self.failures.write("new name of a checked snapshot", self.directory.confirm)
+        self._is_confirming = self._writer.is_busy
 
     @property
     def lacks_migrations(self) -> bool:
@@ -396,7 +397,8 @@ class ReplicaSnapshots:
         kernel, writer = self._kernel, self._writer
         for found in writer.turn(kernel):
             self._on_marked(found)
-        self._confirm()
+        if self._is_confirming and not writer.is_busy:
+            self._confirm()
         self.failures.turn()
         had_failed, self._has_failed = self._has_failed, SNAPSHOT in self.failures
         if self._has_failed:
@@ -410,7 +412,7 @@ class ReplicaSnapshots:
         self._is_put_off = head is not None and not self._budget.allows_snapshot
         if head is not None and not self._is_put_off:
             writer.save(kernel, head)
-        is_writing = writer.is_busy or self._has_unchecked
+        is_writing = writer.is_busy or self.directory.is_unchecked
         self.markers.turn(reported_at=reported_at, is_writing=is_writing, has_failed=self._has_failed)
 
     def awaits_digest(self, upto: Position) -> bool:
@@ -471,7 +473,8 @@ class ReplicaSnapshots:
     def finish(self) -> None:
         """Wait until all current snapshots are on disk, or have failed."""
         self._writer.finish()
-        self._confirm()
+        if self._is_confirming:
+            self._confirm()
 
     def close(self) -> None:
         """Finish, and stop the writer and the chores. Uploads are not awaited: they continue after the next start."""
