@@ -53,7 +53,10 @@ MUTATIONS = {
     ),
     # A faulty image reaches a majority.
     "crash-loop-spreads-an-image": _mutation(
-        150, "upgrade diverging.*crash again", ("trial:may_try", "", "return True")
+        150,
+        "upgrade diverging.*crash again",
+        ("trial:may_try", "", "return True"),
+        ("operation:judge_failure", "judge_divergence(facts, identity, health)", "None"),
     ),
     # Acknowledged messages vanish, or have no effect.
     "empty-cluster-beside-its-backup": _mutation(

@@ -138,10 +138,12 @@ def judge_failure(
     Args:
         facts: Facts with the image of the resource.
     """
-    known = recorded_rejection(facts)
-    if known is not None or operation is None or operation.type != "Upgrade" or operation.state in PREPARING:
-        return known or judge_divergence(facts, identity, health)
-    if (diverged := judge_divergence(facts, identity, health)) is not None:
+    if (known := recorded_rejection(facts)) is not None:
+        return known
+    diverged = judge_divergence(facts, identity, health)
+    if operation is None or operation.type != "Upgrade" or operation.state in PREPARING:
+        return diverged
+    if diverged is not None:
         return diverged.model_copy(update={"running": operation.previous_image or diverged.running})
     why, pod = health.reasons.get(operation.member), facts.pods.get(operation.member)
     member = next(one for one in identity.members if one.id == operation.member)
