@@ -253,7 +253,7 @@ class SequencerClusterStatus(Model):
     rejected: RejectedImage | None = None
     """Image with which a member has failed, if `spec.image` still names it."""
     diverged: RejectedImage | None = None
-    """With `onFailure: Pause`: the image with which the state of a member has differed. No other member gets it."""
+    """Image with which the state of a member has differed, while `spec.image` names it or a member has it."""
     versions: Versions | None = None
     """Versions of the formats and rules that the members share."""
     backup: BackupState | None = None

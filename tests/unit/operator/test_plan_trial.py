@@ -68,10 +68,34 @@ def test_a_divergence_is_not_forgotten_when_its_member_returns(crashes):
     assert (blocked(world).reason, world.status.operation.state) == ("ImageFailed", "Waiting")
 
 
+@pytest.mark.parametrize("policy", ["Pause", "Return"])
+def test_a_good_image_is_not_judged_by_a_member_that_has_diverged(policy):
+    world, upgrade = paused(), PAUSE | {"onFailure": policy}
+    crash(world, 1, 3)
+    world.spec = spec(image=DIVERGING, upgrade=upgrade)
+    run(world, 20)
+    world.spec = spec(image="node:2", upgrade=upgrade)
+    run(world, 60)
+    assert (images(world), world.status.phase, world.status.diverged) == (["node:2"] * 3, "Ready", None)
+
+
+@pytest.mark.parametrize("policy", ["Pause", "Return"])
+def test_a_restart_does_not_spread_a_diverged_image_while_nobody_can_compare_it(policy):
+    world, upgrade = paused(), PAUSE | {"onFailure": policy}
+    for restart in ["", "again"]:
+        world.spec = spec(image=DIVERGING, upgrade=upgrade, restart=restart)
+        for _ in range(30):
+            crash(world, *(member for member, pod in world.pods.items() if pod.image == "node:1"))
+            run(world, 1)
+            assert images(world).count(DIVERGING) <= 1
+
+
 def test_a_restart_tries_a_diverged_image_again():
     world = paused()
     before = world.pods[2].uid
     world.spec = spec(image=DIVERGING, upgrade=PAUSE, restart="again")
+    run(world, 1)
+    assert world.status.diverged is None, "the pod of the last attempt does not count"
     run(world, 30)
     assert world.pods[2].uid != before
     assert (images(world), world.status.diverged.restart) == (["node:1", DIVERGING, "node:1"], "again")

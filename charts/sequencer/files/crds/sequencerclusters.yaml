@@ -1192,8 +1192,8 @@ spec:
                 - running
                 type: object
               diverged:
-                description: 'With `onFailure: Pause`: the image with which the state of a member has differed. No other member
-                  gets it.'
+                description: Image with which the state of a member has differed, while `spec.image` names it or a member
+                  has it.
                 properties:
                   image:
                     description: The rejected image.

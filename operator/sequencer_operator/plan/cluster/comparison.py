@@ -35,11 +35,13 @@ def why_unproved(facts: ClusterFacts, identity: Identity, member: int) -> Ailmen
         )
         return _UNCOMPARED if is_due and _can_compare(facts, member) else None
     counts = Counter(digests.values())
-    # The majority decides. In a tie, the suspect has a new image, or else has just restarted, or else is a follower.
+    # The majority decides. In a tie, the suspect has an image that has diverged before, or else a new image, or else
+    # has just restarted, or else is a follower.
     trusted = max(
         digests,
         key=lambda one: (
             counts[digests[one]],
+            not _has_diverged(facts, one),
             not _is_on_trial(facts, recorded, one),
             not _has_restarted(facts, recorded, one),
             facts.nodes[one].leader == one,
@@ -49,6 +51,11 @@ def why_unproved(facts: ClusterFacts, identity: Identity, member: int) -> Ailmen
         return None
     found = f"digest {own.digest} instead of {digests[trusted]} at position {own.end[1]}"
     return Ailment(Cause.STATE_DIFFERS, f"its state differs from that of the others: {found}")
+
+
+def _has_diverged(facts: ClusterFacts, member: int) -> bool:
+    held, diverged = facts.sets.get(member), facts.status.diverged
+    return held is not None and diverged is not None and held.image == diverged.image
 
 
 def _is_on_trial(facts: ClusterFacts, identity: Identity, member: int) -> bool:

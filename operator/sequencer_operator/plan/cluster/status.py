@@ -54,7 +54,7 @@ from sequencer_operator.plan.cluster.salvage import salvage_claims
 from sequencer_operator.plan.cluster.search import why_not_founded
 from sequencer_operator.plan.cluster.secondary import secondary_claims, secondary_state
 from sequencer_operator.plan.cluster.tls_status import tls_claims, tls_status
-from sequencer_operator.plan.cluster.trial import judge_divergence
+from sequencer_operator.plan.cluster.trial import divergence_to_record
 from sequencer_operator.plan.cluster.zones import zone_claims
 from sequencer_operator.plan.conditions import PLACED, REFERENCES_FOUND, Claim, merge_conditions, write_time
 from sequencer_operator.plan.facts import ClusterFacts, Identity, Member
@@ -146,7 +146,7 @@ def judge_cluster(facts: ClusterFacts) -> SequencerClusterStatus:
         operation=operation,
         history=judge_history(asked, identity, operation, rejected),
         rejected=rejected,
-        diverged=None if returns else judge_divergence(asked, identity, health),
+        diverged=divergence_to_record(asked, identity, health),
         versions=judge_versions(facts, identity, health),
         backup=backup_state(facts),
         restore=identity.restore,
@@ -297,8 +297,8 @@ def _failure(failed: RejectedImage | None, *, returns: bool) -> Claim | None:
         )
         return Claim("UpgradeBlocked", True, "Rejected", why)
     why = (
-        f"The upgrade to {failed.image} has paused. {failed.reason} To try again, change spec.restart. To return, set "
-        f"spec.image to {failed.running}."
+        f"The upgrade to {failed.image} has paused. {failed.reason} To try again, change spec.restart while a majority "
+        f"is healthy. To return, set spec.image to {failed.running}."
     )
     return Claim("UpgradeBlocked", True, "ImageFailed", why)
 

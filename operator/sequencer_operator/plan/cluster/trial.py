@@ -17,6 +17,7 @@ from sequencer_operator.api.cluster_status import RejectedImage
 from sequencer_operator.plan.actions import Action, DeleteObject, Reason
 from sequencer_operator.plan.cluster.causes import Cause
 from sequencer_operator.plan.cluster.health import Health, is_failing, proved_leader
+from sequencer_operator.plan.cluster.member_set import template_hash
 from sequencer_operator.plan.facts import ClusterFacts, Identity, Member
 from sequencer_operator.plan.times import parse_time
 
@@ -35,7 +36,8 @@ def may_try(
     """
     if judge_divergence(facts, identity, health) is not None:
         return False
-    trying = (_trying(facts) | repaired) & health.voters - health.healthy
+    updated = {one for one, held in facts.sets.items() if held.image == facts.spec.image}
+    trying = (updated | repaired) & health.voters - health.healthy
     if not member.is_initialised or not trying:
         return True
     able = {one for one in health.voters if one in repaired or not is_failing(facts, one)}
@@ -44,10 +46,6 @@ def may_try(
     pod, limit = facts.pods.get(member.id), timedelta(seconds=facts.spec.upgrade.member_timeout_seconds)
     failed_at = None if pod is None else pod.unready_at or pod.created_at
     return all(at is None or facts.now - at >= limit for at in (failed_at, _tried_at(facts, trying)))
-
-
-def _trying(facts: ClusterFacts) -> set[int]:
-    return {one for one, held in facts.sets.items() if held.image == facts.spec.image}
 
 
 def _tried_at(facts: ClusterFacts, members: Set[int]) -> datetime | None:
@@ -65,21 +63,33 @@ def _tried_at(facts: ClusterFacts, members: Set[int]) -> datetime | None:
 def judge_divergence(facts: ClusterFacts, identity: Identity, health: Health) -> RejectedImage | None:
     """Return the new image if the state of a member differs with it, or has differed.
 
-    The status keeps this verdict, because a comparison needs a quorum and a member that runs the image.
+    The status keeps this verdict, because a comparison needs a quorum and a member that runs the image. For the
+    same reason, a change of `spec.restart` ends it only while a majority is healthy.
     """
     spec, known = facts.spec, facts.status.diverged
-    if known is not None and (known.image, known.restart) == (spec.image, spec.restart):
-        return known
+    if (
+        known is not None
+        and known.image == spec.image
+        and (known.restart == spec.restart or not health.has_quorum)
+    ):
+        return known.model_copy(update={"restart": spec.restart})
     differing = (
-        one
-        for one in _trying(facts)
-        if health.causes.get(one) is Cause.STATE_DIFFERS
-        and facts.pods[one].template == facts.sets[one].template
+        one.id
+        for one in identity.members
+        if health.causes.get(one.id) is Cause.STATE_DIFFERS
+        and facts.pods[one.id].template == template_hash(spec, identity, one)
     )
     if (member := min(differing, default=None)) is None or identity.image in ("", spec.image):
         return None
     reason = f"Member {member} failed with it: {health.reasons[member]}."
     return RejectedImage(image=spec.image, restart=spec.restart, running=identity.image, reason=reason)
+
+
+def divergence_to_record(facts: ClusterFacts, identity: Identity, health: Health) -> RejectedImage | None:
+    """Return the verdict on the new image, or else on a former one that a member still has."""
+    known, images = facts.status.diverged, {held.image for held in facts.sets.values()} - {facts.spec.image}
+    former = known if known is not None and known.image in images else None
+    return judge_divergence(facts, identity, health) or former
 
 
 def plan_end_of_trial(facts: ClusterFacts, identity: Identity, health: Health) -> list[Action]:
@@ -106,7 +116,8 @@ def trial_advice(facts: ClusterFacts, identity: Identity, health: Health) -> str
     return (
         f"Member {member} runs {held.image}, which not all members have had. If it fails with that image, return it to "
         f"{identity.image}: `kubectl --namespace {facts.owner.namespace} delete statefulset {held.name}`. It keeps its "
-        "data, and no message is acknowledged until it has restarted."
+        "data, and no message is acknowledged until it has restarted. If it has crashed with the old image too, set "
+        "spec.image to a corrected one instead."
     )
 
 
