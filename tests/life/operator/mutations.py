@@ -56,7 +56,7 @@ MUTATIONS = {
         150,
         "upgrade diverging.*crash again",
         ("trial:may_try", "", "return True"),
-        ("operation:judge_failure", "judge_divergence(facts, identity, health)", "None"),
+        ("trial:judge_divergence", "", "return None"),
     ),
     # Acknowledged messages vanish, or have no effect.
     "empty-cluster-beside-its-backup": _mutation(
