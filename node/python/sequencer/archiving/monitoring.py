@@ -9,6 +9,7 @@
 """
 
 import logging
+import threading
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from datetime import datetime
@@ -118,6 +119,13 @@ class BackupMonitor(Collector):
         self._awaited: dict[Archiver, Commit] = {}
         """For each archiver, the commit position that it has to reach next."""
         self._replacements: dict[ObjectStore, str | None] = dict.fromkeys(stores)
+        self._named: tuple[str, ...] = ()
+        """Replacements in the order in which they were seen, until no store names one.
+
+        Invariant: the last one changes only by a new record. Stores may name different ones, and are read at different
+        times. So after an activation, the outdated answer of one store must not count as a new replacement.
+        """
+        self._naming = threading.Lock()
         self._requests = [
             _recurring("commit", self.ask_leader, _ASK_EVERY_S, environment),
             _recurring("snapshots", self.list_snapshots, _LIST_EVERY_S, environment),
@@ -130,7 +138,7 @@ class BackupMonitor(Collector):
     @property
     def replaced_by(self) -> str | None:
         """UUID of the cluster that replaces this one. One store is enough: a restore may have reached only this one."""
-        return next((by for by in self._replacements.values() if by is not None), None)
+        return next(reversed(self._named), None)
 
     def status(self) -> BackupStatus:
         """Return the current status."""
@@ -217,7 +225,13 @@ class BackupMonitor(Collector):
 
     def look_for_replacement(self, store: ObjectStore) -> None:
         """Read whether one store names a replacement."""
-        self._replacements[store] = replacement_of(store, self._cluster)
+        by = replacement_of(store, self._cluster)
+        with self._naming:
+            self._replacements[store] = by
+            if not any(self._replacements.values()):
+                self._named = ()
+            elif by is not None and by not in self._named:
+                self._named = (*self._named, by)
 
     def is_ready(self) -> ProbeAnswer:
         """Return whether all stores take the log."""
