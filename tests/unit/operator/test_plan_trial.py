@@ -77,6 +77,7 @@ def test_a_good_image_is_not_judged_by_a_member_that_has_diverged(policy):
     world.spec = spec(image="node:2", upgrade=upgrade)
     run(world, 60)
     assert (images(world), world.status.phase, world.status.diverged) == (["node:2"] * 3, "Ready", None)
+    assert DIVERGING not in [one.previous_image for one in world.status.history]
 
 
 @pytest.mark.parametrize("policy", ["Pause", "Return"])

@@ -97,6 +97,9 @@ def judge_operation(facts: ClusterFacts, identity: Identity, health: Health) -> 
         kind: Literal["Return", "Upgrade", "Restart"] = (
             "Restart" if not images else "Return" if is_return else "Upgrade"
         )
+        if kind == "Upgrade" and identity.image not in ("", facts.spec.image):
+            # A return must lead to the image that all members have had, also if only one on trial is left.
+            images = {identity.image}
         before = OperationStatus(
             type=kind,
             member=member,
