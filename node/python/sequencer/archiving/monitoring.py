@@ -9,7 +9,6 @@
 """
 
 import logging
-import threading
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from datetime import datetime
@@ -125,7 +124,6 @@ class BackupMonitor(Collector):
         Invariant: the last one changes only by a new record. Stores may name different ones, and are read at different
         times. So after an activation, the outdated answer of one store must not count as a new replacement.
         """
-        self._naming = threading.Lock()
         self._requests = [
             _recurring("commit", self.ask_leader, _ASK_EVERY_S, environment),
             _recurring("snapshots", self.list_snapshots, _LIST_EVERY_S, environment),
@@ -222,16 +220,12 @@ class BackupMonitor(Collector):
         """Start the requests to the leader and the stores that are due. A store that is down delays no other."""
         for request in self._requests:
             request.turn()
+        named = [by for by in self._replacements.values() if by is not None]
+        self._named = tuple(dict.fromkeys((*self._named, *named))) if named else ()
 
     def look_for_replacement(self, store: ObjectStore) -> None:
         """Read whether one store names a replacement."""
-        by = replacement_of(store, self._cluster)
-        with self._naming:
-            self._replacements[store] = by
-            if not any(self._replacements.values()):
-                self._named = ()
-            elif by is not None and by not in self._named:
-                self._named = (*self._named, by)
+        self._replacements[store] = replacement_of(store, self._cluster)
 
     def is_ready(self) -> ProbeAnswer:
         """Return whether all stores take the log."""
