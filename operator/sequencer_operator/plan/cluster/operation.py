@@ -97,9 +97,8 @@ def judge_operation(facts: ClusterFacts, identity: Identity, health: Health) -> 
         kind: Literal["Return", "Upgrade", "Restart"] = (
             "Restart" if not images else "Return" if is_return else "Upgrade"
         )
-        if kind == "Upgrade" and identity.image not in ("", facts.spec.image):
-            # A return must lead to the image that all members have had, also if only one on trial is left.
-            images = {identity.image}
+        # A return must lead to the recorded image, which all members have had, even if none has it any more.
+        is_from_recorded = bool(images) and identity.image not in ("", facts.spec.image)
         before = OperationStatus(
             type=kind,
             member=member,
@@ -108,9 +107,7 @@ def judge_operation(facts: ClusterFacts, identity: Identity, health: Health) -> 
             term=max((node.term for node in facts.nodes.values()), default=0),
             state="Checking" if kind == "Upgrade" else "Restarting",
             image=facts.spec.image,
-            previous_image=identity.image
-            if identity.image in images
-            else min(images, default=facts.spec.image),
+            previous_image=identity.image if is_from_recorded else min(images, default=facts.spec.image),
         )
     if before.log_position is None and before.state in PREPARING and facts.spec.backup is not None:
         before = before.model_copy(update={"log_position": committed(facts)})

@@ -124,7 +124,7 @@ def trial_advice(facts: ClusterFacts, identity: Identity, health: Health) -> str
 def _on_trial(facts: ClusterFacts, identity: Identity, health: Health) -> int | None:
     """Return a running voter with another image than the recorded one; an unhealthy one first.
 
-    An image that all running voters have is not suspect: the second got it only after the first had worked with it.
+    If all running voters have the same image, none is returned: `may_try` has let each one try it before the next.
     """
     running = sorted(health.voters & facts.nodes.keys() & facts.sets.keys())
     others = [one for one in running if facts.sets[one].image != identity.image]
