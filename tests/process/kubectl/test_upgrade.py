@@ -104,6 +104,32 @@ def test_an_image_that_cannot_run_ends_the_wait_but_not_that_for_the_next_one(st
         assert (code, error.startswith("It cannot run."), "--image IMAGE" in error) == (1, True, True)
 
 
+@pytest.mark.parametrize("diverged", [None, "node:0"])
+def test_it_waits_for_a_member_that_may_recover(stage: PluginStage, diverged: str | None) -> None:
+    paused = condition("UpgradeBlocked", "True", "ImageFailed", "It has paused.")
+    former = diverged and {"image": diverged, "running": "node:1"}
+    with stage.started("upgrade", "--image", "node:2") as process:
+        read(process)
+        assert read(process) == "Waiting for the operator."
+        slow = {**STEP, "state": "CatchingUp"}
+        report(stage, "Restarting", operation=slow, conditions=[paused], diverged=former)
+        assert read(process) == "Upgrade to node:2, 0 of 3 members done; member 3: CatchingUp. It has paused."
+        report(stage, "Ready", conditions=[], history=[{**PAST, "result": "Succeeded"}])
+        assert end(process) == (0, "Upgrade to node:2 succeeded.", "")
+
+
+def test_an_image_that_has_diverged_ends_the_wait(stage: PluginStage) -> None:
+    paused = condition("UpgradeBlocked", "True", "ImageFailed", "It has paused.")
+    diverged = {"image": "node:2", "running": "node:1"}
+    with stage.started("upgrade", "--image", "node:2") as process:
+        read(process)
+        assert read(process) == "Waiting for the operator."
+        comparing = {**STEP, "state": "Comparing"}
+        report(stage, "Restarting", operation=comparing, conditions=[paused], diverged=diverged)
+        code, _, error = end(process)
+    assert (code, error.startswith("It has paused. Or set another one")) == (1, True)
+
+
 def test_an_older_operator_has_no_history(stage: PluginStage) -> None:
     with stage.started("upgrade", "--image", "node:2") as process:
         read(process)

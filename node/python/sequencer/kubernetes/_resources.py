@@ -99,6 +99,7 @@ class Rejected(Part, frozen=True):
 
     running: str
     """Image that the members run instead."""
+    image: str = ""
 
 
 class Versions(Part, frozen=True):

@@ -5,7 +5,8 @@
    the result.
 3. An older operator writes no history. There, the phase `Ready` means success.
 4. In any case, it has failed if the resource no longer names the image, or the operator has rejected that.
-5. An image that cannot be pulled or started ends the wait, although the operator keeps trying.
+5. The wait also ends if the image fails its test before the first restart, or if a member's state differs with it. A
+   member that is slow or crashes may recover, so the wait continues.
 """
 
 import time
@@ -146,19 +147,28 @@ def _check_running(kubectl: Kubectl, cluster: Cluster) -> None:
         raise Problem("paused", text, {"paused": [cluster.name]}, (step,)).error(FailedError)
 
 
-def _check_image(kubectl: Kubectl, cluster: Cluster) -> None:
+def _image_failure(cluster: Cluster) -> str:
+    """Return why the requested image has stopped the upgrade; empty if it has not."""
     is_current = cluster.status.observed_generation >= cluster.metadata.generation
     for one in cluster.status.conditions:
         if is_current and (one.type, one.reason) == ("UpgradeBlocked", "ImageFailed"):
-            text = one.message
-            if cluster.status.diverged is None:
-                text += " The upgrade goes on as soon as that image runs."
-            step = kubectl_step(
-                kubectl,
-                "Or set another one with {command}.",
-                f"kubectl sequencer upgrade {cluster.name} --image IMAGE",
-            )
-            raise Problem("image_failed", text, {"image": cluster.image}, (step,)).error(FailedError)
+            return one.message
+    return ""
+
+
+def _check_image(kubectl: Kubectl, cluster: Cluster) -> None:
+    operation, diverged = cluster.status.operation, cluster.status.diverged
+    is_pulling = operation is not None and operation.state == "Pulling"
+    has_diverged = diverged is not None and diverged.image == cluster.image
+    if (text := _image_failure(cluster)) and (is_pulling or has_diverged):
+        if not has_diverged:
+            text += " The upgrade goes on as soon as that image runs."
+        step = kubectl_step(
+            kubectl,
+            "Or set another one with {command}.",
+            f"kubectl sequencer upgrade {cluster.name} --image IMAGE",
+        )
+        raise Problem("image_failed", text, {"image": cluster.image}, (step,)).error(FailedError)
 
 
 def _check_operator(kubectl: Kubectl, cluster: Cluster) -> None:
@@ -169,7 +179,8 @@ def _check_operator(kubectl: Kubectl, cluster: Cluster) -> None:
 def _progress(cluster: Cluster) -> str:
     operation = cluster.status.operation
     if operation is not None:
-        return describe_operation(operation, cluster.spec.replicas, cluster.status.members)
+        step = describe_operation(operation, cluster.spec.replicas, cluster.status.members)
+        return f"{step} {_image_failure(cluster)}".rstrip()
     if cluster.status.observed_generation < cluster.metadata.generation:
         return "Waiting for the operator."
     sick = [
