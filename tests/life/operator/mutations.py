@@ -53,10 +53,7 @@ MUTATIONS = {
     ),
     # A faulty image reaches a majority.
     "crash-loop-spreads-an-image": _mutation(
-        150,
-        "upgrade diverging.*crash again",
-        ("trial:may_try", "", "return True"),
-        ("trial:judge_divergence", "", "return None"),
+        150, "upgrade diverging.*crash again", ("trial:may_try", "", "return True")
     ),
     # Acknowledged messages vanish, or have no effect.
     "empty-cluster-beside-its-backup": _mutation(

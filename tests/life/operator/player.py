@@ -5,7 +5,7 @@ from collections import Counter
 from life.operator.ground import whose
 from life.operator.properties import conditions_of, falsehoods, open_requests, read_truth, require_reasons
 from life.operator.secondary import is_secondary
-from life.operator.shipped import KIND, Operator, keeping_majorities
+from life.operator.shipped import KIND, Operator, containing_bad_images, keeping_majorities
 from life.story import require
 from sequencer_operator.plan.names import members_name
 
@@ -82,7 +82,8 @@ class Player:
         before = {
             name: (ground.stored[KIND, name].get("status", {}), read_truth(ground, name)) for name in names
         }
-        self._run(self._operator.run(names))
+        with containing_bad_images(ground):
+            self._run(self._operator.run(names))
         self.counts["rounds"] += 1
         for name, members in ground.clusters.items():
             record = ground.stored.get(("ConfigMap", members_name(name)), {}).get("data", {})

@@ -8,6 +8,7 @@ from functools import partialmethod
 
 from life.kubernetes import NAMESPACE, Unwatched
 from life.operator.application import SERVICE
+from life.operator.members import BAD_IMAGES, majority
 from life.story import require
 from sequencer_operator.kube import Conflict
 from sequencer_operator.node_admin import NodeLease, OrderRefusedError
@@ -31,6 +32,25 @@ def keeping_majorities(ground, doing):
             one.works,
             "a majority remains",
             f"{doing} leaves {one.name} the members {sorted(one.well)} of the voters {sorted(one.voters)}",
+        )
+
+
+@contextlib.contextmanager
+def containing_bad_images(ground):
+    """Require that the block spreads no bad image to a majority of a working cluster's voters."""
+
+    def holders(members, image):
+        return {member for member, one in ground.images(members.name) if one == image} & members.voters
+
+    working = [one for one in ground.clusters.values() if one.works]
+    before = [(one, image, holders(one, image)) for one in working for image in BAD_IMAGES]
+    yield
+    for one, image, held in before:
+        now = holders(one, image)
+        require(
+            not held or now <= held or len(now) < majority(one.voters),
+            "a bad image stays with a minority",
+            f"{image} has spread from {sorted(held)} to {sorted(now)} of the voters {sorted(one.voters)} of {one.name}",
         )
 
 
