@@ -51,7 +51,7 @@ class ByHand:
 
     # Replicas.
 
-    def deploy(self, release, previous=None, *, keeps_disks=False, is_standby=False):
+    def deploy(self, release, previous=None, *, keeps_disks=False, is_standby=False, is_checked=True):
         """Start the replicas of a release, in place of those with the same version."""
         self.remove(release.version, keeps_disks=keeps_disks)
         words = ["run"] if release.base is None and not is_standby else ["canary", "start"]
@@ -60,6 +60,7 @@ class ByHand:
         words += ["--recompute"] * (release.recomputes and not is_standby)
         # With both options, a replica falls back to a transfer by itself.
         words += ["--standby"] * (previous is not None and self._setting.seed % 7 == 6)
+        words += ["--no-check-code"] * (not is_checked)
         for number in range(10 * release.version, 10 * release.version + self._setting.replicas):
             self.install(
                 Unit(number, release, [*words, "--replica", str(number)], (previous,) if previous else ())
@@ -78,7 +79,7 @@ class ByHand:
         words = ["sequencer", "service", *unit.words, *COMMON, "--state", str(self._state(unit))]
         words += ["--replicas", str(self._setting.replicas), "--agree", str(self._setting.agree)]
         words += [word for one in unit.release.expected for word in ("--expect", f"{one}=intended")]
-        words += ["--check-code"] * (not unit.previous)
+        words += ["--check-code"] * (not unit.previous and "--no-check-code" not in unit.words)
         words += ["--store", self._ground.store] if self._ground.store else []
         self._ground.story.tell(f"$ sequencer service {shlex.join(unit.words)} &")
         name = f"replica {unit.number}"

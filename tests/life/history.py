@@ -204,7 +204,7 @@ class History(Player):
             self.ground.run(0.1)
             site.deploy(release, keeps_disks=True)
 
-    def plan_rollback(self, *_):
+    def plan_rollback(self, _, dice):
         """Plan a rollback to the copy in `--previous`, and run the replicas without that option for a while."""
         site, line = self.site, self.properties.line
         if (
@@ -219,7 +219,8 @@ class History(Player):
         self.properties.wishes.add(line[-2].version)
         if self._order(lambda: site.rollback(["--wait", 0, "--at", self.log.read().end + 4000])).code == 0:
             units = [one for one in site.units.values() if one.version == line[-1].version]
-            site.deploy(line[-1], keeps_disks=True)
+            # The code check would hide a replica that runs the wrong code, so half of the histories turn it off.
+            site.deploy(line[-1], keeps_disks=True, is_checked=dice.random() < 0.5)
             # These messages take the log past the switch. The replicas must stop there, and ask for the old code.
             for _ in range(50):
                 self.customer.deposit("ann", 7)

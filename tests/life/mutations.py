@@ -103,7 +103,7 @@ MUTATIONS = {
         ("sequencer.admin._forced_switch:ForcedSwitch._send_promotion", "mark |= RECOMPUTED", "pass"),
     ),
     "replica-without-the-old-code-answers-for-it": _mutation(
-        151,
+        7,
         "plan rollback",
         (
             f"{_MACHINE}._apply:Applying._change_version",
@@ -207,7 +207,7 @@ MUTATIONS = {
     ),
     # A bad version passes.
     "state-is-not-compared": _mutation(
-        161,
+        169,
         "wrong state",
         (f"{_CANARY}._state_check:find_mismatches", "active.hash != facts.hash", "False"),
     ),
