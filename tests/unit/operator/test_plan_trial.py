@@ -120,6 +120,21 @@ def test_an_image_that_diverges_in_a_rescue_is_rejected_and_another_one_works():
     assert (images(world), world.status.phase) == (["node:2"] * 3, "Ready")
 
 
+def test_the_status_names_a_member_that_still_has_the_rejected_image():
+    world = settled()
+    crash(world, 2, 3)
+    world.spec = spec(image=DIVERGING, upgrade={"memberTimeoutSeconds": 60})
+    run(world, 60)
+    assert images(world) == ["node:1", DIVERGING, CRASHING]
+    assert "member 2 still has it" in blocked(world).message
+    assert "spec.restart" not in blocked(world).message, "without a quorum, that tries nothing again"
+    del world.sets[2], world.pods[2], world.pods[3]
+    run(world, 30)
+    assert images(world) == ["node:1"] * 3
+    assert "still has" not in blocked(world).message
+    assert "spec.restart" in blocked(world).message
+
+
 @pytest.mark.parametrize("outage_rounds", [0, 30])
 def test_if_all_members_crash_the_second_one_waits_for_the_trial_of_the_first(outage_rounds):
     world = settled()

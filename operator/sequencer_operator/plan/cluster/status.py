@@ -118,7 +118,8 @@ def judge_cluster(facts: ClusterFacts) -> SequencerClusterStatus:
     returns = facts.spec.upgrade.on_failure is UpgradeFailure.RETURN or recorded_rejection(asked) is not None
     rejected = failed if returns else None
     hosts = judge_disks_and_clock(facts, identity, health.leader)
-    claims = [*_claims(facts, identity, health, operation, _failure(failed, returns=returns)), hosts.claim]
+    failure = None if failed is None else _rejection(facts, health, failed) if returns else _pause(failed)
+    claims = [*_claims(facts, identity, health, operation, failure), hosts.claim]
     gaps: Iterable[Gap] = cluster_gaps(facts, identity, health, {one.type: one for one in claims})
     if is_waiting := identity.is_waiting and facts.owner.deleted_at is None:
         claims, gaps = _as_secondary(facts, identity, claims)
@@ -287,15 +288,16 @@ def _quorum(facts: ClusterFacts, identity: Identity, health: Health, count: str,
     return Claim("QuorumLost", True, reason, f"{count}, and a quorum needs {health.quorum}; {sick}. {advice}")
 
 
-def _failure(failed: RejectedImage | None, *, returns: bool) -> Claim | None:
-    if failed is None:
-        return None
-    if returns:
-        why = (
-            f"The members have {failed.running} instead of {failed.image}. {failed.reason} Set spec.image to "
-            "another image, or change spec.restart to try again."
-        )
-        return Claim("UpgradeBlocked", True, "Rejected", why)
+def _rejection(facts: ClusterFacts, health: Health, failed: RejectedImage) -> Claim:
+    state = f"The members have {failed.running} instead of {failed.image}."
+    if left := [str(member) for member, held in sorted(facts.sets.items()) if held.image == failed.image]:
+        state = f"{failed.image} is rejected, but member {' and '.join(left)} still has it."
+    again = ", or change spec.restart to try again" if health.has_quorum else ""
+    why = f"{state} {failed.reason} Set spec.image to another image{again}."
+    return Claim("UpgradeBlocked", True, "Rejected", why)
+
+
+def _pause(failed: RejectedImage) -> Claim:
     why = (
         f"The upgrade to {failed.image} has paused. {failed.reason} To try again, change spec.restart while a majority "
         f"is healthy. To return, set spec.image to {failed.running}."
