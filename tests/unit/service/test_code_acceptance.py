@@ -147,6 +147,18 @@ def test_a_new_pod_without_outputs_is_compared_with_the_last_digest(bank, monkey
     assert ("reached no output" in caplog.text) == (snapshots == 2), "only if it has left out some of the log"
 
 
+@pytest.mark.parametrize("has_digest", [False, True])
+def test_another_build_warns_if_no_digest_has_shown_its_state(bank, caplog, has_digest):
+    store_snapshot = with_store(bank, Points)
+    assert "reached no" not in caplog.text, "the first build has nothing to be compared with"
+    bank.deposit(100)
+    if has_digest:
+        store_snapshot()
+    bank.kill(10, loses_disk=True)
+    assert outcome(bank, SamePoints) is None
+    assert ("reached no digest" in caplog.text) != has_digest
+
+
 def test_each_refusal_leaves_its_state_and_the_first_one_stays(bank, caplog):
     caplog.set_level("INFO")
     store_snapshot = with_store(bank, Points)

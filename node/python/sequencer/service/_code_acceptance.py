@@ -147,14 +147,27 @@ class CodeAcceptance:
             self._check_first_state()
             if self._looks_for_gained() or self._lacks_outputs() or not self._is_named(now_s, term):
                 return
-            extent = follower.extent
-            _LOG.info("the changed code has passed its check", extra={"facts": {"outputs": extent.compared}})
-            if (extent.start > 0 or follower.kernel.epoch > 1) and not extent.compared:
-                _LOG.warning(
-                    "the check has reached no output, so it may have missed a changed rule. If you have changed a "
-                    "rule, a variable or a data file, stop this replica, and release the change as a higher version"
-                )
+            self._report_pass()
         snapshots.accept_code()
+
+    def _report_pass(self) -> None:
+        """Log that the check has passed, and warn if it had no evidence of one kind."""
+        follower, extent, lacks = self._follower, self._follower.extent, ""
+        _LOG.info("the changed code has passed its check", extra={"facts": {"outputs": extent.compared}})
+        if (extent.start > 0 or follower.kernel.epoch > 1) and not extent.compared:
+            lacks = "output"
+        elif follower.start.is_unknown(self._snapshots.build) and not self._has_digest_behind(extent.start):
+            lacks = "digest of the state"
+        if lacks:
+            _LOG.warning(
+                "the check has reached no %s, so it may have missed a changed rule. If you have changed a "
+                "rule, a variable or a data file, stop this replica, and release the change as a higher version",
+                lacks,
+            )
+
+    def _has_digest_behind(self, position: Position) -> bool:
+        epoch = self._follower.kernel.epoch
+        return any(at > position and one.epoch == epoch for at, one in self._logged.items())
 
     def _earlier_start(self, *, is_permitted: bool) -> Position | None:
         """Return the newest position from which the check must begin again; None if it is long enough."""
@@ -185,7 +198,7 @@ class CodeAcceptance:
         if (
             start.is_unknown(self._snapshots.build)
             and start.computes_first_state(epoch, begin)
-            and not any(at > begin and one.epoch == epoch for at, one in self._logged.items())
+            and not self._has_digest_behind(begin)
         ):
             text = (
                 f"The code of this replica ({self._settings.replica}) has changed, and cannot be checked: it computes "
