@@ -276,13 +276,31 @@ class History(Operations):
         )
         require(rivals or not is_off, "advice works", f"{cluster} cannot be activated: {result.text}")
 
-    def regret(self, _, dice):
-        """Delete the replacement, and open the cluster that it has replaced."""
+    def regret(self, what, dice):
+        """Delete the replacement, and open the cluster that it has replaced; with `skipping`, first without a store."""
         if self.previous is not None:
             self.check()
             self.main.destroy()
+            named_in = self.main.reserved_in
             self.main, self.previous = self.previous, None
+            if what == "skipping":
+                self._reopen_without([url for url in self.main.stores if url in named_in][-1:])
             self._reopen(self.main, dice)
+
+    def _reopen_without(self, skipped):
+        """The archiver must close the cluster again, because a skipped store still names the replacement."""
+        main = self.main
+        if not skipped or len(main.stores) < 2:
+            return
+        self.heal()
+        self.restart_archiver()
+        self.ground.run(2.5)
+        main.check()
+        main.closed_at = None
+        self.command("backup", "activate", *main.store_flags, "--skip-store", *skipped, *main.flags)
+        is_closed = self.ground.run(10.0, lambda: main.status().retention.is_replaced)
+        require(is_closed, "one cluster acts", f"{main} stays open, and {skipped[0]} names its replacement")
+        self.counts["clusters opened without a store"] += 1
 
     def _reopen(self, cluster, dice):
         self.heal()

@@ -62,6 +62,9 @@ MUTATIONS = {
             "replacement_of(self._stores[0], self._cluster)",
         ),
     ),
+    "record-of-a-skipped-store-counts-once": _mutation(
+        -43, (f"{_ARCHIVING}.monitoring:BackupMonitor.look_for_replacement", "{opened_at}", "")
+    ),
     "unfinished-replacement-blocks-the-next": _mutation(
         15, (f"{_BACKUP}._replacement:_take_over", "next_of(holder)", "None")
     ),

@@ -114,7 +114,7 @@ def _replacement(dice):
 
 
 def _contest(dice):
-    again = dice.choice(([], [], ["regret", "replace:latest"]))
+    again = dice.choice(([], [], ["regret:skipping", "replace:latest"]))
     return ["wait", f"contest:{dice.choice(('rival', 'founder', 'withdrawal'))}", "traffic", *again]
 
 
@@ -289,6 +289,7 @@ KNOWN = {
         "backup, traffic, wait, quiet:days, expire:snapshots, damage:oldest, secondary, ask_secondary",
         {},
     ),
+    -43: ("backup, wait, replace:all stores, regret:skipping, replace:latest", {"stores": 2}),
     -100: ("backup, traffic, wait, lose_tail", {}),
 }
 """Steps and setting of the negative seeds: a short history for each fault that backups once had."""

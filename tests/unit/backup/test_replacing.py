@@ -4,6 +4,7 @@ The stores are directories. Time passes while the restore waits.
 """
 
 import dataclasses
+from pathlib import Path
 from uuid import uuid4
 
 import pytest
@@ -12,6 +13,7 @@ from sequencer.admin import Admin
 from sequencer.admin._log import LogAccess
 from sequencer.archiving import ArchiverProcess, ArchiverSettings
 from sequencer.backup import LogPoint, StoredActivation, describe_losses, restore_cluster, store_name
+from sequencer.backup._replacement import replace_cluster
 from sequencer.errors import ConfigError, TimedOutError
 from sequencer.object_store import ObjectStore
 from support.logs.stored import NEW
@@ -237,3 +239,43 @@ def test_the_activation_of_an_open_cluster_undoes_no_later_closing_frame(old, mo
     monkeypatch.setattr(StoredActivation, "note_reopening", lambda *_: pytest.fail("it was opened"))
     old.activate()
     assert old.is_closed
+
+
+def away(url):
+    """Let a store fail, as after the loss of its disk; return a function that brings it back."""
+    folder = Path(url)
+    moved = folder.rename(f"{url}.away")
+    folder.touch()
+    return lambda: (folder.unlink(), moved.rename(folder))
+
+
+def test_a_skipped_store_that_returns_with_its_record_closes_the_cluster_again(old):
+    one, two = old.urls
+    old.restore()
+    come_back = away(two)
+    old.activate([one], skipped=[two])
+    old.cluster.run(10)
+    old.publish()
+    come_back()
+    old.cluster.run_until(lambda: old.is_closed)
+    old.activate()
+    old.cluster.run(10)
+    old.publish()
+
+
+def test_a_store_that_only_the_activation_has_skipped_keeps_the_cluster_closed(old):
+    one, two = old.urls
+    old.restore()
+    for _ in range(2):
+        old.activate([one], skipped=[two])
+        old.cluster.run_until(lambda: old.is_closed)
+        old.cluster.run(5)
+
+
+def test_a_record_that_returns_between_two_looks_closes_the_cluster_again(old):
+    stores = [ObjectStore(url, environment=old.cluster.environment) for url in old.urls]
+    old.restore()
+    old.activate()
+    for store in stores:
+        replace_cluster(store, old.cluster.connection.cluster, by=NEW)
+    old.cluster.run_until(lambda: old.is_closed)

@@ -75,6 +75,7 @@ class Archiver:
         share: Whether the shared hold stands for the store.
         position: The store has the log up to here.
         commit: Commit position of the log when the archiver last read. It stands still while the store is down.
+        opened_at: Position of the newest frame that it has read and that has opened a closed cluster; otherwise 0.
         suspects: Spans of the stored log in which the archiver has noticed a gap or damage, for somebody to repair.
         refusal: The store's last answer, if it was a refusal that lasts until somebody changes a setting.
     """
@@ -127,7 +128,7 @@ class Archiver:
         self.share = Share(archive)
         self.upkeep = upkeep
         self.position = Position(0)
-        self.commit = Position(0)
+        self.commit = self.opened_at = Position(0)
         self.refusal: SequencerError | None = None
 
     @property
@@ -281,6 +282,7 @@ class Archiver:
         if piece.frames:
             kinds, _ = _native.survey_frames(piece.frames)
             self._unstored.add(piece.frames, piece.term_before, kinds, self._clock())
+            self.opened_at = max(self.opened_at, self._unstored.opened_at)
             if self._core.state is None:
                 # The state of a node serves only once the store has the log up to it.
                 self._unstored.hurry(self._clock())

@@ -115,7 +115,7 @@ class ArchiveReports:
         Args:
             position: All stores have the log up to here.
             wait_s: Longest time.
-            replaced_by: Cluster that replaces this one, so that this one must be closed.
+            replaced_by: Names the cluster that replaces this one. Each new value closes this one.
             stores: From cluster version 4 on, these report instead of `position`.
         """
         self._turns += 1

@@ -119,10 +119,10 @@ class BackupMonitor(Collector):
         """For each archiver, the commit position that it has to reach next."""
         self._replacements: dict[ObjectStore, str | None] = dict.fromkeys(stores)
         self._named: tuple[str, ...] = ()
-        """Replacements in the order in which they were seen, until no store names one.
+        """Answers of the stores in the order in which they came, until no store names a replacement.
 
-        Invariant: the last one changes only by a new record. Stores may name different ones, and are read at different
-        times. So after an activation, the outdated answer of one store must not count as a new replacement.
+        Invariant: the last one changes only by a new record, or by one that was read after a new opening. Stores are
+        read at different times, so an answer from before an activation must not close the cluster again.
         """
         self._requests = [
             _recurring("commit", self.ask_leader, _ASK_EVERY_S, environment),
@@ -135,7 +135,7 @@ class BackupMonitor(Collector):
 
     @property
     def replaced_by(self) -> str | None:
-        """UUID of the cluster that replaces this one. One store is enough: a restore may have reached only this one."""
+        """Newest reason to close this cluster. One store is enough: a restore may have reached only this one."""
         return next(reversed(self._named), None)
 
     def status(self) -> BackupStatus:
@@ -224,8 +224,14 @@ class BackupMonitor(Collector):
         self._named = tuple(dict.fromkeys((*self._named, *named))) if named else ()
 
     def look_for_replacement(self, store: ObjectStore) -> None:
-        """Read whether one store names a replacement."""
-        self._replacements[store] = replacement_of(store, self._cluster)
+        """Read whether one store names a replacement.
+
+        An activation ends the records before it opens the cluster. So a record that is read after an opening counts
+        again: the activation has skipped its store, or another restore has begun.
+        """
+        opened_at = max(archiver.opened_at for archiver in self._archivers)
+        by = replacement_of(store, self._cluster)
+        self._replacements[store] = by and f"{by}, after the opening at {opened_at}"
 
     def is_ready(self) -> ProbeAnswer:
         """Return whether all stores take the log."""

@@ -48,7 +48,7 @@ class Directory:
             return
         raise ConfigError(
             f"The store {path} cannot be used: {why}. Check the path, and that its disk is mounted. If the store is "
-            "lost, leave it out of --store.",
+            "lost, leave it out of --store; for a restore or an activation, name it with --skip-store.",
             path="store",
         )
 

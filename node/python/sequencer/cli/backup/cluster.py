@@ -169,6 +169,11 @@ def activate(
     done = options.admin(changes=True).backup.activate(skipped=skipped or ())
     if done.replacement is not None:
         print_note(f"Cluster {done.replacement} has replaced this one. If it runs, both act now: stop it.")
+    if skipped:
+        print_note(
+            "If a skipped store names a replacement, the archiver closes this cluster as soon as it can read that "
+            "store. Then repeat this command with all stores."
+        )
     if output is Output.JSON:
         print_json(done.frame.as_json())
     else:
