@@ -12,9 +12,16 @@ from sequencer._native import CoreState
 from sequencer.admin import Admin
 from sequencer.admin._log import LogAccess
 from sequencer.archiving import ArchiverProcess, ArchiverSettings
-from sequencer.backup import LogPoint, StoredActivation, describe_losses, restore_cluster, store_name
+from sequencer.backup import (
+    LogArchive,
+    LogPoint,
+    StoredActivation,
+    describe_losses,
+    restore_cluster,
+    store_name,
+)
 from sequencer.backup._replacement import replace_cluster
-from sequencer.errors import ConfigError, TimedOutError
+from sequencer.errors import ConfigError, StorageError, TimedOutError
 from sequencer.object_store import ObjectStore
 from support.logs.stored import NEW
 from support.stepped.cluster import SteppedCluster
@@ -270,6 +277,32 @@ def test_a_store_that_only_the_activation_has_skipped_keeps_the_cluster_closed(o
         old.activate([one], skipped=[two])
         old.cluster.run_until(lambda: old.is_closed)
         old.cluster.run(5)
+
+
+def test_an_archiver_that_can_store_nothing_closes_the_cluster_after_each_activation(old, monkeypatch):
+    def refuse(*_):
+        raise StorageError("The disk is full.")
+
+    one, two = old.urls
+    old.restore()
+    monkeypatch.setattr(LogArchive, "save", refuse)
+    for _ in range(3):
+        old.activate([one], skipped=[two])
+        old.cluster.run_until(lambda: old.is_closed)
+        old.cluster.run(10)
+    old.activate()
+    old.cluster.run(10)
+    old.publish()
+
+
+def test_a_replacement_says_that_a_skipped_store_may_hide_an_activation(old):
+    one, two = old.urls
+    close_for_a_deletion(old)
+    store_the_closing_frame(old)
+    old.activate([one], skipped=[two])
+    origin, _ = old.restore(str(uuid4()), urls=[two], skipped=[one])
+    assert not old.is_closed
+    assert "may be open again" in " ".join(describe_losses(origin))
 
 
 def test_a_record_that_returns_between_two_looks_closes_the_cluster_again(old):

@@ -230,6 +230,9 @@ class BackupMonitor(Collector):
         again: the activation has skipped its store, or another restore has begun.
         """
         opened_at = max(archiver.opened_at for archiver in self._archivers)
+        if all(archiver.trouble for archiver in self._archivers) and (newest := self._watch.newest):
+            # Nobody reads the log, so any new frame may be an opening.
+            opened_at = newest.position
         by = replacement_of(store, self._cluster)
         self._replacements[store] = by and f"{by}, after the opening at {opened_at}"
 

@@ -177,6 +177,11 @@ def describe_losses(origin: Origin) -> list[str]:
         )
         if origin.skipped:
             sentences.append("If its archiver has only skipped stores, it never closes: stop it yourself.")
+    elif origin.mode == "replacement" and origin.skipped:
+        sentences.append(
+            f"Cluster {origin.cluster} may be open again, by an activation that only a skipped store has seen. Unless "
+            "its status says that it refuses all messages, stop it."
+        )
     if origin.skipped:
         sentences.append(f"Log that only {' or '.join(origin.skipped)} has was not restored.")
     return sentences

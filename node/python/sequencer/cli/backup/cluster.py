@@ -170,10 +170,13 @@ def activate(
     if done.replacement is not None:
         print_note(f"Cluster {done.replacement} has replaced this one. If it runs, both act now: stop it.")
     if skipped:
-        print_note(
+        step = Step(
             "If a skipped store names a replacement, the archiver closes this cluster as soon as it can read that "
-            "store. Then repeat this command with all stores."
+            "store. In that case, {command} shows the replacement. Stop it, and then activate this cluster with all "
+            "stores.",
+            "backup status",
         )
+        print_note(as_advice(step))
     if output is Output.JSON:
         print_json(done.frame.as_json())
     else:
