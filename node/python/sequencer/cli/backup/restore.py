@@ -100,7 +100,8 @@ def restore(
         *made.losses,
     )
     if made.mode == "replacement":
-        closed = ", which has closed and refuses all messages" if made.is_ancestor_closed else ""
+        refuses = "" if skipped else " and refuses all messages"
+        closed = f", which has closed{refuses}" if made.is_ancestor_closed else ""
         print_text(f"It replaces {made.ancestor}{closed}.")
     elif replace:
         step = Step("its gateways stay inactive until {command}.", "backup activate")
