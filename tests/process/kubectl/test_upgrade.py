@@ -189,6 +189,15 @@ def test_bad_input_changes_nothing(stage: PluginStage) -> None:
     assert stage.kube.get("sequencerclusters", "main")["spec"]["image"] == "node:1"
 
 
+def test_going_back_is_not_failed_by_the_upgrade_that_it_stops(stage: PluginStage) -> None:
+    stage.set("sequencerclusters", "main", spec={"image": "node:2"})
+    report(stage, "Restarting", operation=STEP)
+    with stage.started("upgrade", "--image", "node:1") as process:
+        read(process)
+        report(stage, "Ready", history=[{**PAST, "result": "Stopped"}])
+        assert end(process)[::2] == (0, "")
+
+
 def test_a_paused_cluster_is_not_followed(stage: PluginStage) -> None:
     stage.set("sequencerclusters", "main", spec={"paused": True})
     done = stage.run("upgrade", "--image", "node:2")

@@ -32,7 +32,11 @@ def newest(history: Sequence[PastOperation], image: str | None = None) -> PastOp
 
     A return ends an upgrade that failed. Then that upgrade is the answer, because its message names the cause.
     """
-    found = [one for one in history if image is None or image in (one.image, one.previous_image)]
+    found = [
+        one
+        for one in history
+        if image in (None, one.image) or (image == one.previous_image and one.result != "Stopped")
+    ]
     if len(found) > 1 and found[0].type == "Return" and found[1].result == "Returned":
         return found[1]
     return found[0] if found else None
