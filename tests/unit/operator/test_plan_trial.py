@@ -41,6 +41,23 @@ def test_a_paused_upgrade_blames_the_image_and_its_advice_works(image):
     assert (images(world), world.status.phase, world.status.diverged) == (["node:1"] * 3, "Ready", None)
 
 
+@pytest.mark.parametrize("abandoned", [DIVERGING, LAGGING])
+def test_going_back_never_returns_to_the_abandoned_image(abandoned):
+    world = settled()
+    world.spec = spec(image=abandoned, upgrade=PAUSE)
+    run(world, 30)
+    world.spec = spec(upgrade={"memberTimeoutSeconds": 60})
+    for _ in range(100):
+        run(world, 1)
+        if 2 in world.pods and world.pods[2].image == "node:1":
+            crash(world, 2)
+    assert (images(world), world.status.rejected) == (["node:1", CRASHING, "node:1"], None)
+    assert abandoned not in [one.previous_image for one in world.status.history]
+    del world.pods[2]
+    settle(world)
+    assert (images(world), world.status.phase) == (["node:1"] * 3, "Ready")
+
+
 def test_a_paused_upgrade_continues_when_its_slow_member_has_caught_up():
     world = settled()
     world.spec = spec(image=LAGGING, upgrade=PAUSE)

@@ -97,8 +97,9 @@ def judge_operation(facts: ClusterFacts, identity: Identity, health: Health) -> 
         kind: Literal["Return", "Upgrade", "Restart"] = (
             "Restart" if not images else "Return" if is_return else "Upgrade"
         )
-        # A return must lead to the recorded image, which all members have had, even if none has it any more.
-        is_from_recorded = bool(images) and identity.image not in ("", facts.spec.image)
+        # A return must lead to the recorded image, which all members have had, even if none has it any more. So an
+        # upgrade that goes back to that image has no other one to return to.
+        is_from_recorded = kind == "Upgrade" and bool(identity.image)
         before = OperationStatus(
             type=kind,
             member=member,
@@ -166,7 +167,7 @@ def judge_failure(
     created = map(created_at, mounted)
     since = max(filter(None, (parse_time(operation.started_at), machine.changed_at, own, *others, *created)))
     limit_s = STUCK_S if pod.trouble else float(facts.spec.upgrade.member_timeout_seconds)
-    if not operation.previous_image or (
+    if operation.previous_image in ("", facts.spec.image) or (
         facts.now - since < timedelta(seconds=limit_s) and cause is not Cause.STATE_DIFFERS
     ):
         return None

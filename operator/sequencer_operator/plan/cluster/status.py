@@ -291,8 +291,9 @@ def _quorum(facts: ClusterFacts, identity: Identity, health: Health, count: str,
 def _rejection(facts: ClusterFacts, health: Health, failed: RejectedImage) -> Claim:
     state = f"The members have {failed.running} instead of {failed.image}."
     if left := [str(member) for member, held in sorted(facts.sets.items()) if held.image == failed.image]:
-        state = f"{failed.image} is rejected, but member {' and '.join(left)} still has it."
-    again = ", or change spec.restart to try again" if health.has_quorum else ""
+        who = f"member {left[0]} still has" if len(left) == 1 else f"members {', '.join(left)} still have"
+        state = f"{failed.image} is rejected, but {who} it."
+    again = ", or change spec.restart to try again" if health.has_quorum else ", and see condition QuorumLost"
     why = f"{state} {failed.reason} Set spec.image to another image{again}."
     return Claim("UpgradeBlocked", True, "Rejected", why)
 
