@@ -166,7 +166,7 @@ def write_log(steps: list[tuple[str, int, int]], own: int) -> tuple[LogBuilder, 
             payload = msgspec.msgpack.encode(Number(n))
             log.add(FrameKind.MESSAGE, payload, source=77, epoch=1, schema=(1, 1))
         elif what in ("switch", "ahead") and last.start <= log.frames()[-1].at:
-            # The leader refuses a promotion until the epoch before it has begun with a frame of its own.
+            # The leader refuses a promotion while the newest epoch has no frame.
             version = LogVersion.read(last.version)
             next_one = LogVersion(version.runner + 1, version.runner + 1)
             if (

@@ -146,7 +146,7 @@ class History(Operations):
                 cluster.destroy()
 
     def replace(self, what, dice):
-        """Replace the cluster while its clients go on; interrupt some of these restores, and withdraw some of those."""
+        """Replace the cluster under traffic. The person may interrupt the restore, and then withdraw it."""
         main = self.main
         if not main.stores:
             return
