@@ -13,6 +13,7 @@ _BACKUP, _ARCHIVING = "sequencer.backup", "sequencer.archiving"
 _STATE_AT = f"{_BACKUP}._restorable:StoredCluster.state_at"
 _WHOLLY_STORED = "sequencer_operator.plan.cluster.backup:is_wholly_stored"
 _ANCHOR = "sequencer.hosting.snapshots:SnapshotHead.anchor"
+_LOOK = f"{_ARCHIVING}._replacement_watch:ReplacementWatch.look"
 _SECONDARY = f"{_BACKUP}._secondary:WatchedStore"
 _READER = "sequencer.service._log_reader:LogReader"
 
@@ -56,14 +57,10 @@ MUTATIONS = {
     ),
     "first-store-hides-the-replacement": _mutation(
         -10,
-        (
-            f"{_ARCHIVING}.monitoring:BackupMonitor.look_for_replacement",
-            "",
-            "replacement_of(self._stores[0], self._cluster)",
-        ),
+        (_LOOK, "", "replacement_of(next(iter(self._answers)), self._cluster)"),
     ),
     "record-of-a-skipped-store-counts-once": _mutation(
-        -43, (f"{_ARCHIVING}.monitoring:BackupMonitor.look_for_replacement", "{opened_at}", "")
+        -43, (_LOOK, "Replacement(by, opened_at)", "Replacement(by, 0)")
     ),
     "unfinished-replacement-blocks-the-next": _mutation(
         15, (f"{_BACKUP}._replacement:_take_over", "next_of(holder)", "None")

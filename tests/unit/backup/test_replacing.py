@@ -23,6 +23,7 @@ from sequencer.backup import (
 from sequencer.backup._replacement import replace_cluster
 from sequencer.errors import ConfigError, StorageError, TimedOutError
 from sequencer.object_store import ObjectStore
+from support.environment import outage
 from support.logs.stored import NEW
 from support.stepped.cluster import SteppedCluster
 
@@ -248,22 +249,13 @@ def test_the_activation_of_an_open_cluster_undoes_no_later_closing_frame(old, mo
     assert old.is_closed
 
 
-def away(url):
-    """Let a store fail, as after the loss of its disk; return a function that brings it back."""
-    folder = Path(url)
-    moved = folder.rename(f"{url}.away")
-    folder.touch()
-    return lambda: (folder.unlink(), moved.rename(folder))
-
-
 def test_a_skipped_store_that_returns_with_its_record_closes_the_cluster_again(old):
     one, two = old.urls
     old.restore()
-    come_back = away(two)
-    old.activate([one], skipped=[two])
-    old.cluster.run(10)
-    old.publish()
-    come_back()
+    with outage(Path(two)):
+        old.activate([one], skipped=[two])
+        old.cluster.run(10)
+        old.publish()
     old.cluster.run_until(lambda: old.is_closed)
     old.activate()
     old.cluster.run(10)

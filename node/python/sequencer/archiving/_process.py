@@ -136,7 +136,9 @@ class ArchiverProcess:
             returning.turn()
         copies = (archiver.copied for archiver in self.archivers)
         position = min(Position(0) if copied is None else copied.end for copied in copies)
-        self._reports.turn(position, _TURN_S, replaced_by=self.monitor.replaced_by, stores=self._menders)
+        self._reports.turn(
+            position, _TURN_S, replaced_by=self.monitor.replacements.newest, stores=self._menders
+        )
 
 
 def run_archiver(

@@ -6,7 +6,7 @@ the leader show which kind of report it takes. `_share` says which archivers may
 
 import logging
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, Protocol
@@ -93,7 +93,7 @@ class ArchiveReports:
         """Whether this archiver may move or release the shared hold."""
         self._is_shared_released = False
         self._closing = _Topic()
-        self._closed_for = set[str]()
+        self._closed_for = set[Hashable]()
         """Replacements for which the cluster was closed. It may have been opened since, and replaced by another."""
         self._has_warned = self._has_explained = False
 
@@ -107,7 +107,7 @@ class ArchiveReports:
         position: Position,
         wait_s: float,
         *,
-        replaced_by: str | None = None,
+        replaced_by: Hashable | None = None,
         stores: Sequence[HeldStore] = (),
     ) -> None:
         """Send the reports that are due, and process answers for at most `wait_s`.
@@ -195,7 +195,7 @@ class ArchiveReports:
             if not reply.get("is_retryable") and refusal != "store_unnamed":
                 self._warn(str(reply.get("message")))
 
-    def _on_closed(self, replaced_by: str, _reply: _Reply) -> None:
+    def _on_closed(self, replaced_by: Hashable, _reply: _Reply) -> None:
         self._closed_for.add(replaced_by)
         _LOG.error("another cluster replaces this one, which refuses all messages from now on")
 

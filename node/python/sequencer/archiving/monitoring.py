@@ -23,8 +23,9 @@ from prometheus_client.registry import Collector
 
 from sequencer.archiving._archiver import Archiver
 from sequencer.archiving._commit_watch import SILENT_S, Commit, CommitWatch
+from sequencer.archiving._replacement_watch import ReplacementWatch
 from sequencer.archiving._upkeep import Task
-from sequencer.backup import RestorableRange, ServiceWindow, StoredSnapshot, replacement_of, snapshot_stores
+from sequencer.backup import RestorableRange, ServiceWindow, StoredSnapshot, snapshot_stores
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import SequencerError
 from sequencer.hosting._probes import ProbeAnswer, serve_probes
@@ -117,26 +118,20 @@ class BackupMonitor(Collector):
         self._services: dict[str, ServiceBackup] = {}
         self._awaited: dict[Archiver, Commit] = {}
         """For each archiver, the commit position that it has to reach next."""
-        self._replacements: dict[ObjectStore, str | None] = dict.fromkeys(stores)
-        self._named: tuple[str, ...] = ()
-        """Answers of the stores in the order in which they came, until no store names a replacement.
-
-        Invariant: the last one changes only by a new record, or by one that was read after a new opening. Stores are
-        read at different times, so an answer from before an activation must not close the cluster again.
-        """
+        self.replacements = ReplacementWatch(archivers, stores, cluster, watch)
         self._requests = [
             _recurring("commit", self.ask_leader, _ASK_EVERY_S, environment),
             _recurring("snapshots", self.list_snapshots, _LIST_EVERY_S, environment),
             *(
-                _recurring("replacement", partial(self.look_for_replacement, one), _LOOK_EVERY_S, environment)
+                _recurring("replacement", partial(self.replacements.look, one), _LOOK_EVERY_S, environment)
                 for one in stores
             ),
         ]
 
     @property
     def replaced_by(self) -> str | None:
-        """Newest reason to close this cluster. One store is enough: a restore may have reached only this one."""
-        return next(reversed(self._named), None)
+        """UUID of the cluster that replaces this one."""
+        return None if (newest := self.replacements.newest) is None else newest.by
 
     def status(self) -> BackupStatus:
         """Return the current status."""
@@ -220,21 +215,7 @@ class BackupMonitor(Collector):
         """Start the requests to the leader and the stores that are due. A store that is down delays no other."""
         for request in self._requests:
             request.turn()
-        named = [by for by in self._replacements.values() if by is not None]
-        self._named = tuple(dict.fromkeys((*self._named, *named))) if named else ()
-
-    def look_for_replacement(self, store: ObjectStore) -> None:
-        """Read whether one store names a replacement.
-
-        An activation ends the records before it opens the cluster. So a record that is read after an opening counts
-        again: the activation has skipped its store, or another restore has begun.
-        """
-        opened_at = max(archiver.opened_at for archiver in self._archivers)
-        if all(archiver.trouble for archiver in self._archivers) and (newest := self._watch.newest):
-            # Nobody reads the log, so any new frame may be an opening.
-            opened_at = newest.position
-        by = replacement_of(store, self._cluster)
-        self._replacements[store] = by and f"{by}, after the opening at {opened_at}"
+        self.replacements.turn()
 
     def is_ready(self) -> ProbeAnswer:
         """Return whether all stores take the log."""
