@@ -40,7 +40,10 @@ def test_the_log_is_read_without_access_to_a_disk(tmp_path, capsys, monkeypatch)
         asker = Asker(cluster, "echo")
         with ReplicaProcess(cluster, "echo", 1, "--store", url):
             asker.begin()
-            asker.ask(4000)
+            asker.ask(2400)
+            asker.until_answered()
+            covered = snapshots_beyond_a_segment(cluster)
+            asker.ask(1600)
             asker.until_answered()
             printed("service", "snapshot", "echo", *nodes, "--store", url)
         last = asker.answers[-1][1]
@@ -68,7 +71,7 @@ def test_the_log_is_read_without_access_to_a_disk(tmp_path, capsys, monkeypatch)
 
         archiver = CopyProcess(cluster, None, url=url)
         try:
-            trim(connection, last.end // 2)
+            trim(cluster, connection, covered)
         finally:
             archiver.stop()
         assert "--store" in printed("log", "dump", *nodes, code=ExitCode.FAILED)
@@ -120,7 +123,22 @@ def check_console(connection, url, whole, answer, monkeypatch):
         assert "--store" in console.text(f"/messages/{answer.at}", status=409)
 
 
-def trim(connection, least):
+def snapshots_beyond_a_segment(cluster):
+    """Return a floor at which every node can trim.
+
+    A node trims only up to a snapshot of its own, and one that catches up leaves some out.
+    """
+
+    def look():
+        found = [
+            status.positions.snapshot if (status := cluster.status(node)) else 0 for node in cluster.configs
+        ]
+        return max(found) if min(found) > SMALL.segment_bytes else None
+
+    return wait_for(look, "a snapshot beyond the first segment on each node")
+
+
+def trim(cluster, connection, least):
     """Trim at least up to a position, as soon as the leader has a snapshot and the store has the log up to there."""
     admin = Admin(connection)
 
@@ -130,7 +148,13 @@ def trim(connection, least):
         return found if found >= least else None
 
     admin.trim(wait_for(floor, "a position to trim to"))
-    wait_for(lambda: admin.leader().positions.start or None, "a trimmed log")
+    # The console reads from a follower.
+    wait_for(
+        lambda: (
+            all((one := cluster.status(node)) and one.positions.start for node in cluster.configs) or None
+        ),
+        "a trimmed log on each node",
+    )
 
 
 def cluster_frame(connection, frame):
