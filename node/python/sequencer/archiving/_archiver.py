@@ -75,7 +75,7 @@ class Archiver:
         share: Whether the shared hold stands for the store.
         position: The store has the log up to here.
         commit: Commit position of the log when the archiver last read. It stands still while the store is down.
-        opened_at: Position of the newest frame that it has read and that has opened a closed cluster; otherwise 0.
+        opened_at: Position behind the newest frame that it has read and that has opened a closed cluster; otherwise 0.
         suspects: Spans of the stored log in which the archiver has noticed a gap or damage, for somebody to repair.
         refusal: The store's last answer, if it was a refusal that lasts until somebody changes a setting.
     """

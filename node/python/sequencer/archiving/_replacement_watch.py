@@ -15,7 +15,7 @@ class Replacement(NamedTuple):
     by: str
     """UUID of the cluster that replaces it."""
     opened_at: int
-    """Position of the last opening that was known before the record was read."""
+    """Position behind the last opening that was known before the record was read."""
 
 
 class ReplacementWatch:

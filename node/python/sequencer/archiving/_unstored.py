@@ -25,7 +25,7 @@ class Unstored:
         end: Position behind the last one.
         due_s: Time at which the part must be stored.
         news_s: Time at which the first frame that is not idle was read; None if there is none.
-        opened_at: Position of the newest added frame that has opened a closed cluster; 0 if there was none.
+        opened_at: Position behind the newest added frame that has opened a closed cluster; 0 if there was none.
     """
 
     def __init__(self, at: Position, delay_s: float) -> None:
@@ -50,7 +50,7 @@ class Unstored:
                         # A replacement waits for this frame, and its clients with it.
                         self.due_s = now_s
                     elif name == "cluster_reopened":
-                        self.opened_at = frame.at
+                        self.opened_at = frame.end
         self.pieces.append(LogPiece(self.end, term_before, frames, Position(self.end + len(frames))))
         self.end = self.pieces[-1].end
         if not is_idle:
