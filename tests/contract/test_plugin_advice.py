@@ -44,6 +44,7 @@ HOLD_EVERYWHERE = {
         "not_judged",
         "not_finalized",
         "replaced",
+        "replaced_but_open",
         "slow_syncs",
     ),
     *("store_gap", "store_lag_unknown", "store_left_behind", "store_not_restorable", "store_silent"),

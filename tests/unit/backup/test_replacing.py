@@ -22,7 +22,9 @@ from sequencer.backup import (
 )
 from sequencer.backup._replacement import replace_cluster
 from sequencer.errors import ConfigError, StorageError, TimedOutError
+from sequencer.monitoring.doctor import Check, diagnose
 from sequencer.object_store import ObjectStore
+from sequencer.replay._lost_log import LostLog
 from support.environment import outage
 from support.logs.stored import NEW
 from support.stepped.cluster import SteppedCluster
@@ -271,10 +273,11 @@ def test_a_store_that_only_the_activation_has_skipped_keeps_the_cluster_closed(o
         old.cluster.run(5)
 
 
-def test_an_archiver_that_can_store_nothing_closes_the_cluster_after_each_activation(old, monkeypatch):
-    def refuse(*_):
-        raise StorageError("The disk is full.")
+def refuse(*_):
+    raise StorageError("The disk is full.")
 
+
+def test_an_archiver_that_can_store_nothing_closes_the_cluster_after_each_activation(old, monkeypatch):
     one, two = old.urls
     old.restore()
     monkeypatch.setattr(LogArchive, "save", refuse)
@@ -285,6 +288,47 @@ def test_an_archiver_that_can_store_nothing_closes_the_cluster_after_each_activa
     old.activate()
     old.cluster.run(10)
     old.publish()
+
+
+def test_an_opening_at_the_end_of_a_quiet_log_counts_once_a_store_takes_the_log_again(old, monkeypatch):
+    one, two = old.urls
+    old.restore()
+    monkeypatch.setattr(LogArchive, "save", refuse)
+    old.activate([one], skipped=[two])
+    old.cluster.run_until(lambda: old.is_closed)
+    old.cluster.run(10)
+    with outage(Path(two)):
+        old.activate([one], skipped=[two])
+        monkeypatch.undo()
+        at = old.publish()
+        old.cluster.run_until(lambda: old.process.archivers[0].position > at)
+    old.cluster.run_until(lambda: old.is_closed)
+
+
+def test_doctor_finds_an_open_cluster_that_a_store_calls_replaced_and_both_of_its_steps_work(old):
+    def is_found():
+        connection, environment = old._connection(old.urls), old.cluster.environment
+        found = diagnose(connection, checks=[Check.STORES], timeout_s=60, environment=environment)
+        return "replaced_but_open" in [one.code for one in found.findings]
+
+    one, two = old.urls
+    old.restore()
+    assert not is_found()
+    old.program.kill()
+    old.activate([one], skipped=[two])
+    assert is_found()
+    old.archive()
+    old.cluster.run_until(lambda: old.is_closed)
+    assert not is_found()
+    old.activate()
+    assert not is_found()
+
+
+def test_the_list_of_losses_names_the_stores_that_it_has_not_read(old):
+    old.restore()
+    stores = [ObjectStore(url, environment=old.cluster.environment) for url in old.urls]
+    assert LostLog(stores, NEW, None).unread_stores() == []
+    assert LostLog(stores[1:], NEW, None).unread_stores() == [store_name(stores[0])]
 
 
 def test_a_replacement_says_that_a_skipped_store_may_hide_an_activation(old):

@@ -45,7 +45,8 @@ class StoredActivation:
         for store in stores:
             if not is_among(store, left_out) and not any(store.scan(f"clusters/{cluster}")):
                 raise ConfigError(
-                    f"There is nothing of cluster {cluster} in {store.location}. Name its stores with --store.",
+                    f"There is nothing of cluster {cluster} in {store.location}. Name its stores with --store. "
+                    "If this is one of them, check that its disk is mounted; if it is lost, name it with --skip-store.",
                     path="store",
                 )
         last = last_state(stores, cluster)

@@ -12,9 +12,10 @@ from sequencer._native import Frame, decode_frames
 from sequencer._problems import Problem, Step
 from sequencer._records._log_files import cluster_of
 from sequencer.backup import ArchivedLog, LogArchive, LogPoint, Origin, core_state_at
+from sequencer.backup._family import is_among
 from sequencer.backup._origin import readable_origins
 from sequencer.backup._replacement import is_closed_for_good
-from sequencer.backup._restore_steps import existing_origin
+from sequencer.backup._restore_steps import existing_origin, last_state
 from sequencer.backup._salvage_notes import SalvageNotes
 from sequencer.errors import ConfigError, FailedError, StorageError
 from sequencer.object_store import ObjectStore
@@ -93,6 +94,11 @@ class LostLog:
                 f" Other disks may have more, and messages from {known} on may never have been acknowledged."
             )
         raise self._incomplete(text, *steps).error(FailedError)
+
+    def unread_stores(self) -> list[str]:
+        """Return the other stores of the old cluster. An activation that has skipped the given ones is noted there."""
+        names = last_state(self._stores, self.origin.cluster).stores()
+        return sorted(name for name in names if not any(is_among(one, [name]) for one in self._stores))
 
     def _is_closed(self) -> bool:
         survivor = SalvageNotes(self._stores, self.origin.cluster).chosen()

@@ -175,9 +175,10 @@ def activate(
             "store. In that case, {command} shows the replacement. Stop it, and then activate this cluster with all "
             "stores.",
             "backup status",
+            (*(word for url in skipped for word in ("--store", url)),),
         )
         print_note(as_advice(step))
     if output is Output.JSON:
-        print_json(done.frame.as_json())
+        print_json(done.frame.as_json() | ({"replacement": done.replacement} if done.replacement else {}))
     else:
         print_text("The cluster takes messages, and its gateways may become active.")

@@ -48,3 +48,8 @@ def lost(
     found.require_complete()
     if output is Output.TEXT:
         print_note(f"The list is complete: that is all that cluster {old} had behind position {position}.")
+    if unread := found.unread_stores():
+        print_note(
+            "The list lacks messages if an activation has skipped these stores and opened the cluster. To be sure, add "
+            f"its other stores with --store: {', '.join(unread)}."
+        )

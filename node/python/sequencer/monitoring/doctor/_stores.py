@@ -111,10 +111,25 @@ def _judge_store(seen: Observations, store: StoreProbe) -> Iterator[Finding]:
                 options=seen.options,
             )
         if seen.leader is not None:
+            yield from _judge_replacement(seen, store, seen.leader)
             yield _judge_lag(seen, store, seen.leader)
             yield from _judge_hold(store, seen.leader)
         elif newest is not None:
             yield NO_LEADER_STATUS
+
+
+def _judge_replacement(seen: Observations, store: StoreProbe, leader: NodeStatus) -> Iterator[Finding]:
+    if store.replaced_by is not None and not leader.retention.is_replaced:
+        yield advised(
+            Verdict.FAILED,
+            "replaced_but_open",
+            f"{store.location} says that cluster {store.replaced_by} replaces this one, which still takes messages.",
+            [
+                Step("To close this cluster, run {command} with that store.", "backup archiver"),
+                Step("To keep it instead, stop the other one, and run {command}.", "backup activate"),
+            ],
+            options=seen.options,
+        )
 
 
 def _judge_hold(store: StoreProbe, leader: NodeStatus) -> Iterator[Finding]:
