@@ -47,8 +47,9 @@ HOLD_EVERYWHERE = {
         "replaced_but_open",
         "slow_syncs",
     ),
-    *("store_gap", "store_lag_unknown", "store_left_behind", "store_not_restorable", "store_silent"),
-    *("store_check_crashed", "store_cold_for_reader", "store_hold_stuck", "store_unreadable", "trim_held"),
+    *("store_gap", "store_lag_unknown", "store_left_behind", "store_not_named", "store_not_restorable"),
+    *("store_check_crashed", "store_cold_for_reader", "store_hold_stuck", "store_silent", "store_unreadable"),
+    "trim_held",
 }
 """Findings whose own advice holds on Kubernetes, once its commands are adapted."""
 DOCTOR = [

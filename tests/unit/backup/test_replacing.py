@@ -62,6 +62,11 @@ class Old:
         connection = dataclasses.replace(self._connection(self.urls if urls is None else urls), **changes)
         return Admin(connection, self.cluster.environment).backup.activate(skipped=skipped)
 
+    def diagnose(self, urls):
+        environment = self.cluster.environment
+        found = diagnose(self._connection(urls), checks=[Check.STORES], timeout_s=60, environment=environment)
+        return {one.code: one for one in found.findings}
+
     @property
     def is_closed(self):
         return self.cluster.status().retention.is_replaced
@@ -307,9 +312,7 @@ def test_an_opening_at_the_end_of_a_quiet_log_counts_once_a_store_takes_the_log_
 
 def test_doctor_finds_an_open_cluster_that_a_store_calls_replaced_and_both_of_its_steps_work(old):
     def is_found():
-        connection, environment = old._connection(old.urls), old.cluster.environment
-        found = diagnose(connection, checks=[Check.STORES], timeout_s=60, environment=environment)
-        return "replaced_but_open" in [one.code for one in found.findings]
+        return "replaced_but_open" in old.diagnose(old.urls)
 
     one, two = old.urls
     old.restore()
@@ -322,6 +325,12 @@ def test_doctor_finds_an_open_cluster_that_a_store_calls_replaced_and_both_of_it
     assert not is_found()
     old.activate()
     assert not is_found()
+
+
+def test_doctor_names_the_stores_that_it_has_not_read(old):
+    old.cluster.run_until(lambda: len(old.cluster.status().retention.stores) == 2)
+    assert "store_not_named" not in old.diagnose(old.urls)
+    assert old.urls[1] in old.diagnose(old.urls[:1])["store_not_named"].text
 
 
 def test_the_list_of_losses_names_the_stores_that_it_has_not_read(old):

@@ -37,7 +37,7 @@ from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 
 _FORMAT: Final = 1
-_UNKNOWN: Final = "with an unknown UUID"
+UNKNOWN_HOLDER: Final = "with an unknown UUID"
 
 
 class _Replacement(msgspec.Struct, frozen=True, kw_only=True):
@@ -134,7 +134,7 @@ def holder_of(store: ObjectStore, cluster: str) -> str | None:
     try:
         return replacement_of(store, cluster)
     except CorruptionError:
-        return _UNKNOWN
+        return UNKNOWN_HOLDER
 
 
 def finished_replacement(store: ObjectStore, cluster: str) -> str | None:
@@ -176,7 +176,7 @@ def withdraw_replacement(store: ObjectStore, cluster: str) -> str | None:
         UnavailableError, NotAuthorizedError, ConfigError: The store does not answer, or cannot be written.
     """
     holder, seen = holder_of(store, cluster), set[str]()
-    if holder == _UNKNOWN:
+    if holder == UNKNOWN_HOLDER:
         return holder
     while holder is not None and holder not in seen:
         seen.add(holder)

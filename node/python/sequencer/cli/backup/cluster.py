@@ -166,9 +166,14 @@ def activate(
 
     Example: sequencer backup activate --node db1:7401 --store s3://backups/main
     """
+    from sequencer.backup._replacement import UNKNOWN_HOLDER
+
     done = options.admin(changes=True).backup.activate(skipped=skipped or ())
     if done.replacement is not None:
-        print_note(f"Cluster {done.replacement} has replaced this one. If it runs, both act now: stop it.")
+        print_note(
+            f"Cluster {done.replacement} has replaced this one. If it runs, both act now: stop it. Also stop any "
+            "cluster that has replaced it in turn."
+        )
     if skipped:
         step = Step(
             "If a skipped store names a replacement, the archiver closes this cluster as soon as it can read that "
@@ -179,6 +184,7 @@ def activate(
         )
         print_note(as_advice(step))
     if output is Output.JSON:
-        print_json(done.frame.as_json() | ({"replacement": done.replacement} if done.replacement else {}))
+        by = "unknown" if done.replacement == UNKNOWN_HOLDER else done.replacement
+        print_json(done.frame.as_json() | ({} if by is None else {"replacement": by}))
     else:
         print_text("The cluster takes messages, and its gateways may become active.")

@@ -46,10 +46,10 @@ def lost(
         found.frames(), FrameFilter([Kind("message"), Kind("output")], (), (), known), None, output, known
     )
     found.require_complete()
-    if output is Output.TEXT:
-        print_note(f"The list is complete: that is all that cluster {old} had behind position {position}.")
     if unread := found.unread_stores():
         print_note(
-            "The list lacks messages if an activation has skipped these stores and opened the cluster. To be sure, add "
-            f"its other stores with --store: {', '.join(unread)}."
+            "The list is complete unless an activation has skipped the given stores. To rule that out, add the other "
+            f"stores of cluster {old} with --store: {', '.join(unread)}."
         )
+    elif output is Output.TEXT:
+        print_note(f"The list is complete: that is all that cluster {old} had behind position {position}.")

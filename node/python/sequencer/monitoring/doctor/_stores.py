@@ -41,6 +41,13 @@ def judge_stores(seen: Observations) -> Iterator[Finding]:
             ],
             options=seen.options,
         )
+    else:
+        given = [one.name for one in stores]
+        others = [one.store for one in newest.retention.stores if one.store not in given]
+        # A store that could not be read has no name, and may be one of the others.
+        if others and all(given):
+            text = f"The cluster also has {listed(others)}, whose log and records of a replacement were not checked."
+            yield Finding(Verdict.NOTE, "store_not_named", text, "Name all stores with --store.")
 
 
 def _judge_store(seen: Observations, store: StoreProbe) -> Iterator[Finding]:
