@@ -58,6 +58,35 @@ def test_going_back_never_returns_to_the_abandoned_image(abandoned):
     assert (images(world), world.status.phase) == (["node:1"] * 3, "Ready")
 
 
+def failed_at_the_last_member():
+    world = settled()
+    world.spec = spec(image="node:2", upgrade=PAUSE)
+    for _ in range(100):
+        if images(world) != ["node:2"] * 3:
+            run(world, 1)
+    last = world.status.operation.member
+    crash(world, last)
+    run(world, 3)
+    return world, last
+
+
+def test_an_image_that_fails_at_the_last_member_is_not_returned_to():
+    world, last = failed_at_the_last_member()
+    assert world.status.image == "node:1"
+    world.spec = spec(upgrade={"memberTimeoutSeconds": 60})
+    for _ in range(100):
+        run(world, 1)
+        crash(world, *(one for one, pod in world.pods.items() if one != last and pod.image == "node:1"))
+    assert (world.pods[last].image, world.status.rejected) == ("node:1", None)
+
+
+def test_a_second_bad_image_returns_to_the_one_that_all_members_ran():
+    world, _ = failed_at_the_last_member()
+    world.spec = spec(image=CRASHING, upgrade={"memberTimeoutSeconds": 60})
+    run(world, 200)
+    assert (images(world), world.status.rejected.running) == (["node:1"] * 3, "node:1")
+
+
 def test_a_paused_upgrade_continues_when_its_slow_member_has_caught_up():
     world = settled()
     world.spec = spec(image=LAGGING, upgrade=PAUSE)

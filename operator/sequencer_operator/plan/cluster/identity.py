@@ -21,7 +21,6 @@ from sequencer_operator.api.cluster_status import MemberStatus, RestoreState, Se
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.security import TlsStatus
 from sequencer_operator.plan.cluster.loss import is_node_deleted, keeps_addresses, kube_node_of, node_address
-from sequencer_operator.plan.cluster.node_image import image_to_record
 from sequencer_operator.plan.cluster.placement import (
     HOSTNAME_LABEL,
     choose_ports,
@@ -152,7 +151,6 @@ def learnt(facts: ClusterFacts, identity: Identity) -> Identity:
     return replace(
         identity,
         members=members,
-        image=image_to_record(facts, identity),
         moved_at=facts.now if has_moved else identity.moved_at,
         restore=_restore_state(facts, identity),
         ancestor=None if any(member.is_initialised for member in members) else identity.ancestor,

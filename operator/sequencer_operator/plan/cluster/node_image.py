@@ -1,6 +1,6 @@
 """Chooses the image of a cluster without `spec.image`.
 
-1. The record of the members names the image that all of them had last. The cluster keeps that image: after an upgrade
+1. The record of the members names the image that all of them ran last. The cluster keeps that image: after an upgrade
    of the operator, after the removal of `spec.image`, and when the resource is deleted and applied again. So the
    removal of `spec.image` during an upgrade takes the members back.
 2. Until the first member has started, the cluster follows the operator's default. So a wrong default can be corrected.
@@ -10,6 +10,7 @@ Invariant: once a member has started, the operator's default has no effect on th
 
 from dataclasses import replace
 
+from sequencer_operator.plan.cluster.health import judge_health
 from sequencer_operator.plan.facts import ClusterFacts, Identity
 from sequencer_operator.plan.names import members_name
 
@@ -27,18 +28,30 @@ def with_image(facts: ClusterFacts, identity: Identity | None) -> ClusterFacts:
     return replace(facts, spec=facts.spec.model_copy(update={"image": image}))
 
 
-def image_to_record(facts: ClusterFacts, identity: Identity) -> str:
-    """Return the image for the record. A new one replaces it when all members have it, and one of them answers.
+def with_proved_image(facts: ClusterFacts, identity: Identity) -> Identity:
+    """Return the identity with the image to record. A new one counts when all members are healthy with it.
+
+    Invariant: a failed upgrade returns to the recorded image, so no image is recorded that a member has not proved.
 
     Args:
         facts: Result of `with_image`.
     """
     images = {held.image for held in facts.sets.values()}
     if not _has_started(facts, identity) or not (identity.image or images):
-        return facts.spec.image
-    has_all = all(one.id in facts.sets for one in identity.members)
-    is_proved = len(images) == 1 and ((has_all and bool(facts.nodes)) or not identity.image)
-    return images.pop() if is_proved else identity.image
+        return replace(identity, image=facts.spec.image)
+    is_new = len(images) == 1 and identity.image not in images
+    if is_new and (not identity.image or _all_run_it(facts, identity)):
+        return replace(identity, image=images.pop())
+    return identity
+
+
+def _all_run_it(facts: ClusterFacts, identity: Identity) -> bool:
+    """Return whether each member is healthy in a pod with the present template of its StatefulSet."""
+    healthy = judge_health(facts, identity).healthy & facts.sets.keys() & facts.pods.keys()
+    return all(
+        one.id in healthy and facts.pods[one.id].template == facts.sets[one.id].template
+        for one in identity.members
+    )
 
 
 def why_no_image(facts: ClusterFacts, identity: Identity) -> str:

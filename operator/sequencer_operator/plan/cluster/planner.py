@@ -50,7 +50,7 @@ from sequencer_operator.plan.cluster.learners import (
 )
 from sequencer_operator.plan.cluster.member_set import member_set, template_hash
 from sequencer_operator.plan.cluster.membership import may_run, plan_membership, proven_image, reshape
-from sequencer_operator.plan.cluster.node_image import with_image
+from sequencer_operator.plan.cluster.node_image import with_image, with_proved_image
 from sequencer_operator.plan.cluster.objects import cluster_objects, config_manifest, credentials_manifest
 from sequencer_operator.plan.cluster.operation import as_it_runs
 from sequencer_operator.plan.cluster.preparation import PREPARING, plan_clean_up
@@ -79,7 +79,7 @@ def plan_cluster(facts: ClusterFacts) -> list[Action]:
     if isinstance(found, str) or not facts.spec.image:
         return actions
     facts = with_ports(facts, found)
-    identity = reshape_learners(facts, reshape(facts, learnt(facts, found)))
+    identity = reshape_learners(facts, reshape(facts, with_proved_image(facts, learnt(facts, found))))
     if why_not_founded(facts, identity) is not None:
         # Without data, a finalizer would only delay a deletion.
         return plan_search(facts, identity)
