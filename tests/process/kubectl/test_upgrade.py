@@ -93,6 +93,17 @@ def test_it_fails_if_the_cluster_went_back(stage: PluginStage, history: list[dic
     assert error.startswith("Upgrade to node:2 went back. Member 3 did not start. Fix the cause")
 
 
+def test_after_a_return_only_the_failed_image_is_a_failure(stage: PluginStage) -> None:
+    back = {"type": "Return", "image": "node:1", "previousImage": "node:2", "result": "Succeeded"}
+    history = [back, {**PAST, "result": "Returned"}]
+    report(stage, "Ready", history=history)
+    assert stage.run("upgrade", "--image", "node:1").returncode == 0
+    stage.set("sequencerclusters", "main", spec={"image": "node:2"})
+    report(stage, "Ready", history=history, rejected={"image": "node:2", "running": "node:1"})
+    done = stage.run("upgrade", "--image", "node:2")
+    assert (done.returncode, "change spec.restart" in done.stderr) == (1, True)
+
+
 def test_an_image_that_cannot_run_ends_the_wait_but_not_that_for_the_next_one(stage: PluginStage) -> None:
     failed = condition("UpgradeBlocked", "True", "ImageFailed", "It cannot run.")
     for image in ("node:2", "node:3"):

@@ -30,14 +30,20 @@ def describe_operation(operation: Operation, replicas: int, members: Sequence[Me
 def newest(history: Sequence[PastOperation], image: str | None = None) -> PastOperation | None:
     """Return the newest operation that concerns an image, or any; None if there is none.
 
-    A return ends an upgrade that failed. Then that upgrade is the answer, because its message names the cause.
+    A return ends an upgrade that failed. Then that upgrade is the answer, because its message names the cause, unless
+    the return has led to the image.
     """
     found = [
         one
         for one in history
         if image in (None, one.image) or (image == one.previous_image and one.result != "Stopped")
     ]
-    if len(found) > 1 and found[0].type == "Return" and found[1].result == "Returned":
+    if (
+        len(found) > 1
+        and found[0].type == "Return"
+        and found[0].image != image
+        and found[1].result == "Returned"
+    ):
         return found[1]
     return found[0] if found else None
 

@@ -12,7 +12,7 @@
 import time
 from collections.abc import Callable
 
-from sequencer._problems import Problem
+from sequencer._problems import Problem, Step
 from sequencer.errors import FailedError
 from sequencer.kubernetes._calls import NO_REACTION, Kubectl, NotFoundError, kubectl_step
 from sequencer.kubernetes._freshness import read_operator_absence
@@ -66,7 +66,11 @@ def upgrade(
             kubectl, cluster, image, {_key(one) for one in before.status.history}, on_progress
         )
     how = "Fix the cause, and set a working image with {command}."
-    steps = (kubectl_step(kubectl, how, f"kubectl sequencer upgrade {cluster.name} --image IMAGE"),)
+    steps: tuple[Step, ...] = (
+        kubectl_step(kubectl, how, f"kubectl sequencer upgrade {cluster.name} --image IMAGE"),
+    )
+    if cluster.status.rejected is not None:
+        steps += (Step("To try the same image again, change spec.restart."),)
     if image not in (None, cluster.image):
         raise FailedError(
             f"Somebody has changed spec.image of {cluster.name} meanwhile, so it is not {image}. If a tool applies the "
