@@ -58,13 +58,17 @@ def test_going_back_never_returns_to_the_abandoned_image(abandoned):
     assert (images(world), world.status.phase) == (["node:1"] * 3, "Ready")
 
 
-def failed_at_the_last_member():
+def at_the_last_member():
     world = settled()
     world.spec = spec(image="node:2", upgrade=PAUSE)
     for _ in range(100):
         if images(world) != ["node:2"] * 3:
             run(world, 1)
-    last = world.status.operation.member
+    return world, world.status.operation.member
+
+
+def failed_at_the_last_member():
+    world, last = at_the_last_member()
     crash(world, last)
     run(world, 3)
     return world, last
@@ -78,6 +82,13 @@ def test_an_image_that_fails_at_the_last_member_is_not_returned_to():
         run(world, 1)
         crash(world, *(one for one, pod in world.pods.items() if one != last and pod.image == "node:1"))
     assert (world.pods[last].image, world.status.rejected) == ("node:1", None)
+
+
+def test_an_upgrade_that_succeeds_is_recorded_although_an_earlier_member_has_failed_since():
+    world, last = at_the_last_member()
+    crash(world, last % 3 + 1)
+    run(world, 20)
+    assert (world.status.history[0].result, world.status.image) == ("Succeeded", "node:2")
 
 
 def test_a_second_bad_image_returns_to_the_one_that_all_members_ran():

@@ -11,6 +11,8 @@ Invariant: once a member has started, the operator's default has no effect on th
 from dataclasses import replace
 
 from sequencer_operator.plan.cluster.health import judge_health
+from sequencer_operator.plan.cluster.rollout import is_outdated
+from sequencer_operator.plan.cluster.trial import judge_divergence
 from sequencer_operator.plan.facts import ClusterFacts, Identity
 from sequencer_operator.plan.names import members_name
 
@@ -29,29 +31,32 @@ def with_image(facts: ClusterFacts, identity: Identity | None) -> ClusterFacts:
 
 
 def with_proved_image(facts: ClusterFacts, identity: Identity) -> Identity:
-    """Return the identity with the image to record. A new one counts when all members are healthy with it.
+    """Return the identity with the image to record. A new one counts once each member has been healthy with it.
 
     Invariant: a failed upgrade returns to the recorded image, so no image is recorded that a member has not proved.
 
     Args:
-        facts: Result of `with_image`.
+        facts: Result of `as_it_runs`.
     """
     images = {held.image for held in facts.sets.values()}
     if not _has_started(facts, identity) or not (identity.image or images):
         return replace(identity, image=facts.spec.image)
     is_new = len(images) == 1 and identity.image not in images
-    if is_new and (not identity.image or _all_run_it(facts, identity)):
+    if is_new and (not identity.image or _is_proved(facts, identity)):
         return replace(identity, image=images.pop())
     return identity
 
 
-def _all_run_it(facts: ClusterFacts, identity: Identity) -> bool:
-    """Return whether each member is healthy in a pod with the present template of its StatefulSet."""
-    healthy = judge_health(facts, identity).healthy & facts.sets.keys() & facts.pods.keys()
-    return all(
-        one.id in healthy and facts.pods[one.id].template == facts.sets[one.id].template
-        for one in identity.members
-    )
+def _is_proved(facts: ClusterFacts, identity: Identity) -> bool:
+    """Return whether all members have the requested image, and each has been healthy with it."""
+    if any(one.id not in facts.sets or is_outdated(facts, identity, one) for one in identity.members):
+        return False
+    health, operation = judge_health(facts, identity), facts.status.operation
+    unproved = {one.id for one in identity.members}
+    if operation is not None and (operation.type, operation.image) == ("Upgrade", facts.spec.image):
+        # The upgrade has reached its last member, so the others were healthy, even if one has failed since.
+        unproved &= {operation.member}
+    return bool(unproved) and unproved <= health.healthy and judge_divergence(facts, identity, health) is None
 
 
 def why_no_image(facts: ClusterFacts, identity: Identity) -> str:

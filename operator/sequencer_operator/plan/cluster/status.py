@@ -105,7 +105,7 @@ def judge_cluster(facts: ClusterFacts) -> SequencerClusterStatus:
     if not facts.spec.image:
         why = why_no_image(facts, found)
         return _pending(facts, [Claim(one, False, "NoImage", why) for one in ("Ready", "Available")])
-    identity = reshape(facts, with_proved_image(facts, learnt(facts, found)))
+    identity = reshape(facts, with_proved_image(as_it_runs(facts), learnt(facts, found)))
     if (wait := why_not_founded(facts, identity)) is not None:
         is_early = wait.reason == "SearchingBackup" or find_missing(facts.references, facts.references)
         claims = [Claim(one, False, *wait) for one in ("Ready", "Available")]
