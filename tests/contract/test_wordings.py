@@ -45,7 +45,7 @@ NO_SENTENCES = {
 """Modules that compare a name of several words: a field in a refusal, a keyword of SQL, or a value in an example."""
 NAMES = {
     *("_SKIPS", "_SOURCE", "DISPUTED_ANSWERS", "REWRITTEN", "IF_ASSIGNED"),
-    *("EXECUTOR_THREAD", "_MARK", "_EXEMPTION", "_UNKNOWN", "_PREFIX"),
+    *("EXECUTOR_THREAD", "_MARK", "_EXEMPTION", "UNKNOWN_HOLDER", "_PREFIX"),
 }
 """Constants of several words that are names: of losses and attributes, and of marks within a process."""
 
