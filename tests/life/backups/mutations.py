@@ -169,7 +169,7 @@ MUTATIONS = {
         -31, (f"{_BACKUP}._origin:create_origin", "encode_manifest(origin)", "msgspec.json.encode(origin)")
     ),
     "damaged-record-keeps-a-cluster-closed": _mutation(
-        -32, (f"{_BACKUP}._replacement:holder_of", "return _UNKNOWN", "raise")
+        -32, (f"{_BACKUP}._replacement:holder_of", "return UNKNOWN_HOLDER", "raise")
     ),
     "verify-reads-only-snapshots": _mutation(
         -16,
