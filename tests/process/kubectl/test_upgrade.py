@@ -93,6 +93,13 @@ def test_it_fails_if_the_cluster_went_back(stage: PluginStage, history: list[dic
     assert error.startswith("Upgrade to node:2 went back. Member 3 did not start. Fix the cause")
 
 
+def test_a_success_names_a_member_that_has_failed_since(stage: PluginStage) -> None:
+    members = [member(1), {**member(2), "healthy": False, "reason": "it crashes"}, member(3)]
+    report(stage, "Degraded", history=[{**PAST, "result": "Succeeded"}], members=members)
+    done = stage.run("upgrade")
+    assert (done.returncode, "member 2: it crashes" in done.stdout) == (0, True)
+
+
 def test_after_a_return_only_the_failed_image_is_a_failure(stage: PluginStage) -> None:
     back = {"type": "Return", "image": "node:1", "previousImage": "node:2", "result": "Succeeded"}
     history = [back, {**PAST, "result": "Returned"}]

@@ -83,6 +83,8 @@ def upgrade(
     if (rejected := cluster.status.rejected) is not None:
         text = f"A member has failed with {cluster.image}, so all run {rejected.running}."
         raise Problem("operation_undone", text, {"image": cluster.image}, steps).error(FailedError)
+    if cluster.status.phase != "Ready" and (sick := _unhealthy_members(cluster)):
+        on_progress(f"Not all members are healthy now; {sick}.")
     return past
 
 
@@ -187,12 +189,13 @@ def _progress(cluster: Cluster) -> str:
         return f"{step} {_image_failure(cluster)}".rstrip()
     if cluster.status.observed_generation < cluster.metadata.generation:
         return "Waiting for the operator."
-    sick = [
-        f"member {one.id}: {one.reason}" for one in cluster.status.members if not one.healthy and one.reason
-    ]
-    return (
-        f"Waiting until all members are healthy; {'; '.join(sick)}." if sick else "Waiting for the next step."
-    )
+    sick = _unhealthy_members(cluster)
+    return f"Waiting until all members are healthy; {sick}." if sick else "Waiting for the next step."
+
+
+def _unhealthy_members(cluster: Cluster) -> str:
+    members = cluster.status.members
+    return "; ".join(f"member {one.id}: {one.reason}" for one in members if not one.healthy and one.reason)
 
 
 def _key(past: PastOperation) -> tuple[str, str]:
