@@ -82,6 +82,8 @@ class Member:
     """Pods that were created later have its address. None for the first address of an initial member."""
     is_learner: bool = False
     """It is a permanent learner. Programs get its address only once it has `listed_at`."""
+    proved_image: str = ""
+    """New image with which the member has been healthy; empty once all have, and the cluster has recorded it."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -104,6 +104,8 @@ def falsehoods(resource, before, truth):
     is_formed = status["members"] and all(one["initialised"] for one in status["members"])
     if is_formed and not works and "QuorumLost" not in holds:
         yield "not QuorumLost, but no leader has a majority", HELD_ROUNDS
+    if is_formed and status["image"] in BAD_IMAGES and status["image"] != before.get("image"):
+        yield "a bad image is recorded", 0
     if "QuorumLost" in holds:
         yield from _of_quorum(conditions["QuorumLost"], truth, listed, status.get("operation", {}))
     if "PlacementSatisfied" in holds and truth.misplaced & listed and "Progressing" not in holds:

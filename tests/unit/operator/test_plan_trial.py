@@ -3,8 +3,11 @@
 Input: facts from `operator_world`; only the planner is real.
 """
 
+from itertools import takewhile
+
 import pytest
-from support.operator.world import CRASHING, DIVERGING, LAGGING, settle, settled, spec
+from sequencer_operator.plan.actions import DeletePod
+from support.operator.world import CRASHING, DIVERGING, LAGGING, World, settle, settled, spec
 from unit.operator.test_plan_upgrade import blocked, images, run
 
 PAUSE = {"onFailure": "Pause", "memberTimeoutSeconds": 60}
@@ -89,6 +92,92 @@ def test_an_upgrade_that_succeeds_is_recorded_although_an_earlier_member_has_fai
     crash(world, last % 3 + 1)
     run(world, 20)
     assert (world.status.history[0].result, world.status.image) == ("Succeeded", "node:2")
+
+
+def run_with_crashes(world, rounds, crashes):
+    """Let each pod crash whose member and image are among `crashes`."""
+    for _ in range(rounds):
+        crash(world, *(one for one, pod in world.pods.items() if (one, pod.image) in crashes))
+        run(world, 1)
+
+
+@pytest.mark.parametrize("failing", [1, 3])
+def test_a_member_that_gets_the_image_before_its_turn_must_prove_it_too(failing):
+    world = settled()
+    world.spec = spec(image="node:2", upgrade=PAUSE)
+    for _ in range(100):
+        if images(world)[1] != "node:2":
+            run(world, 1)
+    run_with_crashes(world, 100, {(1, "node:1"), (3, "node:1"), (failing, "node:2")})
+    assert sorted(images(world)) == sorted(["node:2", "node:2", CRASHING])
+    assert (world.status.image, world.status.history) == ("node:1", [])
+    assert (blocked(world).reason, world.status.operation.member) == ("ImageFailed", failing)
+    del world.pods[failing]
+    settle(world)
+    assert (world.status.history[0].result, world.status.image) == ("Succeeded", "node:2")
+
+
+def test_an_image_is_recorded_although_its_members_were_never_healthy_together():
+    world = settled()
+    crash(world, 1, 2, 3)
+    world.spec = spec(image="node:2", upgrade=PAUSE)
+    run_with_crashes(world, 100, {(2, "node:2")})
+    assert (images(world), world.status.image) == (["node:2", CRASHING, "node:2"], "node:1")
+    crash(world, 1)
+    del world.pods[2]
+    run(world, 20)
+    assert (images(world), world.status.image) == ([CRASHING, "node:2", "node:2"], "node:2")
+
+
+@pytest.mark.parametrize("failure", [CRASHING, LAGGING])
+def test_an_interrupted_restart_leaves_no_new_image_behind_if_another_member_goes_first(failure):
+    world = settled()
+    world.spec = spec(image=DIVERGING, upgrade=PAUSE)
+    for _ in range(100):
+        if world.facts().sets[2].image != DIVERGING:
+            for action in takewhile(lambda one: not isinstance(one, DeletePod), world.plan()):
+                world.do(action)
+            world.step()
+    assert (images(world), world.facts().sets[2].image) == (["node:1"] * 3, DIVERGING)
+    world.pods[3].image = failure
+    run(world, 3)
+    del world.pods[2]
+    run(world, 30)
+    assert images(world) == ["node:1", "node:1", DIVERGING]
+
+
+def test_two_members_that_fail_with_an_abandoned_image_do_not_wait_for_each_other():
+    world = World(spec(replicas=5), machine_count=5)
+    settle(world)
+    world.spec = spec(image="node:2", replicas=5, upgrade=PAUSE)
+    for _ in range(100):
+        if images(world).count("node:2") < 2:
+            run(world, 1)
+    for pod in world.pods.values():
+        pod.image = LAGGING if pod.image == "node:2" else pod.image
+    world.spec = spec(replicas=5)
+    run(world, 30)
+    assert (images(world), world.status.phase) == (["node:1"] * 5, "Ready")
+
+
+@pytest.mark.parametrize(("abandoned", "requested"), [(DIVERGING, "node:2"), ("node:2", DIVERGING)])
+def test_a_tie_between_two_untried_images_spreads_neither_and_blames_neither(abandoned, requested):
+    world = settled()
+    world.spec = spec(image=abandoned, upgrade=PAUSE)
+    for _ in range(100):
+        if images(world)[1] != abandoned:
+            run(world, 1)
+    crash(world, 1, 3)
+    world.spec = spec(image=requested, upgrade=PAUSE)
+    run(world, 60)
+    assert images(world) == [requested, abandoned, CRASHING]
+    assert (world.status.diverged, world.status.rejected) == (None, None)
+    assert any("delete statefulset" in one.message for one in world.status.conditions)
+    assert world.plan() == [], "another comparison would decide nothing"
+    del world.pods[3]
+    run(world, 30)
+    wrong = [one.id for one in world.status.members if not one.healthy]
+    assert [world.pods[one].image for one in wrong] == [DIVERGING] * (requested == DIVERGING)
 
 
 def test_a_second_bad_image_returns_to_the_one_that_all_members_ran():

@@ -35,6 +35,8 @@ class Cause(StrEnum):
     """It answers, but its pod is not ready."""
     UNCOMPARED = "Uncompared"
     """Its state has not been compared with that of the others since its restart."""
+    UNDECIDED = "Undecided"
+    """The states of two new images differ, and no majority shows which one is right."""
     STATE_DIFFERS = "StateDiffers"
     """Its state differs from that of the others."""
 

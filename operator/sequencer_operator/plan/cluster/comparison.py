@@ -12,6 +12,9 @@ from sequencer_operator.plan.cluster.member_set import template_hash
 from sequencer_operator.plan.facts import ClusterFacts, Identity
 
 _UNCOMPARED = Ailment(Cause.UNCOMPARED, "its state has not been compared with that of the others yet")
+_UNDECIDED = Ailment(
+    Cause.UNDECIDED, "the states of two new images differ, and no majority shows which one is right"
+)
 _WITH_CHECKPOINTS = 2
 """Members that support this cluster version compute digests."""
 
@@ -24,33 +27,52 @@ def why_unproved(facts: ClusterFacts, identity: Identity, member: int) -> Ailmen
     """
     recorded = facts.identity or identity
     own = facts.nodes[member].checkpoint
-    digests = {
-        node.id: node.checkpoint.digest
-        for node in facts.nodes.values()
-        if own is not None and node.checkpoint is not None and node.checkpoint.end == own.end
-    }
+    digests = _digests(facts, member)
     if own is None or len(digests) == 1:
+        is_needed = any(_trusted(facts, recorded, one) is None for one in facts.nodes)
         is_due = _has_restarted(facts, recorded, member) or (
-            own is None and _is_on_trial(facts, recorded, member)
+            own is None and (is_needed or _is_on_trial(facts, recorded, member))
         )
         return _UNCOMPARED if is_due and _can_compare(facts, member) else None
-    counts = Counter(digests.values())
-    # The majority decides. In a tie, the suspect has an image that has diverged before, or else a new image, or else
-    # has just restarted, or else is a follower.
-    trusted = max(
-        digests,
-        key=lambda one: (
-            counts[digests[one]],
-            not _has_diverged(facts, one),
-            not _is_on_trial(facts, recorded, one),
-            not _has_restarted(facts, recorded, one),
-            facts.nodes[one].leader == one,
-        ),
-    )
+    if (trusted := _trusted(facts, recorded, member)) is None:
+        return _UNDECIDED
     if own.digest == digests[trusted]:
         return None
     found = f"digest {own.digest} instead of {digests[trusted]} at position {own.end[1]}"
     return Ailment(Cause.STATE_DIFFERS, f"its state differs from that of the others: {found}")
+
+
+def _digests(facts: ClusterFacts, member: int) -> dict[int, str]:
+    """Return the digest of each member that reports the same checkpoint as this one."""
+    own = facts.nodes[member].checkpoint
+    return {
+        node.id: node.checkpoint.digest
+        for node in facts.nodes.values()
+        if own is not None and node.checkpoint is not None and node.checkpoint.end == own.end
+    }
+
+
+def _trusted(facts: ClusterFacts, identity: Identity, member: int) -> int | None:
+    """Return the member whose digest counts at the checkpoint of this one; None if nothing decides that.
+
+    The majority decides. In a tie, the suspect has an image that has diverged before, or else a new image, or else has
+    just restarted, or else is a follower. Of two new images, either may be the wrong one.
+    """
+    digests = _digests(facts, member)
+    counts = Counter(digests.values())
+    credit = {
+        one: (counts[digest], not _has_diverged(facts, one), not _is_on_trial(facts, identity, one))
+        for one, digest in digests.items()
+    }
+    best = [one for one in digests if credit[one] == max(credit.values())]
+    images = {facts.sets[one].image for one in best if _is_on_trial(facts, identity, one)}
+    if len(images) > 1 and len({digests[one] for one in best}) > 1:
+        return None
+    return max(
+        best,
+        key=lambda one: (not _has_restarted(facts, identity, one), facts.nodes[one].leader == one),
+        default=member,
+    )
 
 
 def _has_diverged(facts: ClusterFacts, member: int) -> bool:

@@ -257,6 +257,7 @@ def _write_members(facts: ClusterFacts, members: tuple[Member, ...]) -> str:
                 **({"hostname": member.hostname} if member.hostname else {}),
                 **({"zoneLabel": member.zone_label} if member.zone_label else {}),
                 **({"listedAt": write_time(member.listed_at)} if member.listed_at else {}),
+                **({"provedImage": member.proved_image} if member.proved_image else {}),
             }
             for member in members
         ],
@@ -326,6 +327,7 @@ def _parse_members(text: str, *, is_learner: bool = False) -> tuple[Member, ...]
             zone_label=str(one.get("zoneLabel", "")),
             listed_at=parse_time(one["listedAt"]) if "listedAt" in one else None,
             is_learner=is_learner,
+            proved_image=str(one.get("provedImage", "")),
         )
         for one in json.loads(text)
     )

@@ -41,22 +41,34 @@ def with_proved_image(facts: ClusterFacts, identity: Identity) -> Identity:
     images = {held.image for held in facts.sets.values()}
     if not _has_started(facts, identity) or not (identity.image or images):
         return replace(identity, image=facts.spec.image)
-    is_new = len(images) == 1 and identity.image not in images
-    if is_new and (not identity.image or _is_proved(facts, identity)):
-        return replace(identity, image=images.pop())
-    return identity
+    if not identity.image:
+        return replace(identity, image=images.pop()) if len(images) == 1 else identity
+    proved = _members_with_proof(facts, identity)
+    if images == {facts.spec.image} and proved == {one.id for one in identity.members}:
+        identity, proved = replace(identity, image=facts.spec.image), set()
+    members = (
+        replace(one, proved_image=facts.spec.image if one.id in proved else "") for one in identity.members
+    )
+    return replace(identity, members=tuple(members))
 
 
-def _is_proved(facts: ClusterFacts, identity: Identity) -> bool:
-    """Return whether all members have the requested image, and each has been healthy with it."""
-    if any(one.id not in facts.sets or is_outdated(facts, identity, one) for one in identity.members):
-        return False
-    health, operation = judge_health(facts, identity), facts.status.operation
-    unproved = {one.id for one in identity.members}
-    if operation is not None and (operation.type, operation.image) == ("Upgrade", facts.spec.image):
-        # The upgrade has reached its last member, so the others were healthy, even if one has failed since.
-        unproved &= {operation.member}
-    return bool(unproved) and unproved <= health.healthy and judge_divergence(facts, identity, health) is None
+def _members_with_proof(facts: ClusterFacts, identity: Identity) -> set[int]:
+    """Return the members that have the new image, and have been healthy since they got it."""
+    if facts.spec.image == identity.image:
+        return set()
+    health = judge_health(facts, identity)
+    if judge_divergence(facts, identity, health) is not None:
+        return set()
+    return {
+        one.id
+        for one in identity.members
+        if (held := facts.sets.get(one.id)) is not None
+        and held.image == facts.spec.image
+        and (
+            one.proved_image == held.image
+            or (one.id in health.healthy and not is_outdated(facts, identity, one))
+        )
+    }
 
 
 def why_no_image(facts: ClusterFacts, identity: Identity) -> str:

@@ -33,8 +33,14 @@ STUCK_S = 30.0
 """Time after which an image is rejected if its container cannot run, in s."""
 HISTORY_MAX = 10
 _OF_MEMBERSHIP = frozenset({"Replace", "Scale"})
-_NOT_OF_THE_IMAGE = (Cause.DATA_LOST, Cause.ADDRESS_CHANGED, Cause.UNCOMPARED, Cause.OBJECT_MISSING)
-"""Causes for which no image is to blame: a lost disk or address, a step that the operator owes, a missing Secret."""
+_NOT_OF_THE_IMAGE = (
+    Cause.DATA_LOST,
+    Cause.ADDRESS_CHANGED,
+    Cause.UNCOMPARED,
+    Cause.UNDECIDED,
+    Cause.OBJECT_MISSING,
+)
+"""Causes for which no image is to blame: a lost disk or address, a pending comparison, a missing Secret."""
 
 State = Literal[
     "Checking", "Backup", "Pulling", "Restarting", "CatchingUp", "Comparing", "Transferring", "Waiting"
@@ -79,7 +85,11 @@ def judge_operation(facts: ClusterFacts, identity: Identity, health: Health) -> 
     elif before is not None and (before.member in outdated or before.member in health.reasons):
         member = before.member
     elif not outdated:
-        return None
+        # A repair may have given a member the image before its turn.
+        unproved = {one.id for one in identity.members if not one.proved_image} & health.reasons.keys()
+        if before is None or identity.image in ("", facts.spec.image) or not unproved:
+            return None
+        member = min(unproved)
     else:
         waiting = (
             "The change waits: see condition ReferencesFound."
@@ -279,7 +289,7 @@ def recorded_rejection(facts: ClusterFacts) -> RejectedImage | None:
 
 def _step(facts: ClusterFacts, health: Health, member: int, *, is_current: bool) -> tuple[State, str]:
     why = health.reasons.get(member)
-    if is_current and health.causes.get(member) in (Cause.UNCOMPARED, Cause.STATE_DIFFERS):
+    if is_current and health.causes.get(member) in (Cause.UNCOMPARED, Cause.UNDECIDED, Cause.STATE_DIFFERS):
         return "Comparing", f"Member {member} has restarted, and {why}."
     if is_current and why is not None and member in facts.nodes:
         return "CatchingUp", f"Member {member} has restarted and catches up with the log."

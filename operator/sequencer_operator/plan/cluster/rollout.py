@@ -7,8 +7,9 @@ An upgrade to another image is prepared first; see `preparation`.
 2. Otherwise one pod is replaced at a time, and only while all other members are healthy: first the followers, by id,
    then the leader, which transfers its leadership before. If the transfer takes longer than `TRANSFER_S_MAX`, the pod
    is deleted anyway: the leader hands over as it stops, and the other members form a quorum.
-3. While a member is unhealthy, no other member is restarted. While quorum is lost, no running member is restarted,
-   unless it cannot find the others because their addresses have changed.
+3. While a member is unhealthy, no other member is restarted, unless both fail with an abandoned image beside a healthy
+   majority. While quorum is lost, no running member is restarted, unless it cannot find the others because their
+   addresses have changed.
 4. No pod is replaced while the service account or the priority class is missing.
 
 To replace a pod, the operator applies the new template to its StatefulSet, and then deletes the pod by its uid. A pod
@@ -46,6 +47,8 @@ def plan_rollout(facts: ClusterFacts, identity: Identity, health: Health) -> lis
     """Choose the next actions; empty if all pods are up to date, or no pod may be replaced now."""
     if lacks_identity(facts):
         return []
+    if undone := _undo_interrupted(facts, identity, health):
+        return undone
     is_early = is_preparing(facts)
     actions: list[Action] = []
     repaired: set[int] = set()
@@ -93,6 +96,10 @@ def next_to_restart(facts: ClusterFacts, identity: Identity, health: Health) -> 
     if any(is_node_deleted(facts, one) for one in identity.members):
         # Its member may still be healthy, but Kubernetes ends the pod at any moment.
         return None
+    abandoned = {one for one in outdated if facts.sets[one].image not in (facts.spec.image, identity.image)}
+    if health.has_quorum and health.reasons and health.reasons.keys() <= abandoned:
+        # Each would wait for the others, and the majority needs none of them.
+        return order[0]
     for member in order:
         if health.is_safe_without(member):
             return member
@@ -127,6 +134,30 @@ def lacks_identity(facts: ClusterFacts) -> bool:
     return bool(find_missing(facts.references, pod_references(facts.spec.pod)))
 
 
+def _undo_interrupted(facts: ClusterFacts, identity: Identity, health: Health) -> list[Action]:
+    """Take a new image out of a StatefulSet whose pod was not deleted, if it is no longer that member's turn.
+
+    Invariant: an operator that ends between the two writes of `replace_pod` lets no second member try the image.
+    """
+    others = health.healthy - {next_to_restart(facts, identity, health)}
+    old = replace(facts, spec=facts.spec.model_copy(update={"image": identity.image}))
+    for member in identity.members:
+        held = facts.sets.get(member.id)
+        if held is None or member.id not in others or facts.pods[member.id].template == held.template:
+            continue
+        if identity.image and held.image not in ("", identity.image, member.proved_image):
+            manifest = member_set(facts.owner, old.spec, identity, member, held.claim_size)
+            undo = ApplyObject(manifest=manifest, reason=Reason.OUTDATED)
+            return _missing_config(old, identity, member) or [undo]
+    return []
+
+
+def _missing_config(facts: ClusterFacts, identity: Identity, member: Member) -> list[Action]:
+    config = config_manifest(facts, identity, template_hash(facts.spec, identity, member))
+    is_there = ("ConfigMap", config["metadata"]["name"]) in facts.objects
+    return [] if is_there else [CreateObject(manifest=config, reason=Reason.MISSING)]
+
+
 def _repair(facts: ClusterFacts, identity: Identity, member: Member, *, is_free: bool) -> list[Action]:
     """Replace a pod before its turn. It gets an image on trial only if nothing else can repair it.
 
@@ -136,9 +167,8 @@ def _repair(facts: ClusterFacts, identity: Identity, member: Member, *, is_free:
     pod, held = facts.pods.get(member.id), facts.sets[member.id]
     if held.image and facts.spec.image not in (held.image, identity.image):
         same = replace(facts, spec=facts.spec.model_copy(update={"image": held.image}))
-        config = config_manifest(same, identity, template_hash(same.spec, identity, member))
-        if ("ConfigMap", config["metadata"]["name"]) not in facts.objects:
-            return [CreateObject(manifest=config, reason=Reason.MISSING)]
+        if missing := _missing_config(same, identity, member):
+            return missing
         if is_outdated(same, identity, member):
             return replace_pod(same, identity, member, Reason.BROKEN)
         is_untried = not held.refused if pod is None else pod.is_deleting or not pod.kube_node
