@@ -100,6 +100,15 @@ def test_a_success_names_a_member_that_has_failed_since(stage: PluginStage) -> N
     assert (done.returncode, "member 2: it crashes" in done.stdout) == (0, True)
 
 
+def test_the_same_command_again_waits_for_an_image_that_is_not_recorded_yet(stage: PluginStage) -> None:
+    stage.set("sequencerclusters", "main", spec={"image": "node:2"})
+    report(stage, "Degraded", image="node:1", members=[member(1, healthy=False, reason="it crashes")])
+    with stage.started("upgrade", "--image", "node:2") as process:
+        assert read(process) == "Waiting until all members are healthy; member 1: it crashes."
+        report(stage, "Ready", history=[{**PAST, "result": "Returned"}])
+        assert end(process)[0] == 1
+
+
 def test_after_a_return_only_the_failed_image_is_a_failure(stage: PluginStage) -> None:
     back = {"type": "Return", "image": "node:1", "previousImage": "node:2", "result": "Succeeded"}
     history = [back, {**PAST, "result": "Returned"}]

@@ -180,6 +180,26 @@ def test_a_tie_between_two_untried_images_spreads_neither_and_blames_neither(aba
     assert [world.pods[one].image for one in wrong] == [DIVERGING] * (requested == DIVERGING)
 
 
+@pytest.mark.parametrize("upgraded", [1, 2, 3])
+@pytest.mark.parametrize("loss", ["pause", "status"])
+def test_a_failed_upgrade_goes_back_although_the_status_has_lost_its_operation(upgraded, loss):
+    world = settled()
+    world.spec = asked = spec(image="node:2")
+    for _ in range(100):
+        if images(world).count("node:2") < upgraded:
+            run(world, 1)
+    crash(world, world.status.operation.member)
+    if loss == "pause":
+        world.spec = spec(image="node:2", paused=True)
+        run(world, 1)
+    else:
+        world.status = type(world.status)()
+    world.spec = asked
+    run(world, 60)
+    assert (images(world), world.status.image) == (["node:1"] * 3, "node:1")
+    assert (world.status.rejected.image, world.status.history[1].result) == ("node:2", "Returned")
+
+
 def test_a_second_bad_image_returns_to_the_one_that_all_members_ran():
     world, _ = failed_at_the_last_member()
     world.spec = spec(image=CRASHING, upgrade={"memberTimeoutSeconds": 60})

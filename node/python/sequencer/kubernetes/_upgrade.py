@@ -57,7 +57,8 @@ def upgrade(
         cluster, _ = read_cluster(kubectl, before.name)
     if not wait:
         return None
-    if cluster is before and _has_settled(before):
+    is_open = image is not None and before.status.image not in ("", image) and before.status.rejected is None
+    if cluster is before and _has_settled(before) and not is_open:
         _check_operator(kubectl, cluster)
         on_progress("No operation is in progress.")
         past = newest(before.status.history, image)

@@ -8,7 +8,7 @@ from it, or for another change of the resource.
 3. If a member fails with the new image, the image is *rejected*: all members return to the previous image, the failed
    one first. A change of `spec.image` or `spec.restart` ends the rejection. With `onFailure: Pause`, nothing returns.
 
-The status contains all that the next operator needs to continue.
+The status contains all that the next operator needs to continue. Without it, the record shows who tries a new image.
 """
 
 from dataclasses import replace
@@ -68,6 +68,7 @@ def judge_operation(facts: ClusterFacts, identity: Identity, health: Health) -> 
         return _membership(facts, identity, health, before)
     outdated = [member.id for member in identity.members if is_outdated(facts, identity, member)]
     updated = len(health.healthy - set(outdated))
+    trying = _trying(facts, identity, health) - set(outdated)
     if before is not None and before.type in _OF_MEMBERSHIP:
         before = None
     if before is not None and before.image not in ("", facts.spec.image):
@@ -84,12 +85,11 @@ def judge_operation(facts: ClusterFacts, identity: Identity, health: Health) -> 
         return before.model_copy(update={"state": "Waiting", "message": paused, "updated": updated})
     elif before is not None and (before.member in outdated or before.member in health.reasons):
         member = before.member
+    elif trying and (not outdated or (before is None and len(health.reasons) == 1)):
+        # A repair has given it the image before its turn, or a pause or a new resource has dropped the operation.
+        member = min(trying)
     elif not outdated:
-        # A repair may have given a member the image before its turn.
-        unproved = {one.id for one in identity.members if not one.proved_image} & health.reasons.keys()
-        if before is None or identity.image in ("", facts.spec.image) or not unproved:
-            return None
-        member = min(unproved)
+        return None
     else:
         waiting = (
             "The change waits: see condition ReferencesFound."
@@ -105,7 +105,7 @@ def judge_operation(facts: ClusterFacts, identity: Identity, health: Health) -> 
         rejected = facts.status.rejected
         is_return = rejected is not None and rejected.running == facts.spec.image
         kind: Literal["Return", "Upgrade", "Restart"] = (
-            "Restart" if not images else "Return" if is_return else "Upgrade"
+            "Restart" if not images and member not in trying else "Return" if is_return else "Upgrade"
         )
         # A return must lead to the recorded image, which all members have had, even if none has it any more. So an
         # upgrade that goes back to that image has no other one to return to.
@@ -116,7 +116,7 @@ def judge_operation(facts: ClusterFacts, identity: Identity, health: Health) -> 
             started_at=now,
             began_at=now,
             term=max((node.term for node in facts.nodes.values()), default=0),
-            state="Checking" if kind == "Upgrade" else "Restarting",
+            state="Checking" if kind == "Upgrade" and member not in trying else "Restarting",
             image=facts.spec.image,
             previous_image=identity.image if is_from_recorded else min(images, default=facts.spec.image),
         )
@@ -139,6 +139,14 @@ def judge_operation(facts: ClusterFacts, identity: Identity, health: Health) -> 
             "updated": updated,
         }
     )
+
+
+def _trying(facts: ClusterFacts, identity: Identity, health: Health) -> set[int]:
+    """Return the members that have a new image, and have not been healthy with it."""
+    if identity.image in ("", facts.spec.image):
+        return set()
+    have = {one for one, held in facts.sets.items() if held.image == facts.spec.image}
+    return {one.id for one in identity.members if not one.proved_image} & (have - health.healthy)
 
 
 def judge_failure(
