@@ -102,6 +102,8 @@ class Identity:
     """Last time at which a member got another address; None if none ever has."""
     image: str = ""
     """Image that the cluster keeps without `spec.image`; empty in records of releases before 0.3.0."""
+    trial_image: str = ""
+    """Image of the last upgrade that has begun with healthy members, until it is recorded. It outlives the status."""
     ports: tuple[int, int] | None = None
     """Port of each member for members and clients, and that of its admin endpoint. None without the host's network."""
     is_ipv6: bool = False

@@ -200,6 +200,27 @@ def test_a_failed_upgrade_goes_back_although_the_status_has_lost_its_operation(u
     assert (world.status.rejected.image, world.status.history[1].result) == ("node:2", "Returned")
 
 
+def test_a_rescue_does_not_return_to_the_image_that_crashes_everywhere():
+    world = settled()
+    crash(world, 1, 2, 3)
+    world.spec = spec(image="node:2", upgrade={"memberTimeoutSeconds": 60})
+    run_with_crashes(world, 100, {(2, "node:2")})
+    assert ({held.image for held in world.facts().sets.values()}, world.status.rejected) == ({"node:2"}, None)
+
+
+def test_a_resource_that_is_created_again_gives_an_image_on_trial_to_one_member_only():
+    world = settled()
+    world.spec = spec(image=DIVERGING)
+    for _ in range(100):
+        if DIVERGING not in images(world):
+            run(world, 1)
+    world.status, world.sets, world.pods = type(world.status)(), {}, {}
+    for _ in range(60):
+        run(world, 1)
+        assert [pod.image for pod in world.pods.values()].count(DIVERGING) <= 1
+    assert (images(world), world.status.rejected.image) == (["node:1"] * 3, DIVERGING)
+
+
 def test_a_second_bad_image_returns_to_the_one_that_all_members_ran():
     world, _ = failed_at_the_last_member()
     world.spec = spec(image=CRASHING, upgrade={"memberTimeoutSeconds": 60})

@@ -208,6 +208,8 @@ def identity_manifest(facts: ClusterFacts, identity: Identity) -> JsonObject:
         data[LEARNERS_KEY] = _write_members(facts, identity.learners)
     if identity.image:
         data["image"] = identity.image
+    if identity.trial_image or (facts.identity is not None and facts.identity.trial_image):
+        data["trialImage"] = identity.trial_image
     if identity.replaces_lost:
         data[_REPLACE_LOST_KEY] = "true"
     if identity.moved_at is not None:
@@ -303,6 +305,7 @@ def parse_identity(data: dict[str, str]) -> Identity:
             replaces_lost=data.get(_REPLACE_LOST_KEY) == "true",
             moved_at=parse_time(data[_MOVED_KEY]) if _MOVED_KEY in data else None,
             image=data.get("image", ""),
+            trial_image=data.get("trialImage", ""),
             ports=(int(ports[0][0]), int(ports[0][1])) if ports else None,
             is_ipv6=data.get(FAMILY_KEY) == "IPv6",
             tls=TlsStatus.model_validate({"state": data.get("tls", "Plain")}).state,

@@ -289,6 +289,7 @@ def proven_image(facts: ClusterFacts, identity: Identity, health: Health) -> str
     # A minority proves no image. One on trial must not reach a majority, which would outvote the right digest.
     operation = facts.status.operation
     is_on_trial = operation is not None and (operation.type, operation.image) == ("Upgrade", facts.spec.image)
+    is_on_trial |= identity.trial_image == facts.spec.image
     return (identity.image if facts.sets or is_on_trial else "") or facts.spec.image
 
 

@@ -11,6 +11,7 @@ Invariant: once a member has started, the operator's default has no effect on th
 from dataclasses import replace
 
 from sequencer_operator.plan.cluster.health import judge_health
+from sequencer_operator.plan.cluster.preparation import is_preparing
 from sequencer_operator.plan.cluster.rollout import is_outdated
 from sequencer_operator.plan.cluster.trial import judge_divergence
 from sequencer_operator.plan.facts import ClusterFacts, Identity
@@ -43,9 +44,13 @@ def with_proved_image(facts: ClusterFacts, identity: Identity) -> Identity:
         return replace(identity, image=facts.spec.image)
     if not identity.image:
         return replace(identity, image=images.pop()) if len(images) == 1 else identity
+    operation = facts.status.operation
+    is_upgrade = operation is not None and (operation.type, operation.image) == ("Upgrade", facts.spec.image)
+    if is_upgrade and facts.spec.image != identity.image and not is_preparing(facts):
+        identity = replace(identity, trial_image=facts.spec.image)
     proved = _members_with_proof(facts, identity)
     if images == {facts.spec.image} and proved == {one.id for one in identity.members}:
-        identity, proved = replace(identity, image=facts.spec.image), set()
+        identity, proved = replace(identity, image=facts.spec.image, trial_image=""), set()
     members = (
         replace(one, proved_image=facts.spec.image if one.id in proved else "") for one in identity.members
     )

@@ -85,7 +85,7 @@ def judge_operation(facts: ClusterFacts, identity: Identity, health: Health) -> 
         return before.model_copy(update={"state": "Waiting", "message": paused, "updated": updated})
     elif before is not None and (before.member in outdated or before.member in health.reasons):
         member = before.member
-    elif trying and (not outdated or (before is None and len(health.reasons) == 1)):
+    elif trying and (identity.trial_image == facts.spec.image if before is None else not outdated):
         # A repair has given it the image before its turn, or a pause or a new resource has dropped the operation.
         member = min(trying)
     elif not outdated:
