@@ -83,7 +83,7 @@ class Member:
     is_learner: bool = False
     """It is a permanent learner. Programs get its address only once it has `listed_at`."""
     proved_image: str = ""
-    """New image with which the member has been healthy; empty once all have, and the cluster has recorded it."""
+    """New image that this member has run in good health. The operator clears it when it records the image."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -142,7 +142,7 @@ def judge_operation(facts: ClusterFacts, identity: Identity, health: Health) -> 
 
 
 def _trying(facts: ClusterFacts, identity: Identity, health: Health) -> set[int]:
-    """Return the members that have a new image, and have not been healthy with it."""
+    """Return the members that still have to prove the new image."""
     if identity.image in ("", facts.spec.image):
         return set()
     have = {one for one, held in facts.sets.items() if held.image == facts.spec.image}

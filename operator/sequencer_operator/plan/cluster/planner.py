@@ -27,7 +27,6 @@ from sequencer_operator.plan.actions import (
     ApplyObject,
     CompareMembers,
     CreateCredentials,
-    CreateObject,
     DeleteObject,
     DeletePod,
     Reason,
@@ -51,10 +50,16 @@ from sequencer_operator.plan.cluster.learners import (
 from sequencer_operator.plan.cluster.member_set import member_set, template_hash
 from sequencer_operator.plan.cluster.membership import may_run, plan_membership, proven_image, reshape
 from sequencer_operator.plan.cluster.node_image import with_image, with_proved_image
-from sequencer_operator.plan.cluster.objects import cluster_objects, config_manifest, credentials_manifest
+from sequencer_operator.plan.cluster.objects import cluster_objects, credentials_manifest
 from sequencer_operator.plan.cluster.operation import as_it_runs
 from sequencer_operator.plan.cluster.preparation import PREPARING, plan_clean_up
-from sequencer_operator.plan.cluster.rollout import is_outdated, lacks_identity, plan_rollout, replace_pod
+from sequencer_operator.plan.cluster.rollout import (
+    is_outdated,
+    lacks_identity,
+    missing_configs,
+    plan_rollout,
+    replace_pod,
+)
 from sequencer_operator.plan.cluster.salvage import is_salvaging, plan_salvage, plan_salvage_end
 from sequencer_operator.plan.cluster.search import plan_search, why_not_founded
 from sequencer_operator.plan.cluster.stores import plan_stores
@@ -103,7 +108,7 @@ def plan_cluster(facts: ClusterFacts) -> list[Action]:
     if is_salvaging(facts, identity, health):
         return actions + plan_salvage(facts, identity)
     actions += plan_salvage_end(facts)
-    actions += _missing_configs(facts, identity, templates) + _missing_sets(facts, identity, health)
+    actions += missing_configs(facts, identity, templates) + _missing_sets(facts, identity, health)
     if not identity.is_waiting:
         actions += plan_backup(facts, identity)
     actions += plan_search(facts, identity)
@@ -158,21 +163,13 @@ def _at_once(facts: ClusterFacts, identity: Identity) -> list[Action]:
     return left + (steps or _ended_pods(facts))
 
 
-def _missing_configs(facts: ClusterFacts, identity: Identity, templates: set[str]) -> list[Action]:
-    return [
-        CreateObject(manifest=config_manifest(facts, identity, template), reason=Reason.MISSING)
-        for template in sorted(templates)
-        if ("ConfigMap", config_name(facts.owner.name, template)) not in facts.objects
-    ]
-
-
 def _missing_sets(facts: ClusterFacts, identity: Identity, health: Health) -> list[Action]:
     """Create the StatefulSets. A replacement must not depend on an image that no member has run yet."""
     missing = [one for one in identity.members if one.id not in facts.sets and may_run(facts, one)]
     actions: list[Action] = []
     if (image := proven_image(facts, identity, health)) != facts.spec.image:
         facts = replace(facts, spec=facts.spec.model_copy(update={"image": image}))
-        actions += _missing_configs(
+        actions += missing_configs(
             facts, identity, {template_hash(facts.spec, identity, one) for one in missing}
         )
     return actions + [

@@ -148,14 +148,17 @@ def _undo_interrupted(facts: ClusterFacts, identity: Identity, health: Health) -
         if identity.image and held.image not in ("", identity.image, member.proved_image):
             manifest = member_set(facts.owner, old.spec, identity, member, held.claim_size)
             undo = ApplyObject(manifest=manifest, reason=Reason.OUTDATED)
-            return _missing_config(old, identity, member) or [undo]
+            return missing_configs(old, identity, {template_hash(old.spec, identity, member)}) or [undo]
     return []
 
 
-def _missing_config(facts: ClusterFacts, identity: Identity, member: Member) -> list[Action]:
-    config = config_manifest(facts, identity, template_hash(facts.spec, identity, member))
-    is_there = ("ConfigMap", config["metadata"]["name"]) in facts.objects
-    return [] if is_there else [CreateObject(manifest=config, reason=Reason.MISSING)]
+def missing_configs(facts: ClusterFacts, identity: Identity, templates: set[str]) -> list[Action]:
+    """Create the ConfigMap of each template that has none."""
+    return [
+        CreateObject(manifest=config_manifest(facts, identity, template), reason=Reason.MISSING)
+        for template in sorted(templates)
+        if ("ConfigMap", config_name(facts.owner.name, template)) not in facts.objects
+    ]
 
 
 def _repair(facts: ClusterFacts, identity: Identity, member: Member, *, is_free: bool) -> list[Action]:
@@ -167,7 +170,7 @@ def _repair(facts: ClusterFacts, identity: Identity, member: Member, *, is_free:
     pod, held = facts.pods.get(member.id), facts.sets[member.id]
     if held.image and facts.spec.image not in (held.image, identity.image):
         same = replace(facts, spec=facts.spec.model_copy(update={"image": held.image}))
-        if missing := _missing_config(same, identity, member):
+        if missing := missing_configs(same, identity, {template_hash(same.spec, identity, member)}):
             return missing
         if is_outdated(same, identity, member):
             return replace_pod(same, identity, member, Reason.BROKEN)
