@@ -79,7 +79,7 @@ class Member:
     zone_label: str = ""
     """Node label, as `key=value`, of the zone in which a member without pinning must stay; otherwise empty."""
     listed_at: datetime | None = None
-    """Pods that were created later have its address. None for the first address of an initial member."""
+    """Time from which new pods know its address. None for the first address of a founder."""
     is_learner: bool = False
     """It is a permanent learner. Programs get its address only once it has `listed_at`."""
     proved_image: str = ""
@@ -103,7 +103,7 @@ class Identity:
     image: str = ""
     """Image that the cluster keeps without `spec.image`; empty in records of releases before 0.3.0."""
     trial_image: str = ""
-    """Image of the last upgrade that has begun with healthy members, until it is recorded. It outlives the status."""
+    """Image of an upgrade that began with healthy members; empty once it is `image`. It outlives the status."""
     ports: tuple[int, int] | None = None
     """Port of each member for members and clients, and that of its admin endpoint. None without the host's network."""
     is_ipv6: bool = False

@@ -141,7 +141,10 @@ def _has_working_majority(facts: ClusterFacts, voters: Set[int]) -> bool:
 
 
 def without_members(identity: Identity, gone: set[int]) -> Identity:
-    """Drop members that have left. Hashes need the founders, and new ids the highest one, so the record stays small."""
+    """Move members that have left to `former`.
+
+    To stay small, it keeps only the founders, which hashes need, and the highest id, from which new ids count.
+    """
     former = identity.former + tuple(one for one in identity.everyone if one.id in gone)
     highest = max(one.id for one in former)
     return replace(
