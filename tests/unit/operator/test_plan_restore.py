@@ -245,6 +245,22 @@ def test_a_former_store_is_released_once_the_new_one_holds_the_log():
     assert (world.holds, world.status.backup.stores) == ({"s3://two", "s3://of-a-person"}, ["s3://two"])
 
 
+def test_a_store_is_not_released_at_a_leader_that_hands_over():
+    world = with_holds("s3://one")
+    world.spec = spec(image="node:2", upgrade={"finalize": "Manual"})
+    for _ in range(40):
+        actions = world.plan()
+        if "lead 1 -> 2" in map(words, actions):
+            break
+        for action in actions:
+            world.do(action)
+        world.step()
+    world.backup_pod = world.backup = None
+    assert words(world.plan()[-1]) == "lead 1 -> 2"
+    settle(world)
+    assert (world.leader, world.holds) == (2, set())
+
+
 @pytest.mark.parametrize("hold", ["s3://one", None])
 def test_a_removed_backup_holds_no_log_once_its_archiver_has_ended(hold):
     world = with_holds(hold)

@@ -11,7 +11,8 @@
    its StatefulSet creates a new one.
 7. Configurations that no pod uses any more are deleted, and certificates are renewed; see `tls`.
 8. Members are compared, an upgrade is finalized, former stores are released, volumes grow, and the service for
-   other hosts opens. A refusal ends a round, so these come last.
+   other hosts opens. A refusal ends a round, so these come last. A leader that hands over refuses orders: the
+   comparison goes before a transfer, and the other orders wait for the next leader.
 9. `learners` and `leader_zone` follow in a round without a step for the members.
 
 Invariant: a plan may be interrupted after any action. Planning again from the state at that time leads to the same
@@ -31,6 +32,7 @@ from sequencer_operator.plan.actions import (
     DeletePod,
     Reason,
     SetFinalizer,
+    TransferLeadership,
 )
 from sequencer_operator.plan.cluster.backup import plan_backup
 from sequencer_operator.plan.cluster.budget import plan_budget
@@ -121,23 +123,31 @@ def plan_cluster(facts: ClusterFacts) -> list[Action]:
             + plan_tls(facts, identity)
         )
     steps = plan_membership(facts, identity, health) or plan_rollout(facts, identity, health)
+    comparison = _comparison(facts, health)
+    orders = comparison + plan_finalization(facts, identity, health) + plan_stores(facts)
+    if any(isinstance(one, TransferLeadership) for one in steps):
+        steps, orders = comparison + steps, []
     actions += steps or plan_end_of_trial(facts, identity, health) or _ended_pods(facts)
     operation = facts.status.operation
     if operation is None or operation.state not in PREPARING:
         actions += plan_clean_up(facts)
     actions += _unused(facts, identity, templates | learner_templates(facts, identity))
     actions += plan_tls(facts, identity)
-    # No member may be healthy before this comparison, not even the leader.
-    if Cause.UNCOMPARED in health.causes.values() and (leader := proved_leader(facts)) is not None:
-        actions.append(CompareMembers(leader=leader.id, reason=Reason.CHANGED))
     return (
         actions
-        + plan_finalization(facts, identity, health)
-        + plan_stores(facts)
+        + orders
         + plan_volumes(facts, identity)
         + plan_opening(facts, identity)
         + ([] if steps else plan_learners(facts, identity) + plan_leader(facts, identity, health))
     )
+
+
+def _comparison(facts: ClusterFacts, health: Health) -> list[Action]:
+    """Order the checkpoint that a member waits for. Until then, even the leader may count as unhealthy."""
+    leader = proved_leader(facts)
+    if leader is None or Cause.UNCOMPARED not in health.causes.values():
+        return []
+    return [CompareMembers(leader=leader.id, reason=Reason.CHANGED)]
 
 
 def _has_only_waited(facts: ClusterFacts, identity: Identity) -> bool:
