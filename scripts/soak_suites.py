@@ -110,13 +110,8 @@ def _histories() -> dict[str, str]:
     sites = {f"life-sites-{n}": f"{some} --first $((FIRST / 4 * 4 + {2000 * n + 2}))" for n in range(1, 5)}
     # Each eighth history of readers has calls with results.
     sites["life-calls"] = f"{play} life.readers --every 8 --seeds 2000 --first $((FIRST / 8 * 8))"
-    # The mutations stand apart, since no budget limits them: they take longer on a slower host.
-    plant = f"for kind in {' '.join(packages)}; do {play} $kind --seeds 0 --mutations --plant-every 3"
-    return {
-        **{one.replace(".", "-"): f"{play} {one} --first $FIRST --seconds 1500" for one in packages},
-        **{f"life-mutations-{n}": f"{plant} --first {n}; done" for n in (1, 2, 3)},
-        **sites,
-    }
+    options = "--first $FIRST --seconds 1500 --mutations"
+    return {one.replace(".", "-"): f"{play} {one} {options}" for one in packages} | sites
 
 
 def _properties() -> dict[str, str]:

@@ -26,9 +26,6 @@ jobs:
           - life-backups
           - life-calls
           - life-fix
-          - life-mutations-1
-          - life-mutations-2
-          - life-mutations-3
           - life-operator
           - life-readers
           - life-sites-1
