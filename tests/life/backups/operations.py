@@ -381,7 +381,9 @@ class Operations(Restores):
         """Delete the damaged snapshots, as `verify` advises."""
         for store in self.stores.values():
             for name in sorted(store.damaged) if store.is_sound and not store.forbids_deletion else ():
-                if name in store.objects and (found := _SNAPSHOT.match(name)):
+                # An interrupted upload leaves data without a manifest, which is no snapshot.
+                manifest = name if name.endswith(".json") else f"{name.rpartition('/')[0]}.json"
+                if store.objects.keys() >= {name, manifest} and (found := _SNAPSHOT.match(name)):
                     words = [found[2], int(found[3]), "--cluster", found[1], "--store", store.url]
                     result = self.command("backup", "delete", *words)
                     require(name not in store.objects, "advice works", f"{name} stays: {result.text}")
