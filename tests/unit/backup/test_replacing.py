@@ -128,6 +128,32 @@ def test_only_the_word_of_a_person_and_the_time_limit_together_replace_a_silent_
     assert old.activate().replacement == NEW
 
 
+def test_a_replacement_that_fails_after_the_closing_says_so_and_the_cluster_opens_again(old):
+    def objects(pattern):
+        return {one for url in old.urls for one in Path(url).glob(f"clusters/*/{pattern}")}
+
+    checked, lost = objects("log/*"), set()
+
+    def store_more():
+        old.wait_until_stored(old.publish())
+        lost.update(objects("log/*") - checked)
+
+    def lose_it(_cluster):
+        old.cluster.run_until(lambda: old.is_closed)
+        old.wait_until_stored(old.cluster.status().retention.closed_at)
+        old.program.kill()
+        for one in lost | objects("core/*"):
+            one.unlink()
+
+    with pytest.raises(
+        StorageError, match=r"has told cluster .* to refuse all messages.*gap.*backup activate"
+    ):
+        old.restore(wait_s=5, on_checked=store_more, on_waiting=lose_it, assume_dead=True)
+    assert old.is_closed
+    old.activate()
+    assert not old.is_closed
+
+
 def test_a_withdrawn_replacement_never_begins_and_closes_nothing(old):
     unfinished(old)
     assert old.activate().replacement is None

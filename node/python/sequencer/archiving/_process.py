@@ -129,16 +129,19 @@ class ArchiverProcess:
         refusals = [one for archiver in self.archivers if (one := archiver.refusal) is not None]
         if len(refusals) == len(self.archivers):
             raise refusals[0]
+        known = self.monitor.replacements.newest
         self.monitor.turn()
+        if (replacement := self.monitor.replacements.newest) not in (None, known):
+            # A restore waits for this log, so a gap must not wait for the next regular check.
+            for archiver in self.archivers:
+                archiver.check.wake()
         for mender in self._menders:
             mender.turn()
         for returning in self._returning:
             returning.turn()
         copies = (archiver.copied for archiver in self.archivers)
         position = min(Position(0) if copied is None else copied.end for copied in copies)
-        self._reports.turn(
-            position, _TURN_S, replaced_by=self.monitor.replacements.newest, stores=self._menders
-        )
+        self._reports.turn(position, _TURN_S, replaced_by=replacement, stores=self._menders)
 
 
 def run_archiver(

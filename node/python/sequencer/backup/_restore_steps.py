@@ -7,8 +7,10 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
 from sequencer._native import CoreState
-from sequencer._problems import Problem, Step
+from sequencer._problems import Problem, Step, problem_of
 from sequencer.backup._branches import may_be_lost
 from sequencer.backup._checkpoint import Checkpoint
 from sequencer.backup._core_log import OnProgress, newest_state
@@ -105,17 +107,26 @@ class Restore:
             is_closed = is_closed_for_good(self.stores, self.source, last)
             # Another founder may have decided. After a withdrawal, this raises.
             if existing_origin(self.stores, self.cluster) or is_closed or (is_late and assume_dead):
-                break
-            if is_late:
+                try:
+                    return self._read_rest(found, last)._replace(is_closed=is_closed)
+                except (CorruptionError, StorageError) as error:
+                    # The log that has arrived may lie behind a gap, which the archiver is about to repair.
+                    if is_late:
+                        problem = self._stuck(problem_of(error))
+                        error.args = (problem.render(),)
+                        raise problem.attach(error) from None
+            elif is_late:
                 raise self._unfinished(wait_s).error(TimedOutError, retry_after_s=_LOOK_EVERY_S)
             clock.sleep(_LOOK_EVERY_S)
+
+    def _read_rest(self, found: Found, last: CoreState) -> Found:
         stored, state = self._list(), found.state
         if other_folders(self.stores, self.cluster) != found.folders:
             state = stored.state_at(self.point, self.on_progress)
         elif self.point == LogPoint():
             known = max(state, last, key=lambda one: one.position)
             state = last = stored.state_at(self.point, self.on_progress, reads_all=False, known=known)
-        return self._with_family(state, stored.end, last)._replace(is_closed=is_closed)
+        return self._with_family(state, stored.end, last)
 
     def decide(self, found: Found) -> tuple[Origin, bytes | None]:
         """Reserve the start, store the first state, and create the origin in the first store.
@@ -222,6 +233,15 @@ class Restore:
             ),
         )
         return Problem("restore_unfinished", text, {"cluster": self.source}, steps)
+
+    def _stuck(self, problem: Problem) -> Problem:
+        """Add to a refusal that the replacement is recorded already."""
+        text = f"The restore is not finished, but has told cluster {self.source} to refuse all messages. "
+        steps = (
+            Step("If its archiver runs, it repairs the stores: repeat the command in a minute."),
+            Step("To keep that cluster instead, run {command} on it.", "backup activate"),
+        )
+        return replace(problem, text=text + problem.text, steps=(*problem.steps, *steps))
 
 
 def other_folders(stores: Sequence[ObjectStore], cluster: str) -> frozenset[str]:
