@@ -4,9 +4,11 @@ import shutil
 from uuid import uuid4
 
 import pytest
+from sequencer._native import encode_new_term
 from sequencer._problems import problem_of
 from sequencer.backup import (
     BackupStores,
+    LogArchive,
     LogPoint,
     StoredCluster,
     read_origin,
@@ -61,6 +63,29 @@ def test_an_empty_store_gets_only_the_log_behind_the_snapshots_of_both_kinds(sit
     assert list(away.archive.runs()) == [(kept.at[2], kept.at[6])]
     assert away.snapshots(is_gateway=True).has(kept.at[3]) and away.snapshots().has(kept.at[4])
     assert away.store.read(link) == b"rows"
+
+
+@pytest.mark.parametrize("is_empty", [False, True])
+def test_an_ancestor_behind_a_gap_is_copied_only_once_the_gap_is_closed(sites, is_empty):
+    (kept, away), newest = sites, str(uuid4())
+    kept.save_snapshot(5, is_gateway=True)
+    if is_empty:
+        shutil.rmtree(away.directory)
+    origin, own = read_origin(kept.store, NEW), LogArchive(kept.store, cluster=NEW)
+    start, term = origin.start, origin.term
+    times = {"leader": 1, "timestamp_ns": kept.log.time_ns}
+    head = own.save(encode_new_term(at=start, term=term + 1, previous_term=term, **times), start, term)
+    rest = encode_new_term(at=head.end, term=term + 2, previous_term=term + 1, **times)
+    own.save(rest, head.end, term + 1)
+    restore_cluster([kept.store], cluster=newest, source=NEW, skipped=[away.url], **DEAD)
+    (part,) = kept.directory.glob(f"clusters/{NEW}/log/{start:020d}-*")
+    frames = own.fetch(head)
+    part.unlink()
+    list(catch_up(away.store, newest, kept.store))
+    assert not away.snapshots(is_gateway=True).has(kept.at[5])
+    LogArchive(away.store, cluster=NEW).save(frames, start, term)
+    list(catch_up(away.store, newest, kept.store))
+    assert away.snapshots(is_gateway=True).has(kept.at[5])
 
 
 def test_a_new_store_gets_nothing(sites, tmp_path):

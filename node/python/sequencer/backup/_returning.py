@@ -11,8 +11,8 @@ another store and in this order:
 Invariants:
 1. No origin joins two histories. A store with other frames of an ancestor gets nothing.
 2. Nothing is deleted, so log that the restore has lost stays readable.
-3. A store gets no new ancestor behind a gap. A restore would need the gateway groups of its snapshots, but lack their
-   log.
+3. A store gets no log or snapshot of an ancestor behind a gap. A restore would need the gateway groups of these
+   snapshots, but lack their log.
 """
 
 from collections.abc import Iterator
@@ -80,8 +80,8 @@ def catch_up(store: ObjectStore, cluster: str, source: ObjectStore) -> Iterator[
             needed = StoredCluster([source], cluster).needed_from(start, reads_all=False)
         parent, end = LogArchive(store, cluster=line[0].origin.cluster), line[0].end
         for one in short:
-            own = LogArchive(store, cluster=one.origin.cluster)
-            if own.has_log() or parent.reach(min(Position(one.origin.start), end), end) == end:
+            if parent.reach(min(Position(one.origin.start), end), end) == end:
+                own = LogArchive(store, cluster=one.origin.cluster)
                 yield from _copy_ancestor(own, source, needed, one.end)
 
 
