@@ -145,13 +145,16 @@ def test_a_replacement_that_fails_after_the_closing_says_so_and_the_cluster_open
         for one in lost | objects("core/*"):
             one.unlink()
 
-    with pytest.raises(
-        StorageError, match=r"has told cluster .* to refuse all messages.*gap.*backup activate"
-    ):
+    said = r"has told cluster .* to refuse all messages.*gap.*backup activate"
+    with pytest.raises(StorageError, match=said):
         old.restore(wait_s=5, on_checked=store_more, on_waiting=lose_it, assume_dead=True)
+    with pytest.raises(StorageError, match=said):
+        old.restore()
     assert old.is_closed
     old.activate()
     assert not old.is_closed
+    with pytest.raises(StorageError, match=r"^The stored log has a gap"):
+        old.restore(str(uuid4()))
 
 
 def test_a_withdrawn_replacement_never_begins_and_closes_nothing(old):

@@ -19,10 +19,22 @@ from sequencer.backup._family import Family, in_write_order, require_stores, roo
 from sequencer.backup._log_archive import LogArchive
 from sequencer.backup._origin import Origin, create_origin, read_origin
 from sequencer.backup._points import LogPoint
-from sequencer.backup._replacement import check_replacement, is_closed_for_good, replace_cluster
+from sequencer.backup._replacement import (
+    check_replacement,
+    is_closed_for_good,
+    replace_cluster,
+    replacement_of,
+)
 from sequencer.backup._restorable import StoredCluster
 from sequencer.backup._salvage_notes import SalvageNotes
-from sequencer.errors import ConfigError, CorruptionError, StorageError, TimedOutError, UnsupportedError
+from sequencer.errors import (
+    ConfigError,
+    CorruptionError,
+    SequencerError,
+    StorageError,
+    TimedOutError,
+    UnsupportedError,
+)
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 
@@ -68,7 +80,11 @@ class Restore:
         empty = [one.read_aside(LogArchive(one, cluster=self.source).empty_objects) for one in self.stores]
         notes = SalvageNotes(self.stores, self.source)
         salvage = self.stores[0].read_aside(notes.reports)
-        stored, state = self._list_and_read(checkpoint)
+        try:
+            stored, state = self._list_and_read(checkpoint)
+        except (CorruptionError, StorageError) as error:
+            self._note_closing(error)
+            raise
         if self.point == LogPoint() and not self.is_drill:
             notes.require_stored(salvage.result(), stored.end)
         last = state if state.position == stored.end else last_state(self.stores, self.source)
@@ -112,9 +128,8 @@ class Restore:
                 except (CorruptionError, StorageError) as error:
                     # The log that has arrived may lie behind a gap, which the archiver is about to repair.
                     if is_late:
-                        problem = self._stuck(problem_of(error))
-                        error.args = (problem.render(),)
-                        raise problem.attach(error) from None
+                        self._note_closing(error)
+                        raise
             elif is_late:
                 raise self._unfinished(wait_s).error(TimedOutError, retry_after_s=_LOOK_EVERY_S)
             clock.sleep(_LOOK_EVERY_S)
@@ -234,14 +249,28 @@ class Restore:
         )
         return Problem("restore_unfinished", text, {"cluster": self.source}, steps)
 
-    def _stuck(self, problem: Problem) -> Problem:
-        """Add to a refusal that the replacement is recorded already."""
+    def _note_closing(self, error: SequencerError) -> None:
+        """Add to a refusal that this attempt, or an earlier one, has recorded the replacement."""
+        found, is_recorded = problem_of(error), False
+        for store in self.stores:
+            with suppress(SequencerError):
+                is_recorded = is_recorded or replacement_of(store, self.source) == self.cluster
+        if not is_recorded:
+            return
         text = f"The restore is not finished, but has told cluster {self.source} to refuse all messages. "
         steps = (
-            Step("If its archiver runs, it repairs the stores: repeat the command in a minute."),
-            Step("To keep that cluster instead, run {command} on it.", "backup activate"),
+            Step(
+                "Make sure that its archiver runs, which repairs the stores. Repeat the command in a minute."
+            ),
+            Step(
+                "If that fails, or to keep that cluster, open it again: run {command} on it, with its stores. A later "
+                "restore needs a new UUID.",
+                "backup activate",
+            ),
         )
-        return replace(problem, text=text + problem.text, steps=(*problem.steps, *steps))
+        problem = replace(found, text=text + found.text, steps=(*steps, *found.steps))
+        error.args = (problem.render(),)
+        problem.attach(error)
 
 
 def other_folders(stores: Sequence[ObjectStore], cluster: str) -> frozenset[str]:
