@@ -148,8 +148,9 @@ def test_a_replacement_that_fails_after_the_closing_says_so_and_the_cluster_open
     said = r"has told cluster .* to refuse all messages.*gap.*backup activate"
     with pytest.raises(StorageError, match=said):
         old.restore(wait_s=5, on_checked=store_more, on_waiting=lose_it, assume_dead=True)
-    with pytest.raises(StorageError, match=said):
-        old.restore()
+    for again in (NEW, str(uuid4())):
+        with pytest.raises(StorageError, match=said):
+            old.restore(again)
     assert old.is_closed
     old.activate()
     assert not old.is_closed

@@ -21,6 +21,7 @@ from sequencer.backup._origin import Origin, create_origin, read_origin
 from sequencer.backup._points import LogPoint
 from sequencer.backup._replacement import (
     check_replacement,
+    finished_replacement,
     is_closed_for_good,
     replace_cluster,
     replacement_of,
@@ -250,21 +251,21 @@ class Restore:
         return Problem("restore_unfinished", text, {"cluster": self.source}, steps)
 
     def _note_closing(self, error: SequencerError) -> None:
-        """Add to a refusal that this attempt, or an earlier one, has recorded the replacement."""
+        """Add to a refusal that a replacement has begun. An earlier attempt may have had another UUID."""
         found, is_recorded = problem_of(error), False
         for store in self.stores:
             with suppress(SequencerError):
-                is_recorded = is_recorded or replacement_of(store, self.source) == self.cluster
+                if replacement_of(store, self.source) and not finished_replacement(store, self.source):
+                    is_recorded = True
         if not is_recorded:
             return
-        text = f"The restore is not finished, but has told cluster {self.source} to refuse all messages. "
+        text = f"An unfinished restore has told cluster {self.source} to refuse all messages. "
         steps = (
             Step(
                 "Make sure that its archiver runs, which repairs the stores. Repeat the command in a minute."
             ),
             Step(
-                "If that fails, or to keep that cluster, open it again: run {command} on it, with its stores. A later "
-                "restore needs a new UUID.",
+                "If that fails, or to keep that cluster, open it again: run {command} on it, with its stores.",
                 "backup activate",
             ),
         )
