@@ -398,7 +398,8 @@ class Archiver:
                 f"{error} The cluster has lost log that this store has, which must be moved to a branch. Allow "
                 "deletions, or give the archiver another folder."
             ) from error
-        if branch is None:
+        # An earlier attempt may have moved everything, and failed only at the answer to its deletion.
+        if branch is None and self.archive.end() >= self.position:
             self._doubt = (
                 f"the store has the log up to {self.position}, but the nodes do not have its last frame"
             )
