@@ -13,6 +13,9 @@ if TYPE_CHECKING:
     from sequencer.admin._admin import Admin
     from sequencer.backup import BackupStores
 
+_LATE_CLOSING_S = 2.0
+"""Time in which an archiver that has read the record of a replacement just before its deletion closes the cluster."""
+
 
 @dataclass(frozen=True, kw_only=True)
 class Activation:
@@ -100,7 +103,11 @@ class BackupAdmin:
         stores = [ObjectStore(url, environment=self._admin.environment) for url in urls]
         stored = StoredActivation(stores, connection.cluster, log.end(), skipped)
         replacement, (opening, gateways_on) = stored.prepare(), activating_bodies()
-        if (end := self._end_if_closed()) is not None:
+        end = self._end_if_closed()
+        if end is None and stored.is_replaced:
+            self._admin.environment.clock.sleep(_LATE_CLOSING_S)
+            end = self._end_if_closed()
+        if end is not None:
             replacement = stored.prepare_opening(end) or replacement
             if (opened_at := log.send(FrameKind.RETENTION, opening).position) is not None:
                 # Without the leader's status, or beside a second activation, the closing frame may be a later one.
