@@ -50,19 +50,25 @@ class History(Operations):
             points += [
                 dice.choice(frames).end,
                 dice.choice(frames).end,
-                time_text(dice.choice(frames).timestamp_ns),
+                # The first state may come from a node, whose time can be later than that of its last frame.
+                time_text(max(dice.choice(frames).timestamp_ns, nanoseconds(one["first"]))),
             ]
         return dice.choice(points)
 
     def _ask_verify(self, order, store, _):
         excuse = self._excuse(order)
+        end, stored_once = (
+            max((one.end for one in parts if one.folder == order.source.uuid), default=0)
+            for parts in (store.parts, store.ever)
+        )
         result = self.command(
             "backup", "verify", "--store", store.url, "--cluster", order.source.uuid, keys=order.keys
         )
         require(
             excuse or result.code == 0, "a whole backup restores", f"nothing is missing, but: {result.text}"
         )
-        return "latest" if result.code == 0 else None
+        # The loss of the newest part is no gap yet. It becomes one with the archiver's next part.
+        return None if result.code else end if 0 < end < stored_once else "latest"
 
     def _ask_archiver(self, order, store, _):
         if (status := order.source.archiver_status()) is None:
@@ -341,14 +347,18 @@ class History(Operations):
         self._require_answers()
         end_s, goal = self.system.time() + RECOVERY_S, main.log.end
 
+        stored_s = {}
+
+        def counts(url, claim):
+            if claim["position"] < goal:
+                return False
+            # An object may be lost before the store has the log that needs it.
+            since_s = self.stores[url].harmed_s and stored_s.setdefault(url, self.system.time())
+            return claim["is_restorable"] and nanoseconds(claim["checked_at"]) / 1e9 > (since_s or 0)
+
         def is_restorable():
-            stores = main.archiver_status()["stores"]
-            return all(
-                claim["is_restorable"]
-                and claim["position"] >= goal
-                and nanoseconds(claim["checked_at"]) / 1e9 > (self.stores[url].harmed_s or 0)
-                for url, claim in zip(main.stores, stores, strict=True)
-            )
+            claims = zip(main.stores, main.archiver_status()["stores"], strict=True)
+            return all([counts(url, claim) for url, claim in claims])  # noqa: C419  # each notes its time
 
         for attempt in range(1000):
             main.teller.deposit()

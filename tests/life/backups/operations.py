@@ -89,8 +89,10 @@ class Operations(Restores):
                 self.heal()
             self.main.start_replica(0, self.keys)
             text = "a new service does not register"
-            require(self.ground.run(2.0, lambda: self.main.has_stamps), "a service comes back", text)
             is_sound = all(self.stores[url].is_sound for url in self.main.stores)
+            # It first asks each store for a snapshot, and a silent one costs it the timeouts of these requests.
+            has_registered = self.ground.run(2.0 if is_sound else 6.0, lambda: self.main.has_stamps)
+            require(has_registered, "a service comes back", text)
             # It needs no stored log.
             require(
                 self.main.answers() or not is_sound, "a service comes back", "a new service does not answer"
