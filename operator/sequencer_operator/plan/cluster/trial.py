@@ -124,11 +124,11 @@ def trial_advice(facts: ClusterFacts, identity: Identity, health: Health) -> str
 def _on_trial(facts: ClusterFacts, identity: Identity, health: Health) -> int | None:
     """Return a running voter with another image than the recorded one; an unhealthy one first.
 
-    If all running voters have the same image, none is returned: `may_try` has let each one try it before the next.
+    If all running voters have the wanted image, none is returned: `may_try` has let each one try it before the next.
     """
     running = sorted(health.voters & facts.nodes.keys() & facts.sets.keys())
     others = [one for one in running if facts.sets[one].image != identity.image]
     images = {facts.sets[one].image for one in running}
-    if not health.quorum_is_lost or len(running) < health.quorum or len(images) == 1:
+    if not health.quorum_is_lost or len(running) < health.quorum or images == {facts.spec.image}:
         return None
-    return min(others, key=lambda one: one in health.healthy)
+    return min(others, key=lambda one: one in health.healthy, default=None)
