@@ -66,6 +66,8 @@ class Ground(Objects):
         self.application, self.store = Application(self), Store(self)
         self._added, self._deleted_at, self._runs = 0, {}, {}
         self._backs_off_until = {}
+        self.crash_loops = set()
+        """Cluster and image of each pod whose process has ended again and again."""
         for _ in range(setting.machines):
             self.add_machine()
 
@@ -185,6 +187,8 @@ class Ground(Objects):
     def back_off(self, pod, seconds):
         """End the process in a pod, and let the kubelet wait before it starts the next one there."""
         self.kill(pod)
+        if seconds:
+            self.crash_loops.add((whose(pod)[0], pod["spec"]["containers"][0]["image"]))
         self._backs_off_until[pod["metadata"]["uid"]] = self.now() + timedelta(seconds=seconds)
 
     def may_evict(self, pod):

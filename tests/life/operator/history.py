@@ -392,6 +392,8 @@ class History(Player):
             1
         ] != asked:
             self._patch(resource, metadata={"annotations": {REPLACE_ANNOTATION: move[1]}})
+        elif "change spec.restart" in said and (name, resource["spec"]["image"]) in self.ground.crash_loops:
+            self._patch(resource, spec={"restart": f"again-{next(self._numbers)}"})
         elif "apply it again to get free ports" in said:
             self.ground.remove(KIND, name)
             self.ground.put({"kind": KIND, "metadata": {"name": name}, "spec": resource["spec"]})

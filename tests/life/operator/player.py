@@ -3,7 +3,14 @@
 from collections import Counter
 
 from life.operator.ground import whose
-from life.operator.properties import conditions_of, falsehoods, open_requests, read_truth, require_reasons
+from life.operator.properties import (
+    UNHEALTHY,
+    conditions_of,
+    falsehoods,
+    open_requests,
+    read_truth,
+    require_reasons,
+)
 from life.operator.secondary import is_secondary
 from life.operator.shipped import KIND, Operator, containing_bad_images, keeping_majorities
 from life.story import require
@@ -22,7 +29,7 @@ class Player:
         self.ground, self.counts, self._run = ground, Counter(), run
         self._setting, self._tell = ground.setting, ground.story.tell
         self._operator, self._is_away = Operator(ground), False
-        self._false, self._told, self._draining = Counter(), {}, []
+        self._false, self._told, self._draining, self._processes = Counter(), {}, [], {}
 
     def settle(self):
         """Wait until nothing changes any more. An operator must then have explained all that it has not done."""
@@ -82,6 +89,12 @@ class Player:
         before = {
             name: (ground.stored[KIND, name].get("status", {}), read_truth(ground, name)) for name in names
         }
+        for name in names:
+            for member, process in ground.clusters[name].running.items():
+                if self._processes.get((name, member)) is not process:
+                    # Each process must be compared anew.
+                    self._processes[name, member] = process
+                    del self._false[name, UNHEALTHY.format(member)]
         with containing_bad_images(ground):
             self._run(self._operator.run(names))
         self.counts["rounds"] += 1

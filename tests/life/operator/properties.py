@@ -12,6 +12,7 @@ HELD_ROUNDS = 1
 """Rounds for which `Ready`, `Available` and `QuorumLost` may be out of date: a tick is longer than their delay."""
 UNPROVED_ROUNDS = 2
 """Rounds for which a member that works may count as unhealthy, because its state is not compared yet."""
+UNHEALTHY = "member {} counts as unhealthy, and is not"
 
 
 class Truth(NamedTuple):
@@ -24,6 +25,7 @@ class Truth(NamedTuple):
         survives: Whether a majority of the voters has its data, or may still create it.
         without_data: Members whose pod has ended for lack of data.
         misplaced: Members whose pod cannot run, because its ports are taken or its Node object is deleted.
+        suspects: Images with which a member cannot work, or has crashed again and again.
     """
 
     roster: frozenset
@@ -35,6 +37,7 @@ class Truth(NamedTuple):
     survives: bool
     without_data: frozenset
     misplaced: frozenset
+    suspects: frozenset
 
 
 def read_truth(ground, name):
@@ -57,6 +60,7 @@ def read_truth(ground, name):
         images={
             member: one.image for member, one in members.running.items() if member not in members.learners
         },
+        suspects=frozenset({*BAD_IMAGES, *(image for owner, image in ground.crash_loops if owner == name)}),
         survives=len(members.voters - lost) >= majority(members.voters) or not members.roster,
         without_data=frozenset(member for member, text in said.items() if "contains no log" in text),
         misplaced=frozenset(
@@ -88,7 +92,7 @@ def falsehoods(resource, before, truth):
     if healthy - truth.well or int(status["ready"].partition("/")[0]) != len(healthy):
         yield "a member counts as healthy, and is not", 0
     for member in sorted(trusted - healthy):
-        yield f"member {member} counts as unhealthy, and is not", UNPROVED_ROUNDS
+        yield UNHEALTHY.format(member), UNPROVED_ROUNDS
     if status.get("leader") not in (None, truth.leader):
         yield "another member leads", 0
     if not is_whole and ("Ready" in holds or status["phase"] == "Ready"):
@@ -111,7 +115,7 @@ def falsehoods(resource, before, truth):
     if "PlacementSatisfied" in holds and truth.misplaced & listed and "Progressing" not in holds:
         yield "PlacementSatisfied, but a member has no place", 0
     blocked = conditions.get("UpgradeBlocked", {}).get("reason")
-    if blocked in ("Rejected", "ImageFailed") and spec["image"] not in BAD_IMAGES and trusted:
+    if blocked in ("Rejected", "ImageFailed") and spec["image"] not in truth.suspects and trusted:
         yield "a good image is blamed", 0
     if (
         status["history"][:1] != before.get("history", [])[:1]

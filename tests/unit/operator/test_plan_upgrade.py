@@ -52,6 +52,23 @@ def run(world: World, rounds: int) -> list[str]:
     return states
 
 
+def test_a_leader_is_compared_before_it_hands_over() -> None:
+    world = settled()
+    for image, transfer in (("node:2", "lead 1 -> 2"), ("node:3", "lead 2 -> 1")):
+        world.spec = spec(image=image)
+        for _ in range(40):
+            actions = world.plan()
+            if image == "node:3" and transfer in map(words, actions):
+                break
+            for action in actions:
+                world.do(action)
+            if transfer in map(words, actions):
+                break
+            world.step()
+    world.pods[2].checkpoint = None
+    assert [words(one) for one in world.plan()][-2:] == ["compare members", "lead 2 -> 1"]
+
+
 def test_an_upgrade_is_prepared_and_then_goes_from_member_to_member() -> None:
     world = settled()
     world.spec = spec(image="node:2")
