@@ -69,7 +69,7 @@ class Member:
     host: str = ""
     """Address of that Kubernetes node, or DNS name of the member."""
     is_initialised: bool = False
-    """The member has answered with its own data. Invariant: from then on, its data is never initialised again."""
+    """The member has answered with its own data. Invariant: the operator never initialises it again."""
     is_founder: bool = True
     """The cluster began with this member. Others have joined later."""
     is_leaving: bool = False
@@ -267,7 +267,7 @@ class NodeFacts:
     is_archived: bool = False
     """Whether an archiver holds the log."""
     stores: tuple[str, ...] = ()
-    """Names of the stores that have a hold of their own; empty below cluster version 4."""
+    """Names of the stores for which the nodes keep log separately; empty below cluster version 4."""
     services: tuple[LoggedService, ...] = ()
     readers: tuple[LoggedReader, ...] = ()
     members: dict[int, bool] = field(default_factory=dict)

@@ -67,8 +67,10 @@ class History(Operations):
         require(
             excuse or result.code == 0, "a whole backup restores", f"nothing is missing, but: {result.text}"
         )
+        if result.code != 0:
+            return None
         # The loss of the newest part is no gap yet. It becomes one with the archiver's next part.
-        return None if result.code else end if 0 < end < stored_once else "latest"
+        return end if 0 < end < stored_once else "latest"
 
     def _ask_archiver(self, order, store, _):
         if (status := order.source.archiver_status()) is None:

@@ -157,7 +157,7 @@ class Operations(Restores):
     # The node.
 
     def trim(self, what, _):
-        """Fill a segment, and trim as much as the cluster allows: at once, or after the archiver had its time."""
+        """Fill a segment, and trim as much as the cluster allows: at once, or after a wait for the archiver."""
         main = self.main
         self._fill()
         if what != "now":

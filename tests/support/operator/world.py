@@ -48,6 +48,7 @@ from sequencer_operator.plan.names import (
 )
 from sequencer_operator.plan.refusal import Refusal, Writes
 from support.fakes.search_pod import search_status
+from support.operator.actions import words
 
 UID = "6f9619ff-8b86-4d01-b42d-00cf4fc964ff"
 BROKEN = "no-such-image"
@@ -486,3 +487,15 @@ def settled(**changes: Any) -> World:  # fields of a spec
     world = World(spec(**changes))
     settle(world)
     return world
+
+
+def plan_until(world: World, wanted: str) -> list[Action]:
+    """Run the operator until it plans the action with these `words`. Return that plan without executing it."""
+    for _ in range(40):
+        actions = world.plan()
+        if wanted in map(words, actions):
+            return actions
+        for action in actions:
+            world.do(action)
+        world.step()
+    raise AssertionError(f"the operator never plans: {wanted}")

@@ -16,7 +16,7 @@ from sequencer_operator.plan.service.stateful_set import service_set
 from support.operator import versions
 from support.operator.actions import words
 from support.operator.last_words import MISLEADING, crashed
-from support.operator.world import START, World, owner, settle, settled, spec
+from support.operator.world import START, World, owner, plan_until, settle, settled, spec
 
 OLD = "5b69402d-9d4e-44c9-ab83-0aa5b559c043"
 BACKUP = {"stores": ["s3://one"], "credentialsSecret": "keys"}
@@ -248,13 +248,7 @@ def test_a_former_store_is_released_once_the_new_one_holds_the_log():
 def test_a_store_is_not_released_at_a_leader_that_hands_over():
     world = with_holds("s3://one")
     world.spec = spec(image="node:2", upgrade={"finalize": "Manual"})
-    for _ in range(40):
-        actions = world.plan()
-        if "lead 1 -> 2" in map(words, actions):
-            break
-        for action in actions:
-            world.do(action)
-        world.step()
+    plan_until(world, "lead 1 -> 2")
     world.backup_pod = world.backup = None
     assert words(world.plan()[-1]) == "lead 1 -> 2"
     settle(world)

@@ -21,6 +21,7 @@ from support.operator.world import (
     LAGGING,
     RELEASED,
     World,
+    plan_until,
     settle,
     settled,
     spec,
@@ -54,17 +55,11 @@ def run(world: World, rounds: int) -> list[str]:
 
 def test_a_leader_is_compared_before_it_hands_over() -> None:
     world = settled()
-    for image, transfer in (("node:2", "lead 1 -> 2"), ("node:3", "lead 2 -> 1")):
-        world.spec = spec(image=image)
-        for _ in range(40):
-            actions = world.plan()
-            if image == "node:3" and transfer in map(words, actions):
-                break
-            for action in actions:
-                world.do(action)
-            if transfer in map(words, actions):
-                break
-            world.step()
+    world.spec = spec(image="node:2")
+    for action in plan_until(world, "lead 1 -> 2"):
+        world.do(action)
+    world.spec = spec(image="node:3")
+    plan_until(world, "lead 2 -> 1")
     world.pods[2].checkpoint = None
     assert [words(one) for one in world.plan()][-2:] == ["compare members", "lead 2 -> 1"]
 

@@ -284,7 +284,7 @@ class Archiver:
             self._unstored.add(piece.frames, piece.term_before, kinds, self._clock())
             self.opened_at = max(self.opened_at, self._unstored.opened_at)
             if self._core.state is None:
-                # The state of a node serves only once the store has the log up to it.
+                # The archiver can use a node's snapshot only after it has stored the log up to that position.
                 self._unstored.hurry(self._clock())
 
     def _pass_trim(self, start: Position) -> None:

@@ -173,7 +173,7 @@ def run_archiver(
             archiver.turn()
         archiver.finish()
 
-    # Each store has a worker of its own, so that a slow one delays no other.
+    # One thread copies to each store, so a slow store does not delay the others.
     with environment.executor("archiver", len(archivers)) as workers:
         running = [workers.submit(copy, archiver) for archiver in archivers]
         try:

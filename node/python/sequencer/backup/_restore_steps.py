@@ -148,7 +148,7 @@ class Restore:
         """Reserve the start, store the first state, and create the origin in the first store.
 
         Returns:
-            The origin, which another founder may have created; and its state, if that is the one just stored.
+            The origin, and the snapshot that it names. The snapshot is None if another founder has chosen another.
         """
         state, last = found.state, found.last
         start = found.start if self.is_drill else found.family.reserve(self.cluster, found.start)
