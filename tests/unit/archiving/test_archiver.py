@@ -3,6 +3,7 @@
 The store is a directory. The client is a script, so that frames can arrive without any pause.
 """
 
+import threading
 import time
 
 import pytest
@@ -60,6 +61,28 @@ def test_a_store_becomes_restorable_although_the_archiver_is_never_idle(tmp_path
         stored.path(part).unlink()
     archive(stored, BusyNodes(stored, start=stored.at[2]), lambda archiver: archiver.is_restorable)
     assert StoredCluster([stored.store], OLD).state_at(LogPoint()).position == stored.log.end
+
+
+def test_the_copy_goes_on_during_the_search_for_a_state(tmp_path):
+    stored = StoredLog(tmp_path / "store", registered_in=None)
+    damage(stored.path(3))
+    nodes, asked_at, may_answer = BusyNodes(stored), [], threading.Event()
+    state = stored.state(PARTS).encode()
+
+    def saved_state():
+        asked_at.append(stored.log.end)
+        may_answer.wait(WAIT_S)
+        return state
+
+    def is_done(archiver):
+        if asked_at and archiver.position > asked_at[0]:
+            may_answer.set()
+        return may_answer.is_set() and archiver.is_restorable
+
+    nodes.saved_state = saved_state
+    archive(stored, nodes, is_done)
+    # The state that was found has followed the log that came during the search.
+    assert len(asked_at) == 1
 
 
 @pytest.mark.parametrize("polls", [1, 5])

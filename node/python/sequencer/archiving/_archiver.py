@@ -9,6 +9,7 @@ Invariants:
    each new connection. So one folder never joins two histories. Only a trim can take this frame away.
 2. The executor has at most one task of an archiver, and only that task writes `position` and the state of the core
    while it runs. A task is one attempt; `turn` repeats it after a pause.
+3. Once the copy has begun, it never waits for a search for the state of the core.
 """
 
 import contextlib
@@ -46,7 +47,6 @@ PART_BYTES: Final = 8 << 20
 DELAY_S: Final = 2.0
 CORE_BYTES: Final = 256 << 20
 """Size of the log between two snapshots of the core. A restore replays at most this much."""
-_SEEK_EVERY_S: Final = 10.0
 _WAIT_S: Final = 0.1
 _RETRY_S_MIN: Final = 1.0
 _RETRY_S_MAX: Final = 30.0
@@ -104,8 +104,7 @@ class Archiver:
         self._clock = clock or environment.clock.monotonic
         self._sleep = environment.clock.sleep
         self.suspects = deque[Span](maxlen=64)
-        self._core = FollowedState(archive, core_bytes, saved_state, self.suspects.append)
-        self._sought_s = -math.inf
+        self._core = FollowedState(archive, core_bytes, saved_state, self.suspects.append, environment)
         self.check = RestoreCheck(archive, lambda: self._core.state, environment)
         self._worker = environment.executor("store", 1)
         self._task: Future[None] | None = None
@@ -196,7 +195,7 @@ class Archiver:
 
     def note_repair(self) -> None:
         """Judge the store again, because its log was repaired. Any thread may call this."""
-        self._sought_s = -math.inf
+        self._core.wake()
         self.check.wake()
 
     def run(self, is_stopping: Callable[[], bool]) -> None:
@@ -238,6 +237,8 @@ class Archiver:
             self._healthy_s = self._clock()
         if not self._is_leaving and self._has_end:
             self.check.turn()
+        if self.copied is not None:
+            self._core.turn(self.position)
         if self.upkeep is not None and self.copied is not None and self._subscription.is_confirmed:
             self.upkeep.turn(self.position)
 
@@ -292,7 +293,8 @@ class Archiver:
         facts = {"store": self.store, "start": self.position, "end": start}
         _LOG.error("a part of the log was trimmed before it was copied", extra={"facts": facts})
         self.suspects.append(Span(self.position, start))
-        self._first, self._core.state, self._sought_s = None, None, -math.inf
+        self._first = self._core.state = None
+        self._core.wake()
         self.position, self._unstored, self._ended = start, Unstored(start, self._delay_s), None
         self._subscription.forget()
         self._subscribe()
@@ -317,14 +319,15 @@ class Archiver:
             self._pass_trim(ended[1])
         elif ended is not None:
             self._first = None
-            # A merge that is under way would write the lost log back, and a check its state of the core.
-            if self.check.cancel() and (self.upkeep is None or self.upkeep.is_idle):
+            # A merge that is under way would write the lost log back, and a check or a search its state of the core.
+            is_quiet = self.check.cancel() and not self._core.is_searching
+            if is_quiet and (self.upkeep is None or self.upkeep.is_idle):
                 self._task = self._worker.submit(self._leave_lost_log)
         elif not self._is_reading:
             if self._may_read():
                 self._subscribe()
-        elif self._lacks_state:
-            self._task = self._worker.submit(self._seek_state)
+        elif self._core.has_found:
+            self._task = self._worker.submit(self._adopt_state)
 
     def _start_storing(self) -> None:
         """Repeat the part that has failed, or else begin to store what was read."""
@@ -408,18 +411,8 @@ class Archiver:
             self._has_end, self.commit = False, commit
         self._ended = None
 
-    @property
-    def _lacks_state(self) -> bool:
-        """Whether the state of the core is unknown, and it is time to look for one."""
-        is_due = self._clock() - self._sought_s >= _SEEK_EVERY_S
-        is_due = is_due or self.position >= (self._core.awaited or math.inf)
-        return self._core.state is None and self._first is not None and is_due
-
-    def _seek_state(self) -> None:
-        self._sought_s = math.inf
-        self._core.seek(self.position)
-        # A repair may have ended meanwhile, and asked for another attempt.
-        self._sought_s = min(self._sought_s, self._clock())
+    def _adopt_state(self) -> None:
+        self._core.adopt(self.position)
         self.check.wake()
 
     def _store(self, part: Unstored) -> None:
@@ -430,5 +423,5 @@ class Archiver:
         self._storing_s = self._clock() - began_s
         self._core.follow(frames, has_news=part.news_s is not None)
         # Under constant load, the executor is never idle.
-        if self._lacks_state:
-            self._seek_state()
+        if self._core.has_found:
+            self._adopt_state()
