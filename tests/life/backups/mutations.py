@@ -93,7 +93,7 @@ MUTATIONS = {
     ),
     "damaged-part-ends-the-copy": _mutation(
         -13,
-        (f"{_ARCHIVING}._followed_state:FollowedState._computed", "_LOG.error(", "raise; _LOG.error("),
+        (f"{_ARCHIVING}._state_search:StateSearch._computed", "_LOG.error(", "raise; _LOG.error("),
     ),
     "two-histories-share-a-folder": _mutation(
         -14,
@@ -106,7 +106,7 @@ MUTATIONS = {
     ),
     "busy-copy-never-finds-a-state": _mutation(
         -19,
-        (f"{_ARCHIVING}._followed_state:FollowedState._search", "", "return _SEARCH_PAUSE_S"),
+        (f"{_ARCHIVING}._state_search:StateSearch._store_offer", "", "return False"),
     ),
     "parts-are-never-merged": _mutation(-7, (f"{_BACKUP}._merging:Merger.merge", "", "return False")),
     "restored-cluster-keeps-merged-parts": _mutation(

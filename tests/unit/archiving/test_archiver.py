@@ -3,6 +3,7 @@
 The store is a directory. The client is a script, so that frames can arrive without any pause.
 """
 
+import copy
 import threading
 import time
 
@@ -10,7 +11,9 @@ import pytest
 from sequencer._native import CoreState
 from sequencer.archiving import Archiver
 from sequencer.archiving._restore_check import RestoreCheck
-from sequencer.backup import LogPoint, StoredCluster
+from sequencer.archiving._state_search import StateSearch
+from sequencer.archiving._write_gate import WriteGate
+from sequencer.backup import CoreStates, LogPoint, StoredCluster
 from support.logs.stored import OLD, PARTS, StoredLog, damage
 from support.processes.dev_cluster import WAIT_S
 
@@ -63,26 +66,57 @@ def test_a_store_becomes_restorable_although_the_archiver_is_never_idle(tmp_path
     assert StoredCluster([stored.store], OLD).state_at(LogPoint()).position == stored.log.end
 
 
-def test_the_copy_goes_on_during_the_search_for_a_state(tmp_path):
+@pytest.mark.parametrize("recent_bytes", [1 << 20, 200, 0])
+@pytest.mark.parametrize("slow", ["the node", "the store"])
+def test_the_copy_goes_on_during_the_search_for_a_state(tmp_path, monkeypatch, slow, recent_bytes):
+    monkeypatch.setattr("sequencer.archiving._followed_state.RECENT_BYTES", recent_bytes, raising=False)
     stored = StoredLog(tmp_path / "store", registered_in=None)
-    damage(stored.path(3))
     nodes, asked_at, may_answer = BusyNodes(stored), [], threading.Event()
-    state = stored.state(PARTS).encode()
+    state, fetch = stored.state(PARTS).encode(), CoreStates.fetch
 
-    def saved_state():
+    def answer(*_):
         asked_at.append(stored.log.end)
         may_answer.wait(WAIT_S)
         return state
 
     def is_done(archiver):
-        if asked_at and archiver.position > asked_at[0]:
+        if asked_at and archiver.position > asked_at[0] + 1000 and not may_answer.is_set():
+            assert not archiver.is_restorable
+            monkeypatch.setattr(CoreStates, "fetch", fetch)
             may_answer.set()
         return may_answer.is_set() and archiver.is_restorable
 
-    nodes.saved_state = saved_state
+    if slow == "the node":
+        damage(stored.path(3))
+        nodes.saved_state = answer
+    else:
+        stored.save_state(PARTS)
+        monkeypatch.setattr(CoreStates, "fetch", answer)
     archive(stored, nodes, is_done)
     # The state that was found has followed the log that came during the search.
     assert len(asked_at) == 1
+
+
+@pytest.mark.parametrize("then", ["the same log", "another frame", "a longer frame"])
+def test_the_snapshot_of_a_node_is_stored_only_with_its_log(tmp_path, then):
+    stored = StoredLog(tmp_path / "store", registered_in=None)
+    damage(stored.path(3))
+    end, ahead = stored.log.end, copy.deepcopy(stored.log)
+    ahead.message()
+    state = CoreState()
+    state.follow(ahead.data)
+    search = StateSearch(stored.archive, state.encode, lambda _: None, WriteGate())
+    states = CoreStates(stored.store, cluster=OLD)
+    search.attempt(end, 0)
+    assert (states.all(), search.found, search.has_offer_at(end)) == ([], None, False)
+
+    stored.log.time_ns += then != "the same log"
+    stored.log.message(*[bytes(500)] * (then == "a longer frame"))
+    stored.archive.save(stored.log.data[end:], end, 1)
+    assert search.has_offer_at(stored.log.end)
+    search.attempt(stored.log.end, 0)
+    is_same = then == "the same log"
+    assert (len(states.all()), search.found is not None) == (is_same, is_same)
 
 
 @pytest.mark.parametrize("polls", [1, 5])

@@ -23,7 +23,7 @@ from sequencer.backup._manifests import short_hash
 from sequencer.cli.app import run
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import ExitCode
-from sequencer.errors import LogFullError, NotAuthorizedError, SequencerError, StorageError
+from sequencer.errors import LogFullError, NotAuthorizedError, SequencerError, StorageError, UnavailableError
 from sequencer.object_store import ObjectStore, new_key
 from sequencer.types import FrameKind, Position
 from support.environment import outage
@@ -344,6 +344,46 @@ def test_a_branch_takes_away_the_states_that_the_lost_log_has_produced(backup, t
     (archiver,) = backup.start("one")
     cluster.run_until(lambda: archiver.copied)
     assert ([one.position for one in snapshots.newest()], states.all()) == ([kept, common], [])
+
+
+def test_a_gap_in_lost_log_is_not_filled_from_a_store_that_still_has_it(backup):
+    cluster = backup.cluster
+    backup.start("one", "two", report_bytes=1 << 30)
+    backup.publish(b"common")
+    image = cluster.disk_image()
+    places = [backup.publish(b"lost") for _ in range(10)]
+    backup.program.kill()
+    backup.path("one", places[5]).unlink()
+    cluster.put_disk(image)
+    at = Requester(cluster.connect(), "other").publish(b"kept")
+    one, two = backup.start("one", "two", report_bytes=1 << 30)
+    two.turn = lambda: None
+    cluster.run_until(lambda: one.copied and one.position > at)
+    cluster.run(10)
+    assert backup.has_all("one", one.archive.end())
+    assert one.is_restorable
+
+
+def test_a_check_stores_no_lost_state_while_a_move_waits_for_its_next_attempt(backup, monkeypatch):
+    cluster = backup.cluster
+    (archiver,) = backup.start("one", report_bytes=1 << 30)
+    backup.publish(b"common")
+    image = cluster.disk_image()
+    for _ in range(10):
+        backup.publish(b"lost")
+    delete = archiver.archive.delete
+
+    def delete_without_answer(parts):
+        delete(parts)
+        archiver.check.wake()
+        raise UnavailableError("The store does not answer.", retry_after_s=1)
+
+    monkeypatch.setattr(archiver.archive, "delete", delete_without_answer)
+    cluster.put_disk(image)
+    at = Requester(cluster.connect(), "other").publish(b"kept")
+    cluster.run_until(lambda: backup.has_all("one", at + 1))
+    states = CoreStates(archiver.archive.store, cluster=backup.uuid)
+    assert [one for one in states.all() if one.position > cluster.log.end] == []
 
 
 def test_idle_log_waits_but_a_message_and_the_closing_frame_do_not(backup):

@@ -6,7 +6,18 @@ import shutil
 
 import pytest
 from sequencer.archiving._restore_check import RestoreCheck
-from sequencer.backup import BackupStores, CoreStates, LogPiece, LogPoint, StoredCluster, summarize, time_of
+from sequencer.archiving._write_gate import WriteGate
+from sequencer.backup import (
+    BackupStores,
+    CoreStates,
+    LogPiece,
+    LogPoint,
+    Span,
+    StoredCluster,
+    repair_log,
+    summarize,
+    time_of,
+)
 from sequencer.backup._exports import hash_of
 from sequencer.backup._notes import note_cut
 from sequencer.cli.app import run
@@ -83,21 +94,22 @@ def test_a_survey_that_finds_an_obstacle_overrules_the_check_before_it(aged, har
 
 
 @pytest.mark.parametrize("moment", ["while it reads", "while it stores"])
-def test_a_cancelled_check_stores_no_state_unless_cancel_says_so(aged, moment):
+def test_a_check_stores_no_state_behind_a_closed_gate_unless_closing_says_so(aged, moment):
     aged.register("bank")
     parts = [aged.store_part() for _ in range(3)]
     aged.archive.delete(parts[:1])
-    check = RestoreCheck(aged.archive, lambda: aged.state, immediate(aged.clock))
+    check = RestoreCheck(aged.archive, lambda: aged.state, immediate(aged.clock), gate := WriteGate())
     states, answers = CoreStates(aged.store, cluster=OLD), []
 
-    def cancel_once(verb, *_):
+    def close_once(verb, *_):
         if not answers and (moment == "while it reads" or verb == "put"):
-            answers.append(check.cancel())
+            answers.append(gate.close())
 
-    aged.memory.before_request = cancel_once
+    aged.memory.before_request = close_once
     check.turn()
     assert (answers, len(states.all())) == (([True], 0) if moment == "while it reads" else ([False], 1))
-    assert check.cancel()
+    assert gate.close()
+    gate.open()
     aged.clock.sleep(60)
     check.turn()
     assert [one.position for one in states.all()] == [aged.position]
@@ -215,6 +227,21 @@ def test_one_store_is_repaired_from_the_nodes_and_from_its_own_log(aged):
     assert len(stores.repair(nodes={OLD: read}, on_progress=lambda *step: shown.append(step))) == 3
     assert (len(shown), sorted(shown), shown[-1]) == (4, shown, (whole, whole))
     assert stores.verify().is_intact
+
+
+@pytest.mark.parametrize("cut", [8, 40])
+def test_a_repair_that_ends_inside_a_frame_stores_only_whole_frames(tmp_path, cut):
+    stored = StoredLog(tmp_path / "store")
+    for part in (2, 3):
+        stored.path(part).unlink()
+
+    def read(first, end):
+        yield LogPiece(first, Term(1), bytes(stored.log.data[first:end]), Position(end))
+
+    end = Position(stored.at[3] + cut)
+    repair = repair_log(stored.archive, Span(stored.at[1], end), nodes=read)
+    assert repair == ([(stored.at[2], stored.at[3])], [(stored.at[3], end)])
+    assert {part.end for part in stored.archive.own_parts()} <= set(stored.at)
 
 
 def test_the_commands_show_a_gap_and_repair_it_as_they_advise(tmp_path, monkeypatch, capsys):

@@ -9,7 +9,7 @@ Invariants:
    each new connection. So one folder never joins two histories. Only a trim can take this frame away.
 2. The executor has at most one task of an archiver, and only that task writes `position` and the state of the core
    while it runs. A task is one attempt; `turn` repeats it after a pause.
-3. Once the copy has begun, it never waits for a search for the state of the core.
+3. The copy waits for a search for the state of the core only if the log grows faster than the search reads it.
 """
 
 import contextlib
@@ -19,6 +19,7 @@ from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
 from datetime import datetime
+from functools import partial
 from typing import Final
 
 from sequencer import _native
@@ -27,8 +28,10 @@ from sequencer.archiving._followed_state import FollowedState
 from sequencer.archiving._node_log import NodeLog
 from sequencer.archiving._restore_check import RestoreCheck
 from sequencer.archiving._share import Share
+from sequencer.archiving._state_search import StateSearch
 from sequencer.archiving._unstored import Unstored
 from sequencer.archiving._upkeep import Upkeep
+from sequencer.archiving._write_gate import WriteGate
 from sequencer.backup import LogArchive, LogPiece, Span, branch_off, newest_parts, store_name
 from sequencer.client._blocking_feed import BlockingFeed
 from sequencer.environment import SYSTEM, Environment
@@ -72,6 +75,7 @@ class Archiver:
     Attributes:
         archive: The log in the store.
         check: Its last check.
+        gate: Background work passes it before it writes to the store.
         share: Whether the shared hold stands for the store.
         position: The store has the log up to here.
         commit: Commit position of the log when the archiver last read. It stands still while the store is down.
@@ -104,8 +108,17 @@ class Archiver:
         self._clock = clock or environment.clock.monotonic
         self._sleep = environment.clock.sleep
         self.suspects = deque[Span](maxlen=64)
-        self._core = FollowedState(archive, core_bytes, saved_state, self.suspects.append, environment)
-        self.check = RestoreCheck(archive, lambda: self._core.state, environment)
+        self.gate = WriteGate()
+        # Only nodes that have confirmed the stored history are asked for their state.
+        search = partial(
+            StateSearch,
+            archive,
+            lambda: saved_state() if self.copied else None,
+            self.suspects.append,
+            self.gate,
+        )
+        self._core = FollowedState(archive, core_bytes, search, environment)
+        self.check = RestoreCheck(archive, lambda: self._core.state, environment, self.gate)
         self._worker = environment.executor("store", 1)
         self._task: Future[None] | None = None
         self._retry_at_s = -math.inf
@@ -178,7 +191,8 @@ class Archiver:
         """Why no cluster can be restored from the end of the copy; empty if one can."""
         if self._is_leaving:
             return "The nodes lack the end of the stored log, which may be moving to a branch."
-        return self.check.obstacle if self._has_end else "The store has not been read yet."
+        is_read = self._has_end and not self._core.is_reading
+        return self.check.obstacle if is_read else "The store has not been read yet."
 
     @property
     def checked_at(self) -> datetime | None:
@@ -237,8 +251,7 @@ class Archiver:
             self._healthy_s = self._clock()
         if not self._is_leaving and self._has_end:
             self.check.turn()
-        if self.copied is not None:
-            self._core.turn(self.position)
+            self._core.turn(self.position, self.gate.ticket)
         if self.upkeep is not None and self.copied is not None and self._subscription.is_confirmed:
             self.upkeep.turn(self.position)
 
@@ -279,6 +292,7 @@ class Archiver:
         self._doubt = ""
         if self._first is None:
             self._first = self.position
+            self._core.wake()
             _LOG.info("copying the log", extra={"facts": {"store": self.store, "position": self.position}})
         if piece.frames:
             kinds, _ = _native.survey_frames(piece.frames)
@@ -293,8 +307,8 @@ class Archiver:
         facts = {"store": self.store, "start": self.position, "end": start}
         _LOG.error("a part of the log was trimmed before it was copied", extra={"facts": facts})
         self.suspects.append(Span(self.position, start))
-        self._first = self._core.state = None
-        self._core.wake()
+        self._first = None
+        self._core.begin()
         self.position, self._unstored, self._ended = start, Unstored(start, self._delay_s), None
         self._subscription.forget()
         self._subscribe()
@@ -319,13 +333,11 @@ class Archiver:
             self._pass_trim(ended[1])
         elif ended is not None:
             self._first = None
-            # A merge that is under way would write the lost log back, and a check or a search its state of the core.
-            is_quiet = self.check.cancel() and not self._core.is_searching
-            if is_quiet and (self.upkeep is None or self.upkeep.is_idle):
+            # A merge that is under way would write the lost log back, and so would other background work.
+            if self.gate.close() and (self.upkeep is None or self.upkeep.is_idle):
                 self._task = self._worker.submit(self._leave_lost_log)
-        elif not self._is_reading:
-            if self._may_read():
-                self._subscribe()
+        elif not self._is_reading and self._may_read():
+            self._subscribe()
         elif self._core.has_found:
             self._task = self._worker.submit(self._adopt_state)
 
@@ -358,7 +370,7 @@ class Archiver:
     # Tasks of the executor.
 
     def _find_end(self) -> None:
-        """Find the last intact frame of the copy, and compute the state of the core behind it."""
+        """Find the last intact frame of the copy."""
         archive = self.archive
         end = archive.end()
         self.share.read(is_empty=end == 0)
@@ -387,8 +399,7 @@ class Archiver:
         self._subscription.forget()
         self._subscription.note(last_frame, Position(position - len(last_frame)))
         self.position, self._unstored = position, Unstored(position, self._delay_s)
-        self._core.compute(position)
-        self.check.wake()
+        self._core.begin()
         self._has_end = True
 
     def _leave_lost_log(self) -> None:
@@ -409,6 +420,7 @@ class Archiver:
             self._retry_at_s = self._clock() + _RETRY_S_MIN
         else:
             self._has_end, self.commit = False, commit
+        self.gate.open()
         self._ended = None
 
     def _adopt_state(self) -> None:

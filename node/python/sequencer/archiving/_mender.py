@@ -81,16 +81,20 @@ class Mender:
 
     def turn(self) -> None:
         """Start a check or a repair on the executor if one is due."""
-        archiver = self._archiver
+        archiver, ticket = self._archiver, self._archiver.gate.ticket
         if archiver.copied and (self._unchecked() or self._suspect or archiver.suspects or archiver.unproven):
-            self._task.turn()
+            self._task.turn(ticket)
 
     def _unchecked(self) -> Span | None:
         """Return the log between the hold of the store and the archiver's own log that was not checked yet."""
         checked, upto = self._checked, self._checked_for
         return None if checked is None or upto is None or checked.end >= upto else Span(checked.end, upto)
 
-    def _work(self) -> float:
+    def _work(self, ticket: int) -> float:
+        with self._archiver.gate.writing(ticket) as may_write:
+            return self._mend() if may_write else 0.0
+
+    def _mend(self) -> float:
         try:
             has_moved = self._check_step()
             if self._repair_suspects() or has_moved:
@@ -116,7 +120,11 @@ class Mender:
             self._suspect = Span(min(known.first, new.first), max(known.end, new.end))
         if self._suspect is None:
             return False
-        missing = self._repair(self._suspect, reads=True).missing
+        first, end = self._suspect
+        if end > (position := self._archiver.position):
+            # The rest may have moved to a branch. Another store may still have that lost log.
+            end = min(end, max(position, self._archiver.archive.end()))
+        missing = self._repair(Span(min(first, end), end), reads=True).missing
         self._suspect = Span(missing[0].first, missing[-1].end) if missing else None
         return not missing
 

@@ -10,6 +10,7 @@ import msgspec
 
 from sequencer import _native
 from sequencer._problems import Step
+from sequencer.archiving._write_gate import WriteGate
 from sequencer.backup import (
     CoreStates,
     LogArchive,
@@ -125,6 +126,7 @@ class RestoreCheck:
         archive: LogArchive,
         state: Callable[[], _native.CoreState | None],
         environment: Environment = SYSTEM,
+        gate: WriteGate | None = None,
     ) -> None:
         self._archive = archive
         self._state = state
@@ -139,9 +141,7 @@ class RestoreCheck:
         self._surveys = RecurringTask("survey", self._survey_and_choose_pause, environment)
         self._clock = environment.clock
         self._checks = RecurringTask("check", self._check_and_choose_pause, environment)
-        self._cancellations = 0
-        self._saves_running: set[object] = set()
-        """`cancel` and `_save` each write their own attribute before they read the other, so one sees the other."""
+        self._gate = gate or WriteGate()
 
     @property
     def verdict(self) -> CheckResult:
@@ -201,24 +201,11 @@ class RestoreCheck:
         ranges = continued(window.ranges, not now.obstacle)
         return Survey(Window(ranges=ranges, services=services, obstacle=now.obstacle), began_at)
 
-    def cancel(self) -> bool:
-        """Forbid running and queued checks and surveys to store a state of the core.
-
-        Returns:
-            Whether none is storing one now. If so, none does until the next `turn`, however long it still reads.
-        """
-        self._cancellations += 1
-        return not self._saves_running
-
-    def _save(self, state: _native.CoreState, cancellations: int) -> None:
-        """Store a state of the core, unless the number of cancellations has changed."""
-        self._saves_running.add(this := object())
-        try:
-            if cancellations == self._cancellations:
+    def _save(self, state: _native.CoreState, ticket: int) -> None:
+        with self._gate.writing(ticket) as may_write:
+            if may_write:
                 states = CoreStates(self._archive.store, cluster=self._archive.cluster)
                 states.save(state.encode(), state.position)
-        finally:
-            self._saves_running.remove(this)
 
     def wake(self) -> None:
         """End the pauses."""
@@ -231,11 +218,11 @@ class RestoreCheck:
 
     def turn(self) -> None:
         """Start a check and a survey on their executors if they are due."""
-        self._checks.turn(self._cancellations)
+        self._checks.turn(self._gate.ticket)
         if self._result.state is not None and self._result.followed is self._state():
-            self._surveys.turn(self._cancellations)
+            self._surveys.turn(self._gate.ticket)
 
-    def _survey_and_choose_pause(self, cancellations: int = 0) -> float:
+    def _survey_and_choose_pause(self, ticket: int = 0) -> float:
         checked, began_s = self._result, self._clock.monotonic()
         began_at, store = datetime.fromtimestamp(self._clock.time(), UTC), self._archive.store
         try:
@@ -251,7 +238,7 @@ class RestoreCheck:
                     self._checks.wake()
                     if not window.obstacle and all(one.has_snapshot for one in window.services):
                         # With this state, nothing needs the older log.
-                        self._save(checked.state, cancellations)
+                        self._save(checked.state, ticket)
                     return _SURVEY_AGAIN_S
         except Exception as error:  # noqa: BLE001  # the log must be copied, whatever happens to its status
             self._surveyed = None
@@ -262,18 +249,18 @@ class RestoreCheck:
         pause_s = _SURVEY_PAUSE_FACTOR * (self._clock.monotonic() - began_s)
         return min(max(_SURVEY_PAUSE_S, pause_s), _SURVEY_PAUSE_S_MAX)
 
-    def _check_and_choose_pause(self, cancellations: int) -> float:
+    def _check_and_choose_pause(self, ticket: int) -> float:
         began_s = self._clock.monotonic()
-        self.check(cancellations)
+        self.check(ticket)
         is_good = not self.obstacle
         pause_s = _PAUSE_FACTOR[is_good] * (self._clock.monotonic() - began_s)
         return min(max(_PAUSE_S[is_good], pause_s), _PAUSE_S_MAX[is_good])
 
-    def check(self, cancellations: int = 0) -> None:
+    def check(self, ticket: int = 0) -> None:
         """Check once. A check that cannot run has failed.
 
         Args:
-            cancellations: Their number when the check was started.
+            ticket: That of the gate when the check was started.
         """
         if (state := self._state()) is None:
             return
@@ -281,7 +268,7 @@ class RestoreCheck:
         self._hung_at_s, has_crashed = self._clock.monotonic() + _HUNG_S, False
         try:
             # The archiver goes on changing its state.
-            result = self._judge(state, _native.CoreState(state.encode()), cancellations)
+            result = self._judge(state, _native.CoreState(state.encode()), ticket)
         except SequencerError as error:
             result = _Check(state, str(error))
         except Exception as error:  # noqa: BLE001  # the last result must not outlive this check
@@ -304,12 +291,12 @@ class RestoreCheck:
         elif obstacle != before and state.position > 0:
             _LOG.warning("no cluster can be restored", extra={"facts": {**facts, "why": obstacle}})
 
-    def _judge(self, followed: _native.CoreState, state: _native.CoreState, cancellations: int) -> _Check:
+    def _judge(self, followed: _native.CoreState, state: _native.CoreState, ticket: int) -> _Check:
         store, cluster = self._archive.store, self._archive.cluster
         stored = StoredCluster([store], cluster)
         if not stored.has_core(state.position):
             # Something was deleted from the store. With this state, the core needs none of it.
-            self._save(state, cancellations)
+            self._save(state, ticket)
             self._survey_again()
         obstacle, cut = stored.obstacle(state), read_cut(store, cluster)
         services = tuple(stored.replays(state, self._times))

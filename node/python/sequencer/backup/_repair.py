@@ -1,6 +1,7 @@
 """Stores again the log that a store lacks or has damaged, from the nodes or from another store.
 
-Invariant: a repair loses nothing. It adds parts, and replaces an object only by the bytes whose hash its name has.
+Invariant: a repair loses nothing. It adds parts of whole frames, and replaces an object only by the bytes whose hash
+its name has.
 """
 
 import logging
@@ -10,7 +11,8 @@ from functools import partial
 from itertools import takewhile
 from typing import NamedTuple, TypeAlias
 
-from sequencer._native import decode_frames
+from sequencer._native import decode_frames, survey_frames
+from sequencer._records._anchors import frame_size
 from sequencer._records._log_piece import LogPiece
 from sequencer.backup._archived_log import ArchivedLog
 from sequencer.backup._log_archive import LogArchive
@@ -121,10 +123,20 @@ def _read_stores(archives: Sequence[LogArchive], first: Position, end: Position)
 def _pieces(source: ReadLog, span: Span) -> Iterator[LogPiece]:
     """Yield what a source has. Its failure ends only this source."""
     try:
-        yield from source(*span)
+        yield from map(_whole_frames, source(*span))
     except SequencerError as error:
         facts = {"start": span.first, "end": span.end, "why": str(error)}
         _LOG.warning("the log for a repair cannot be read", extra={"facts": facts})
+
+
+def _whole_frames(piece: LogPiece) -> LogPiece:
+    """Drop a last frame that is cut off, because the wanted span ends inside it."""
+    if not piece.frames:
+        return piece
+    last = survey_frames(piece.frames)[1]
+    end = last + frame_size(piece.frames, last)
+    size = end if end <= len(piece.frames) else last
+    return piece._replace(frames=piece.frames[:size], end=Position(piece.at + size))
 
 
 def _replace(archive: LogArchive, part: LogPart, source: ReadLog) -> bool:
