@@ -18,19 +18,24 @@ DEAD = {"is_replacement": True, "assume_dead": True, "wait_s": 0}
 class StoredLog:
     """Six parts with one frame each after the first; their times are a second apart, and no whole microseconds.
 
+    Args:
+        later_from: From this part on, the frames are a nanosecond later: another history with the same positions.
+
     Attributes:
         at: Start of each part, and the end of the log.
         times_ns: Time of the frame before each of these positions.
     """
 
-    def __init__(self, directory: Path, *, registered_in: int | None = 1) -> None:
+    def __init__(
+        self, directory: Path, *, registered_in: int | None = 1, later_from: int | None = None
+    ) -> None:
         self.directory, self.url = directory, str(directory)
         self.store = ObjectStore(self.url)
         self.archive = LogArchive(self.store, cluster=OLD)
         self.log = LogBuilder()
         self.at, self.times_ns = [Position(0)], [0]
         for part in range(PARTS):
-            self.log.time_ns += 1_000_000_123
+            self.log.time_ns += 1_000_000_123 + (part == later_from)
             if part == registered_in:
                 self.log.registration(service_id("bank"), "bank")
             else:

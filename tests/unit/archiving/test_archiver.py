@@ -14,6 +14,7 @@ from sequencer.archiving._restore_check import RestoreCheck
 from sequencer.archiving._state_search import StateSearch
 from sequencer.archiving._write_gate import WriteGate
 from sequencer.backup import CoreStates, LogPoint, StoredCluster
+from sequencer.errors import UnavailableError
 from support.logs.stored import OLD, PARTS, StoredLog, damage
 from support.processes.dev_cluster import WAIT_S
 
@@ -97,11 +98,12 @@ def test_the_copy_goes_on_during_the_search_for_a_state(tmp_path, monkeypatch, s
     assert len(asked_at) == 1
 
 
-@pytest.mark.parametrize("then", ["the same log", "another frame", "a longer frame"])
+@pytest.mark.parametrize("then", ["the same log", "a clock ahead", "a later frame", "a longer frame"])
 def test_the_snapshot_of_a_node_is_stored_only_with_its_log(tmp_path, then):
     stored = StoredLog(tmp_path / "store", registered_in=None)
     damage(stored.path(3))
     end, ahead = stored.log.end, copy.deepcopy(stored.log)
+    ahead.time_ns += 1000 * (then == "a clock ahead")
     ahead.message()
     state = CoreState()
     state.follow(ahead.data)
@@ -110,12 +112,12 @@ def test_the_snapshot_of_a_node_is_stored_only_with_its_log(tmp_path, then):
     search.attempt(end, 0)
     assert (states.all(), search.found, search.has_offer_at(end)) == ([], None, False)
 
-    stored.log.time_ns += then != "the same log"
+    stored.log.time_ns += then == "a later frame"
     stored.log.message(*[bytes(500)] * (then == "a longer frame"))
     stored.archive.save(stored.log.data[end:], end, 1)
     assert search.has_offer_at(stored.log.end)
     search.attempt(stored.log.end, 0)
-    is_same = then == "the same log"
+    is_same = then in {"the same log", "a clock ahead"}
     assert (len(states.all()), search.found is not None) == (is_same, is_same)
 
 
@@ -127,6 +129,16 @@ def test_an_empty_last_part_is_stored_again(tmp_path, polls):
     archive(stored, nodes, lambda _: nodes.now_s >= polls)
     assert stored.archive.empty_objects() == []
     assert StoredCluster([stored.store], OLD).state_at(LogPoint()).position == stored.log.end
+
+
+def test_the_status_says_why_the_store_has_not_been_read(tmp_path, monkeypatch):
+    def time_out(*_):
+        raise UnavailableError("The request timed out.", retry_after_s=1)
+
+    stored = StoredLog(tmp_path / "store")
+    stored.save_state(2)
+    monkeypatch.setattr(CoreStates, "fetch", time_out)
+    archive(stored, BusyNodes(stored), lambda archiver: "timed out" in archiver.obstacle)
 
 
 def test_a_damaged_object_is_not_taken_for_the_part_that_is_being_stored(tmp_path):

@@ -244,6 +244,17 @@ def test_a_repair_that_ends_inside_a_frame_stores_only_whole_frames(tmp_path, cu
     assert {part.end for part in stored.archive.own_parts()} <= set(stored.at)
 
 
+@pytest.mark.parametrize("fork", [None, 1, 3])
+def test_a_gap_is_not_filled_from_a_store_with_another_history(tmp_path, fork):
+    own, other = StoredLog(tmp_path / "own"), StoredLog(tmp_path / "other", later_from=fork)
+    assert own.at == other.at
+    for part in (2, 3):
+        own.path(part).unlink()
+    gap = [Span(own.at[2], own.at[4])]
+    repair = repair_log(own.archive, Span(own.at[0], own.at[-1]), others=[other.archive])
+    assert repair == ((gap, []) if fork is None else ([], gap))
+
+
 def test_the_commands_show_a_gap_and_repair_it_as_they_advise(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("SEQUENCER_STORE_KEY", old := new_key())

@@ -191,8 +191,9 @@ class Archiver:
         """Why no cluster can be restored from the end of the copy; empty if one can."""
         if self._is_leaving:
             return "The nodes lack the end of the stored log, which may be moving to a branch."
-        is_read = self._has_end and not self._core.is_reading
-        return self.check.obstacle if is_read else "The store has not been read yet."
+        if self._has_end and not self._core.is_reading:
+            return self.check.obstacle
+        return f"The store has not been read yet. {self._core.failure}".rstrip()
 
     @property
     def checked_at(self) -> datetime | None:

@@ -56,7 +56,12 @@ class FollowedState:
     @property
     def is_reading(self) -> bool:
         """Whether the state is unknown, although no gap or damage has shown yet."""
-        return self.state is None and not self._search.has_failed
+        return self.state is None and not self._search.has_met_gap
+
+    @property
+    def failure(self) -> str:
+        """Why the last attempt of the search could not use the store; otherwise empty."""
+        return self._search.failure
 
     @property
     def has_found(self) -> bool:
@@ -116,7 +121,7 @@ class FollowedState:
             state.follow(frames)
         except (CorruptionError, UnsupportedError) as error:
             _LOG.error("the log cannot be applied", extra={"facts": {**self._facts, "why": str(error)}})
-            self._search.has_failed = True
+            self._search.has_met_gap = True
             return False
         self._saved_ns = self._saved_ns or state.time_ns
         if (

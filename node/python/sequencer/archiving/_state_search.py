@@ -48,7 +48,8 @@ class StateSearch:
 
     Attributes:
         found: Result of the last attempt, until the owner takes it.
-        has_failed: Whether an attempt has met a gap or a damaged part.
+        has_met_gap: Whether an attempt has met a gap or a damaged part.
+        failure: Why the last attempt could not read or write the store; otherwise empty.
     """
 
     def __init__(
@@ -68,7 +69,8 @@ class StateSearch:
         self._outrun: Found | None = None
         self._lead: float = math.inf
         self.found: Found | None = None
-        self.has_failed = False
+        self.has_met_gap = False
+        self.failure = ""
 
     def has_offer_at(self, position: Position) -> bool:
         """Return whether a stored log with this end has reached a node's snapshot that was ahead of it."""
@@ -99,13 +101,14 @@ class StateSearch:
             if found is None and self._store_offer(offer, position, ticket):
                 found = self._computed(position)
         except SequencerError as error:
-            facts = {**self._facts, "why": str(error)}
+            self.failure = str(error)
+            facts = {**self._facts, "why": self.failure}
             _LOG.warning("no state of the core was found", extra={"facts": facts})
             return self._retry.take()
         if found is None:
             where = {**self._facts, "position": position}
             _LOG.warning("the copy has a gap, so no cluster can be restored yet", extra={"facts": where})
-        self.found = found
+        self.found, self.failure = found, ""
         return _PAUSE_S
 
     def _computed(self, position: Position) -> Found | None:
@@ -123,7 +126,7 @@ class StateSearch:
             _LOG.error("the stored log is damaged", extra={"facts": {**self._facts, "why": str(error)}})
         if state.position == position:
             return Found(state, saved.position, saved.time_ns or self._first_time_ns(position))
-        self.has_failed = True
+        self.has_met_gap = True
         self._on_suspect(Span(state.position, position))
         return None
 
@@ -150,6 +153,8 @@ class StateSearch:
             self._offer = offer
             return False
         if self._contradicts(offer):
+            facts = {**self._facts, "position": offer.position}
+            _LOG.warning("the snapshot of a node belongs to another log", extra={"facts": facts})
             return False
         with self._gate.writing(ticket) as may_write:
             if may_write:
@@ -167,4 +172,5 @@ class StateSearch:
             frames = decode_frames(self._archive.fetch(part), at=part.first, previous_term=part.term_before)
         except (ConfigError, CorruptionError, StorageError):
             return False
-        return all((one.end, one.timestamp_ns) != (offer.position, offer.time_ns) for one in frames)
+        # A node notes its clock, which may be ahead of the last frame. Frames that replace lost ones come later still.
+        return not any(one.end == offer.position and one.timestamp_ns <= offer.time_ns for one in frames)

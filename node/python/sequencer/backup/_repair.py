@@ -1,7 +1,7 @@
 """Stores again the log that a store lacks or has damaged, from the nodes or from another store.
 
 Invariant: a repair loses nothing. It adds parts of whole frames, and replaces an object only by the bytes whose hash
-its name has.
+its name has. It fills no gap from a store that has other frames next to it, because that store has another history.
 """
 
 import logging
@@ -12,7 +12,7 @@ from itertools import takewhile
 from typing import NamedTuple, TypeAlias
 
 from sequencer._native import decode_frames, survey_frames
-from sequencer._records._anchors import frame_size
+from sequencer._records._anchors import Anchor, anchor_at, anchor_before, frame_size
 from sequencer._records._log_piece import LogPiece
 from sequencer.backup._archived_log import ArchivedLog
 from sequencer.backup._log_archive import LogArchive
@@ -20,6 +20,7 @@ from sequencer.backup._log_parts import PART_BYTES_MAX, LogPart
 from sequencer.backup._manifests import short_hash
 from sequencer.backup._notes import read_cut
 from sequencer.backup._origin import read_origin
+from sequencer.backup._stored_anchors import contradicts
 from sequencer.errors import ConfigError, CorruptionError, NotAuthorizedError, SequencerError, StorageError
 from sequencer.types import Position
 
@@ -73,13 +74,14 @@ def repair_log(
         position = max(position, cut.start)
     from_nodes: list[ReadLog] = [] if nodes is None else [nodes]
     sources: list[ReadLog] = [*from_nodes, partial(_read_stores, others)] if others else from_nodes
+    from_same_history: ReadLog = partial(_read_same_history, archive, others)
     oldest = None if extends else next(archive.parts_from(Position(0)), None)
     repair = Repair([], [])
 
     def fill(gap: Span) -> None:
         is_head = not extends and (oldest is None or gap.first < oldest.first)
         missing = [gap]
-        for source in from_nodes if is_head else sources:
+        for source in from_nodes if is_head or not others else [*from_nodes, from_same_history]:
             missing = [rest for one in missing for rest in _fill(archive, one, source, repair.repaired)]
         repair.missing.extend(missing)
 
@@ -118,6 +120,31 @@ def _read_stores(archives: Sequence[LogArchive], first: Position, end: Position)
     log.open(first, end)
     while (piece := log.read()) is not None:
         yield piece._replace(frames=piece.frames[: end - piece.at], end=min(piece.end, end))
+
+
+def _read_same_history(
+    archive: LogArchive, others: Sequence[LogArchive], first: Position, end: Position
+) -> Iterator[LogPiece]:
+    """Yield the log of a gap from the stores that do not contradict the frames next to it."""
+    anchors, same = (_anchor_before(archive, first), anchor_at(_frame_at(archive, end), end, end)), []
+    for other in others:
+        facts = {"store": str(other.store.location), "start": first, "end": end}
+        try:
+            if any(contradicts(other, anchor) for anchor in anchors):
+                _LOG.error("a store has another history, so no gap is filled from it", extra={"facts": facts})
+            else:
+                same.append(other)
+        except SequencerError as error:
+            _LOG.error("a store cannot be read", extra={"facts": {**facts, "why": str(error)}})
+    yield from _read_stores(same, first, end)
+
+
+def _anchor_before(archive: LogArchive, position: Position) -> Anchor | None:
+    """Return the stored frame that ends at a position; None if the store has none there that can be read."""
+    for part in takewhile(lambda part: part.first < position, archive.parts_from(position - 1)):
+        with suppress(ConfigError, CorruptionError, StorageError):
+            return anchor_before(archive.fetch(part), part.first, position)
+    return None
 
 
 def _pieces(source: ReadLog, span: Span) -> Iterator[LogPiece]:
