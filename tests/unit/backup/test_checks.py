@@ -6,7 +6,6 @@ import shutil
 
 import pytest
 from sequencer.archiving._restore_check import RestoreCheck
-from sequencer.archiving._write_gate import WriteGate
 from sequencer.backup import (
     BackupStores,
     CoreStates,
@@ -98,18 +97,18 @@ def test_a_check_stores_no_state_behind_a_closed_gate_unless_closing_says_so(age
     aged.register("bank")
     parts = [aged.store_part() for _ in range(3)]
     aged.archive.delete(parts[:1])
-    check = RestoreCheck(aged.archive, lambda: aged.state, immediate(aged.clock), gate := WriteGate())
+    check = RestoreCheck(aged.archive, lambda: aged.state, immediate(aged.clock))
     states, answers = CoreStates(aged.store, cluster=OLD), []
 
     def close_once(verb, *_):
         if not answers and (moment == "while it reads" or verb == "put"):
-            answers.append(gate.close())
+            answers.append(check.gate.close())
 
     aged.memory.before_request = close_once
     check.turn()
     assert (answers, len(states.all())) == (([True], 0) if moment == "while it reads" else ([False], 1))
-    assert gate.close()
-    gate.open()
+    assert check.gate.close()
+    check.gate.open()
     aged.clock.sleep(60)
     check.turn()
     assert [one.position for one in states.all()] == [aged.position]

@@ -31,7 +31,6 @@ from sequencer.archiving._share import Share
 from sequencer.archiving._state_search import StateSearch
 from sequencer.archiving._unstored import Unstored
 from sequencer.archiving._upkeep import Upkeep
-from sequencer.archiving._write_gate import WriteGate
 from sequencer.backup import LogArchive, LogPiece, Span, branch_off, newest_parts, store_name
 from sequencer.client._blocking_feed import BlockingFeed
 from sequencer.environment import SYSTEM, Environment
@@ -75,7 +74,6 @@ class Archiver:
     Attributes:
         archive: The log in the store.
         check: Its last check.
-        gate: Background work passes it before it writes to the store.
         share: Whether the shared hold stands for the store.
         position: The store has the log up to here.
         commit: Commit position of the log when the archiver last read. It stands still while the store is down.
@@ -108,17 +106,17 @@ class Archiver:
         self._clock = clock or environment.clock.monotonic
         self._sleep = environment.clock.sleep
         self.suspects = deque[Span](maxlen=64)
-        self.gate = WriteGate()
+        self.check = RestoreCheck(archive, lambda: self._core.state, environment)
+        self._gate = self.check.gate
         # Only nodes that have confirmed the stored history are asked for their state.
         search = partial(
             StateSearch,
             archive,
             lambda: saved_state() if self.copied else None,
             self.suspects.append,
-            self.gate,
+            self._gate,
         )
-        self._core = FollowedState(archive, core_bytes, search, environment)
-        self.check = RestoreCheck(archive, lambda: self._core.state, environment, self.gate)
+        self._core: FollowedState = FollowedState(archive, core_bytes, search, environment)
         self._worker = environment.executor("store", 1)
         self._task: Future[None] | None = None
         self._retry_at_s = -math.inf
@@ -252,7 +250,7 @@ class Archiver:
             self._healthy_s = self._clock()
         if not self._is_leaving and self._has_end:
             self.check.turn()
-            self._core.turn(self.position, self.gate.ticket)
+            self._core.turn(self.position, self._gate.ticket)
         if self.upkeep is not None and self.copied is not None and self._subscription.is_confirmed:
             self.upkeep.turn(self.position)
 
@@ -335,7 +333,7 @@ class Archiver:
         elif ended is not None:
             self._first = None
             # A merge that is under way would write the lost log back, and so would other background work.
-            if self.gate.close() and (self.upkeep is None or self.upkeep.is_idle):
+            if self._gate.close() and (self.upkeep is None or self.upkeep.is_idle):
                 self._task = self._worker.submit(self._leave_lost_log)
         elif not self._is_reading and self._may_read():
             self._subscribe()
@@ -421,7 +419,7 @@ class Archiver:
             self._retry_at_s = self._clock() + _RETRY_S_MIN
         else:
             self._has_end, self.commit = False, commit
-        self.gate.open()
+        self._gate.open()
         self._ended = None
 
     def _adopt_state(self) -> None:

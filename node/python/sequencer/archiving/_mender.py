@@ -81,7 +81,7 @@ class Mender:
 
     def turn(self) -> None:
         """Start a check or a repair on the executor if one is due."""
-        archiver, ticket = self._archiver, self._archiver.gate.ticket
+        archiver, ticket = self._archiver, self._archiver.check.gate.ticket
         if archiver.copied and (self._unchecked() or self._suspect or archiver.suspects or archiver.unproven):
             self._task.turn(ticket)
 
@@ -91,7 +91,7 @@ class Mender:
         return None if checked is None or upto is None or checked.end >= upto else Span(checked.end, upto)
 
     def _work(self, ticket: int) -> float:
-        with self._archiver.gate.writing(ticket) as may_write:
+        with self._archiver.check.gate.writing(ticket) as may_write:
             return self._mend() if may_write else 0.0
 
     def _mend(self) -> float:

@@ -126,7 +126,6 @@ class RestoreCheck:
         archive: LogArchive,
         state: Callable[[], _native.CoreState | None],
         environment: Environment = SYSTEM,
-        gate: WriteGate | None = None,
     ) -> None:
         self._archive = archive
         self._state = state
@@ -141,7 +140,8 @@ class RestoreCheck:
         self._surveys = RecurringTask("survey", self._survey_and_choose_pause, environment)
         self._clock = environment.clock
         self._checks = RecurringTask("check", self._check_and_choose_pause, environment)
-        self._gate = gate or WriteGate()
+        self.gate = WriteGate()
+        """All background work of the archiver passes it before it writes to the store."""
 
     @property
     def verdict(self) -> CheckResult:
@@ -202,7 +202,7 @@ class RestoreCheck:
         return Survey(Window(ranges=ranges, services=services, obstacle=now.obstacle), began_at)
 
     def _save(self, state: _native.CoreState, ticket: int) -> None:
-        with self._gate.writing(ticket) as may_write:
+        with self.gate.writing(ticket) as may_write:
             if may_write:
                 states = CoreStates(self._archive.store, cluster=self._archive.cluster)
                 states.save(state.encode(), state.position)
@@ -218,9 +218,9 @@ class RestoreCheck:
 
     def turn(self) -> None:
         """Start a check and a survey on their executors if they are due."""
-        self._checks.turn(self._gate.ticket)
+        self._checks.turn(self.gate.ticket)
         if self._result.state is not None and self._result.followed is self._state():
-            self._surveys.turn(self._gate.ticket)
+            self._surveys.turn(self.gate.ticket)
 
     def _survey_and_choose_pause(self, ticket: int = 0) -> float:
         checked, began_s = self._result, self._clock.monotonic()

@@ -137,9 +137,8 @@ class StateSearch:
         """Return the time of the first frame, from which the hour until the first snapshot counts; 0 without one."""
         with suppress(ConfigError, CorruptionError, StorageError):
             for piece in self._archive.pieces(Position(0), Position(min(end, 1))):
-                return decode_frames(piece.frames, at=piece.at, previous_term=piece.term_before)[
-                    0
-                ].timestamp_ns
+                frames = decode_frames(piece.frames, at=piece.at, previous_term=piece.term_before)
+                return frames[0].timestamp_ns
         return 0
 
     def _store_offer(self, offer: _Offer | None, position: Position, ticket: int) -> bool:
