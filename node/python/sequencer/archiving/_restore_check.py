@@ -141,7 +141,7 @@ class RestoreCheck:
         self._clock = environment.clock
         self._checks = RecurringTask("check", self._check_and_choose_pause, environment)
         self.gate = WriteGate()
-        """All background work of the archiver passes it before it writes to the store."""
+        """Checks, searches and repairs pass this gate before they write to the store."""
 
     @property
     def verdict(self) -> CheckResult:
@@ -260,7 +260,7 @@ class RestoreCheck:
         """Check once. A check that cannot run has failed.
 
         Args:
-            ticket: That of the gate when the check was started.
+            ticket: The gate's ticket at the start of the check.
         """
         if (state := self._state()) is None:
             return

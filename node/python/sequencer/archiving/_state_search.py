@@ -24,7 +24,7 @@ _PAUSE_S: Final = 10.0
 
 
 class Found(NamedTuple):
-    """A state, and the position and time of the snapshot from which it was computed."""
+    """A computed state, with its starting snapshot's position and time."""
 
     state: CoreState
     saved: Position

@@ -140,7 +140,7 @@ def _read_same_history(
 
 
 def _anchor_before(archive: LogArchive, position: Position) -> Anchor | None:
-    """Return the stored frame that ends at a position; None if the store has none there that can be read."""
+    """Return the stored frame that ends at a position; None if it is missing or unreadable."""
     for part in takewhile(lambda part: part.first < position, archive.parts_from(position - 1)):
         with suppress(ConfigError, CorruptionError, StorageError):
             return anchor_before(archive.fetch(part), part.first, position)
@@ -181,7 +181,7 @@ def _replace(archive: LogArchive, part: LogPart, source: ReadLog) -> bool:
 
 
 def _frame_at(archive: LogArchive, position: Position) -> bytes:
-    """Return a stored frame; no bytes if the store has none there that can be read."""
+    """Return a stored frame; no bytes if it is missing or unreadable."""
     with suppress(ConfigError, CorruptionError, StorageError):
         piece = next(archive.pieces(position, Position(position + 1)))
         end = decode_frames(piece.frames, at=position, previous_term=piece.term_before)[0].end
