@@ -2621,7 +2621,7 @@ metadata:
   labels:
     app.kubernetes.io/name: sequencer-operator
     app.kubernetes.io/instance: sequencer
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/part-of: sequencer
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -2631,7 +2631,7 @@ metadata:
   labels:
     app.kubernetes.io/name: sequencer-operator
     app.kubernetes.io/instance: sequencer
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/part-of: sequencer
 rules:
 - apiGroups:
@@ -2725,7 +2725,7 @@ metadata:
   labels:
     app.kubernetes.io/name: sequencer-operator
     app.kubernetes.io/instance: sequencer
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/part-of: sequencer
 rules:
 - apiGroups:
@@ -2744,7 +2744,7 @@ metadata:
   labels:
     app.kubernetes.io/name: sequencer-operator
     app.kubernetes.io/instance: sequencer
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/part-of: sequencer
 rules:
 - apiGroups:
@@ -2901,7 +2901,7 @@ metadata:
   labels:
     app.kubernetes.io/name: sequencer-operator
     app.kubernetes.io/instance: sequencer
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/part-of: sequencer
 rules:
 - apiGroups:
@@ -2927,7 +2927,7 @@ metadata:
   labels:
     app.kubernetes.io/name: sequencer-operator
     app.kubernetes.io/instance: sequencer
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/part-of: sequencer
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -2946,7 +2946,7 @@ metadata:
   labels:
     app.kubernetes.io/name: sequencer-operator
     app.kubernetes.io/instance: sequencer
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/part-of: sequencer
 spec:
   replicas: 2
@@ -2964,7 +2964,7 @@ spec:
       labels:
         app.kubernetes.io/name: sequencer-operator
         app.kubernetes.io/instance: sequencer
-        app.kubernetes.io/version: 0.4.0
+        app.kubernetes.io/version: 0.5.0
         app.kubernetes.io/part-of: sequencer
     spec:
       serviceAccountName: sequencer-operator
@@ -3049,7 +3049,7 @@ metadata:
   labels:
     app.kubernetes.io/name: sequencer-operator
     app.kubernetes.io/instance: sequencer
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/part-of: sequencer
 roleRef:
   apiGroup: rbac.authorization.k8s.io

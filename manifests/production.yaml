@@ -10,7 +10,7 @@ kind: SequencerCluster
 metadata:
   name: main
 spec:
-  image: registry.example.com/sequencer-node:0.4.0
+  image: registry.example.com/sequencer-node:0.5.0
   replicas: 3
   # The network of the Kubernetes node has the lowest latency. The mode and the storage cannot be changed later.
   network: {mode: Host}

@@ -1,4 +1,4 @@
-# Publishes the release of a tag such as v0.4.0. README.md in this folder lists the settings that it needs.
+# Publishes the release of a tag such as v0.5.0. README.md in this folder lists the settings that it needs.
 name: release
 on:
   push:

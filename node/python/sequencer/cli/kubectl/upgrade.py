@@ -37,7 +37,7 @@ def upgrade(
 
     The exit code is 1 if the upgrade has failed, and the members have returned to the previous image.
 
-    Example: kubectl sequencer upgrade main --image registry.example.com/sequencer-node:0.4.0
+    Example: kubectl sequencer upgrade main --image registry.example.com/sequencer-node:0.5.0
     """
     if image is not None and not image.strip():
         raise typer.BadParameter("--image must not be empty.")
