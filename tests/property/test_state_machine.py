@@ -268,7 +268,8 @@ def test_every_output_of_its_version_is_sent_once_whatever_is_lost_on_the_way(
                 at += 56
             continue
         while is_open(kernel, epoch.number) and (inputs := admit(kernel, at, 200)):
-            taken = inputs[: data.draw(st.integers(0, len(inputs)), "admitted")]
+            # The simplest draw loses nothing. Otherwise, Hypothesis would repeat this loop until its buffer is full.
+            taken = inputs[: len(inputs) - data.draw(st.integers(0, len(inputs)), "lost")]
             for item in taken:
                 seen.setdefault(item[5], []).append(item[6])
             at += 56 * len(taken)
