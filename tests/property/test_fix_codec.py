@@ -16,6 +16,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from sequencer.fix import FixMessage
 from sequencer.fix._dictionary import pack, unpack
+from support.expected import expect_error
 from support.fix.wire import frame
 
 FILE = Path(__file__).parents[1] / "data/fix/orders.xml"
@@ -139,28 +140,28 @@ def test_a_sent_value(fields, text):
 
 
 @pytest.mark.parametrize(
-    ("fields", "text"),
+    "fields",
     [
-        ({"Price": 0.1}, "Price is a float"),
-        ({"Price": Decimal("NaN")}, "no number"),
-        ({"Price": Decimal("-Infinity")}, "no number"),
-        ({"TransactTime": datetime(2024, 1, 1)}, "needs a time zone"),  # noqa: DTZ001
-        ({"Prize": 1}, "no field Prize"),
-        ({0: 1}, "no field 0"),
-        ({"MsgSeqNum": 1}, "the session layer sets MsgSeqNum"),
-        ({"NoPartyIDs": 1}, "list of dicts"),
-        ({"NoPartyIDs": ["p"]}, "list of dicts"),
-        ({"NoPartyIDs": [{"PartyRole": 1}]}, "needs a value for PartyID"),
-        ({"NoPartyIDs": [{"PartyID": "p", "Text": "t"}]}, "NoPartyIDs has no field Text"),
+        pytest.param({"Price": 0.1}, id="float"),
+        pytest.param({"Price": Decimal("NaN")}, id="NaN"),
+        pytest.param({"Price": Decimal("-Infinity")}, id="infinity"),
+        pytest.param({"TransactTime": datetime(2024, 1, 1)}, id="naive time"),  # noqa: DTZ001
+        pytest.param({"Prize": 1}, id="unknown name"),
+        pytest.param({0: 1}, id="tag zero"),
+        pytest.param({"MsgSeqNum": 1}, id="header"),
+        pytest.param({"NoPartyIDs": 1}, id="group of one number"),
+        pytest.param({"NoPartyIDs": ["p"]}, id="group of texts"),
+        pytest.param({"NoPartyIDs": [{"PartyRole": 1}]}, id="no first field"),
+        pytest.param({"NoPartyIDs": [{"PartyID": "p", "Text": "t"}]}, id="foreign field"),
     ],
 )
-def test_a_value_that_cannot_be_sent(fields, text):
-    with pytest.raises(ValueError, match=text):
+def test_a_value_that_cannot_be_sent(fields):
+    with expect_error(ValueError, numbers=True):
         encoded(fields)
 
 
 def test_unknown_fields_are_refused_or_passed_on():
-    with pytest.raises(ValueError, match="Tag 9999 is not in the dictionary"):
+    with expect_error(ValueError, numbers=True):
         decoded("11=a|54=1|9999=x|")
     found = decoded("11=a|9999=x|41=b|108=no|54=1|", ignores_unknown=True)
     assert found == {"ClOrdID": "a", 9999: "x", "OrigClOrdID": "b", "Side": "1"}
@@ -232,26 +233,27 @@ def test_a_later_file_adds_to_messages_and_replaces_fields(tmp_path, encoding):
     text = "11=a|54=5|6000=2|6001=x||"
     found = decoded(text, dictionary)
     assert (found["Blob"], encoded(found, dictionary)) == (b"x\x01", text)
-    with pytest.raises(ValueError, match=r"Side \(54\) has a value that is not allowed"):
+    with expect_error(ValueError, numbers=True):
         decoded(text.replace("54=5", "54=1"), dictionary)
 
 
 @pytest.mark.parametrize(
-    ("third_line", "problem"),
+    "third_line",
     [
-        ("<fields></field>", "no well-formed XML"),
-        ("<message/>", "<message> is no part of a dictionary"),
-        ('<fields><field name="A" type="INT"/></fields>', "needs the attribute `number`"),
-        ('<fields><field number="0" name="A" type="INT"/></fields>', "must be a positive number"),
-        ('<header><field name="A"/></header>', "A is not defined in <fields>"),
-        ('<header><component name="A"/></header>', "A is not defined in <components>"),
-        ('<header><value name="A"/></header>', "<value> is no field"),
-        (
+        pytest.param("<fields></field>", id="no XML"),
+        pytest.param("<message/>", id="element"),
+        pytest.param('<fields><field name="A" type="INT"/></fields>', id="no number"),
+        pytest.param('<fields><field number="0" name="A" type="INT"/></fields>', id="number zero"),
+        pytest.param('<header><field name="A"/></header>', id="no field"),
+        pytest.param('<header><component name="A"/></header>', id="no component"),
+        pytest.param('<header><value name="A"/></header>', id="value"),
+        pytest.param(
             '<components><component name="Details"><component name="Details"/></component></components>',
-            "Details contains itself",
+            id="cycle",
         ),
     ],
 )
-def test_a_fault_of_a_dictionary_has_its_file_and_line(tmp_path, third_line, problem):
-    with pytest.raises(ValueError, match=f"^own.xml, line 3: .*{problem}"):
+def test_a_fault_of_a_dictionary_has_its_file_and_line(tmp_path, third_line):
+    with expect_error(ValueError, numbers=True) as raised:
         own(tmp_path, f"<fix>\n\n{third_line}\n</fix>")
+    raised.match("^own.xml, line 3: ")

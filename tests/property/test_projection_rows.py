@@ -191,8 +191,12 @@ def test_a_portable_statement_has_one_outcome(start, postgres, tmp_path, stateme
             report.commit(SEED, statement)
             assert [row[1] for row in sql(url, ROWS)] == right
         else:
-            with pytest.raises(right, match=r"may differ at|does not fit"):
+            with pytest.raises(right) as raised:
                 report.commit(SEED, statement)
+            if right is StopReading:
+                assert problem_of(raised.value).code == "statement_not_portable"
+            else:
+                raised.match(r"\$1")
 
 
 def test_without_portable_the_server_finds_the_day_of_a_time(start, postgres):

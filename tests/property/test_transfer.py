@@ -11,6 +11,7 @@ from decimal import Decimal
 
 import msgspec
 import pytest
+from sequencer._problems import problem_of
 from sequencer.service import native
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service.echo import ECHO_COUNT, ECHO_MESSAGE, Echo
@@ -226,5 +227,6 @@ def test_a_state_machine_in_rust_continues_its_own_kind_and_refuses_python(tmp_p
     new.apply_frames(bank.log.data[new.position :], new.position)
     assert (new.encoded_outputs(1 << 20)[:3], new.epoch_version, new.k) == ((2, 1, 1), 2, 1)
     assert new.answer(ECHO_COUNT, 1, b"\x90")[3][-1] == 2
-    with pytest.raises(HandoverError, match="in Python cannot read the state of one in Rust"):
+    with pytest.raises(HandoverError) as raised:
         Kernel.continue_from(export, [Echo], epoch=2, service=SERVICE, version=2)
+    assert problem_of(raised.value).code == "recompute_needed"

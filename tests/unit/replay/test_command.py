@@ -13,6 +13,7 @@ from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
 from sequencer.testing import Incident, MemoryLog
+from support.expected import expect
 from support.logs.files import CLUSTER, LogWriter
 from support.logs.recorded_shop import (
     COUNT,
@@ -37,6 +38,12 @@ def recorded(tmp_path: Path) -> LogWriter:
     return writer
 
 
+def problem_in(capsys: pytest.CaptureFixture[str]) -> dict:
+    """Return the problem of a command that has failed with `-o json`, and has no result."""
+    (line,) = (one for one in capsys.readouterr().err.splitlines() if one.startswith("{"))
+    return json.loads(line)["problem"]
+
+
 def test_the_command_says_whether_it_differs_by_its_exit_code(
     recorded: LogWriter, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -44,24 +51,28 @@ def test_the_command_says_whether_it_differs_by_its_exit_code(
         arguments = [f"{Shop.__module__}:{machine}", "--log", str(recorded.directory.parent)]
         return run(["replay", *arguments, "--service", str(SERVICE), *options])
 
+    def facts(machine: str, *options: str) -> dict:
+        command(machine, *options, "-o", "json")
+        return json.loads(capsys.readouterr().out)
+
     assert command("Shop") == ExitCode.OK
-    assert "All equal." in capsys.readouterr().out
+    expect(capsys.readouterr().out)
     assert command("Wrong") == ExitCode.DIFFERENT
-    out = capsys.readouterr().out
-    assert "first difference: output at position" in out
-    assert "input: Order(item='item 0', count=77)" in out
+    expect(out := capsys.readouterr().out)
+    assert "Order(item='item 0', count=77)" in out
     assert any(line.split()[:2] == ["*", "count"] for line in out.splitlines())
     assert command("Wrong", "-o", "json") == ExitCode.DIFFERENT
-    facts = json.loads(capsys.readouterr().out)
-    assert facts["difference"]["computed"]["name"] == "Total"
-    assert command("Shop", "--version", "2") == ExitCode.FAILED
-    assert "Nothing was compared" in capsys.readouterr().err
+    assert json.loads(capsys.readouterr().out)["difference"]["computed"]["name"] == "Total"
+    assert command("Shop", "--version", "2", "-o", "json") == ExitCode.FAILED
+    assert json.loads(capsys.readouterr().out)["problem"]["code"] == "not_compared"
     assert command("Wrong", "--version", "2", "--shadow") == ExitCode.OK
-    assert "1 of" in capsys.readouterr().out
+    expect(capsys.readouterr().out)
+    assert facts("Wrong", "--version", "2", "--shadow")["shadow"]["differing"] == 1
     assert command("Shop", "--from", "8") == ExitCode.OK
-    assert "digests of the state, from 8 on." in capsys.readouterr().out
+    expect(capsys.readouterr().out)
+    assert facts("Shop", "--from", "8")["compared_from"] == 8
     assert run(["replay", "x:Y", "--log", "/nowhere", "--service", "1"]) == ExitCode.FAILED
-    assert "/nowhere contains no log" in capsys.readouterr().err
+    expect(capsys.readouterr().err)
 
 
 def test_outputs_of_another_service_count_as_messages(
@@ -72,8 +83,9 @@ def test_outputs_of_another_service_count_as_messages(
     log.start(Auditor)
     fill(log, count=5)
     record(log.frames, tmp_path)
-    run(["replay", f"{Shop.__module__}:Auditor", "--log", str(tmp_path)])
-    assert "Replayed 5 messages of service auditor," in capsys.readouterr().out
+    run(["replay", f"{Shop.__module__}:Auditor", "--log", str(tmp_path), "-ojson"])
+    facts = json.loads(capsys.readouterr().out)
+    assert (facts["name"], facts["messages"]) == ("auditor", 5)
 
 
 def test_the_command_finds_the_service_by_itself(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -86,15 +98,16 @@ def test_the_command_finds_the_service_by_itself(tmp_path: Path, capsys: pytest.
     record(log.frames, tmp_path / "several")
 
     def command(machine: str, directory: str) -> int:
-        return run(["replay", f"{Shop.__module__}:{machine}", "--log", str(tmp_path / directory)])
+        return run(["replay", f"{Shop.__module__}:{machine}", "--log", str(tmp_path / directory), "-ojson"])
 
     # The name of a state machine seeds its random numbers.
     assert command("Shop", "one") == ExitCode.DIFFERENT
-    assert f"Replayed {COUNT} messages of service other," in capsys.readouterr().out
+    facts = json.loads(capsys.readouterr().out)
+    assert (facts["name"], facts["messages"]) == ("other", COUNT)
     assert command("Shop", "several") == ExitCode.OK
-    assert "messages of service shop," in capsys.readouterr().out
+    assert json.loads(capsys.readouterr().out)["name"] == "shop"
     assert command("Third", "several") == ExitCode.CONFIGURATION
-    assert "several services" in capsys.readouterr().err
+    expect(problem_in(capsys)["text"])
 
 
 @pytest.mark.parametrize("has_from", [False, True])
@@ -125,8 +138,9 @@ def test_a_written_test_replaces_no_file(tmp_path, monkeypatch, capsys, suffix):
     monkeypatch.chdir(tmp_path)
     (own := Path(f"test_input_{at}.{suffix}")).write_text("mine")
     words = ["replay", f"{Shop.__module__}:Shop", "--log=.", f"--test-at={at}"]
-    assert run(words) == ExitCode.FAILED
-    assert f"{own} exists" in capsys.readouterr().err
+    assert run([*words, "-ojson"]) == ExitCode.FAILED
+    problem = problem_in(capsys)
+    assert (problem["code"], problem["facts"]["path"]) == ("already_exists", str(own))
     assert {one: one.read_text() for one in Path().glob("test_*")} == {own: "mine"}
     own.unlink()
     assert run(words) == ExitCode.OK

@@ -16,6 +16,7 @@ import msgspec
 import pyarrow.parquet as pq
 import pytest
 from sequencer._native import LogWriter, encode_frame, encode_new_term
+from sequencer._problems import problem_of
 from sequencer.backup import LogArchive, restore_cluster
 from sequencer.cli.app import run
 from sequencer.errors import ConfigError
@@ -25,6 +26,7 @@ from sequencer.object_store import ObjectStore
 from sequencer.replay import RecordedLog
 from sequencer.state_machine import StateMachine, handles, message
 from sequencer.types import FrameKind, service_id
+from support.expected import expect
 from support.logs.builder import LogBuilder
 
 SHOP = service_id("shop")
@@ -107,7 +109,7 @@ class History:
             "export": ["log", "export", types, log, "sales.parquet"],
             "dump": ["log", "dump", str(self.node), types, "-ojson"],
             "verify": ["log", "verify", str(self.node), "-ojson"],
-            "replay": ["replay", f"{__name__}:Shop", log],
+            "replay": ["replay", f"{__name__}:Shop", log, "-ojson"],
             "trace": ["trace", str(self.sales[0]), log, "-ojson"],
         }
 
@@ -128,7 +130,7 @@ def test_every_reader_reads_the_stores(history, capsys):
     assert [frame["position"] for frame in frames if frame.get("type") == "Sale"] == history.sales
     verified = json.loads(printed["verify"])
     assert (verified["start"], verified["frames"]) == (0, len(frames))
-    assert f"Compared {SALES} outputs" in printed["replay"]
+    assert json.loads(printed["replay"])["outputs"] == SALES
     assert json.loads(printed["trace"])["effects"] == 1
 
 
@@ -141,21 +143,25 @@ def test_the_stores_are_read_without_a_node(history, capsys):
     for options in (stored, ["--stored", "--dir=."]):
         assert run([*export, *options]) == 0, capsys.readouterr().err
         assert pq.read_table("sales.parquet")["number"].to_pylist() == list(range(1, sales + 1))
-    assert run(["replay", f"{__name__}:Shop", *stored]) == 0, capsys.readouterr().err
-    assert f"Compared {sales} outputs" in capsys.readouterr().out
+    capsys.readouterr()
+    assert run(["replay", f"{__name__}:Shop", *stored, "-ojson"]) == 0, capsys.readouterr().err
+    assert json.loads(capsys.readouterr().out)["outputs"] == sales
+    assert run(["replay", f"{__name__}:Shop", *stored, f"--to={history.sales[3]}", "-ojson"]) == 0
+    assert json.loads(capsys.readouterr().out)["outputs"] == 3
     assert run(["replay", f"{__name__}:Wrong", *stored]) == (6 if sales == SALES else 0)
-    assert run(["replay", f"{__name__}:Shop", *stored, f"--to={history.sales[3]}"]) == 0
-    assert "Compared 3 outputs" in capsys.readouterr().out
 
     history.objects[1].unlink()
-    for words, text in (
-        ([*export, *stored], f"complete only from {history.cuts[2]} on"),
-        (["replay", f"{__name__}:Shop", *stored], str(history.cuts[2])),
-        ([*export, *stored[:2], f"--cluster={uuid4()}"], "There is no log of cluster"),
-        ([*export, *stored, "--log=."], "select two logs"),
+    for words, named in (
+        ([*export, *stored], history.cuts[2]),
+        (["replay", f"{__name__}:Shop", *stored], history.cuts[2]),
+        ([*export, *stored[:2], f"--cluster={(unknown := uuid4())}"], unknown),
     ):
+        capsys.readouterr()
         assert run(words) != 0
-        assert text in " ".join(capsys.readouterr().err.split())
+        expect(error := capsys.readouterr().err)
+        assert str(named) in error
+    assert run([*export, *stored, "--log=."]) == 2
+    assert {"--stored", "--log"} <= set(capsys.readouterr().err.split())
     assert run([*export, *stored, f"--from={history.cuts[2]}"]) == 0
     assert pq.read_table("sales.parquet")["position"][0].as_py() == history.cuts[2]
 
@@ -174,7 +180,7 @@ def test_two_stores_together_have_the_whole_log(history, capsys):
 
 def test_a_replay_explains_and_inspects_on_both_sides_of_the_start(history, capsys):
     assert run(["replay", f"{__name__}:Wrong", f"--log={history.node}"]) == 6
-    assert f"input: Sale(number={SALES})" in capsys.readouterr().out
+    assert f"Sale(number={SALES})" in capsys.readouterr().out
     for at in history.sales[-2:]:
         assert run([*history.readers()["replay"], f"--test-at={at}"]) == 0
 
@@ -188,11 +194,12 @@ def test_every_reader_fails_if_the_stores_lack_a_part(history, capsys, fault):
         history.objects[{"no beginning": 0, "gap": 1, "no end": -1}[fault]].unlink()
     for name, words in history.readers().items():
         assert run(words) != 0, name
-        advice = re.search(r"a position from (\d+) on", capsys.readouterr().err)
+        error = capsys.readouterr().err
         if name == "export":
             assert not list(Path().glob("*.parquet")) + list(Path().glob(".export*"))
         if name in ("export", "dump", "verify") and fault != "damage":
-            assert run([*words, "--from", advice[1]]) == 0, name
+            advised = re.findall(r"\d+", error)[-1]
+            assert run([*words, "--from", advised]) == 0, name
         stores = [f"--store={history.store}", f"--store={Path('whole').absolute()}"]
         assert run([*words, *stores]) == 0, name
 
@@ -204,8 +211,9 @@ def test_without_a_store_only_the_checks_of_the_disk_succeed(history, capsys):
         assert str(history.start) in capsys.readouterr().err
     log = RecordedLog(history.node)
     for read in (log.services, lambda: log.to_arrow(Sale)):
-        with pytest.raises(ConfigError, match=f"begins at {history.start}"):
+        with pytest.raises(ConfigError) as raised:
             read()
+        assert raised.value.path == "from" and str(history.start) in str(raised.value)
     assert log.to_arrow(Sale, begin=log.start)["number"].to_pylist() == [SALES]
     assert not history.store.exists()
 
@@ -222,5 +230,6 @@ def test_any_range_has_each_of_its_frames_once(tmp_path, how, seed):
             ]
             assert [one.at for one in frames if one.schema_id == 1] == history.sales[first:last]
         for wrong in ({"begin": begin + 8}, {"begin": 0, "until": begin + 8}):
-            with pytest.raises(ConfigError, match="No frame"):
+            with pytest.raises(ConfigError) as raised:
                 log.survey(0, **wrong)
+            assert problem_of(raised.value).code == "no_frame"

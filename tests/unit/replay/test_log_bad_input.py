@@ -7,6 +7,7 @@ import pytest
 from sequencer.cli.app import run
 from sequencer.state_machine import StateMachine, handles, message, upcast
 from sequencer.testing import MemoryLog
+from support.expected import expect
 from support.logs.files import LogWriter
 
 HUGE = "9" * 400
@@ -95,6 +96,6 @@ def test_bad_input_is_refused(line, end, capsys):
 
 def test_a_failing_upcaster_leaves_the_log_readable(capsys, caplog):
     assert run(["log", "dump", ".", f"--types={__name__}:Newer"]) == 0
-    assert "schema 1 version 1: {'number': 1}" in capsys.readouterr().out
+    expect(capsys.readouterr().out.splitlines()[-1], numbers=True)
     assert run(["log", "export", "--log=.", f"--types={__name__}:Newer", "out"]) == 0
-    assert "The fields of 1 messages are null" in caplog.text
+    expect("\n".join(caplog.messages), numbers=True)

@@ -16,6 +16,7 @@ from sequencer.replay import RecordedLog
 from sequencer.replay._columns import Columns
 from sequencer.state_machine import message, upcast
 from sequencer.types import FrameKind, Position, Term
+from support.expected import expect
 from support.logs.builder import LogBuilder
 
 NOON = datetime(2026, 1, 2, 12, tzinfo=UTC)
@@ -92,7 +93,7 @@ def test_a_decimal_keeps_its_value_or_the_export_fails(value: str, places: int, 
     if fits:
         assert Columns(Fill, places).of(fills)["price"].to_pylist() == [Decimal(value)]
     else:
-        with pytest.raises(RejectedError, match=r"Fill\.price does not fit.*`--decimal-places`"):
+        with pytest.raises(RejectedError, match=r"Fill\.price.*`--decimal-places`"):
             Columns(Fill, places).of(fills)
 
 
@@ -120,10 +121,11 @@ def test_a_module_is_exported_in_the_order_of_the_log(log: RecordedLog, tmp_path
 
 def test_messages_without_a_row_or_without_fields_are_reported(log, caplog):
     log.committed = log.to_arrow(Order)["position"][-1].as_py()
-    assert "The fields of 1 messages are null, because Order cannot decode" in caplog.text
-    assert "left out" not in caplog.text
+    (undecodable,) = caplog.messages
+    expect(undecodable, numbers=True)
+    caplog.clear()
     assert len(log.to_arrow(Order)) == 2
-    assert "The newest 1 of these messages are left out" in caplog.text
+    expect("\n".join(caplog.messages), numbers=True)
 
 
 def test_the_type_names_the_column_also_if_classes_share_a_name(log):
@@ -149,7 +151,7 @@ def test_an_export_destroys_no_other_file(log, tmp_path, monkeypatch, capsys):
     words = ["log", "export", "--types", __name__, "--log", "."]
     for name in ("ledger.py", "report.parquet", "log", "."):
         assert run([*words, name]) == 1
-        assert "is not an export" in capsys.readouterr().err
+        expect(capsys.readouterr().err)
     assert run([*words, "out.parquet"]) == 0
     assert {one: one.read_bytes() for one in before} == before
 

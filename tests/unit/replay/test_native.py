@@ -9,6 +9,7 @@ from sequencer.errors import ConfigError, FailedError
 from sequencer.replay import Omission, Replayer, What, replay_service, run_drill
 from sequencer.service import echo, native
 from sequencer.state_machine import Context, handles
+from support.expected import expect, expect_error
 from support.logs.switched import SERVICE, Switched
 
 ECHO = "sequencer.service.native:Echo"
@@ -51,9 +52,11 @@ def test_each_version_audits_its_epochs_across_a_promotion_and_a_rollback(switch
     assert (one.messages, two.messages) == (4, 2)
     assert all(share.digests for share in (*one.epochs, *two.epochs) if share.is_own)
     assert run(["replay", ECHO, "--log", str(log.path), "--service=till", "--shadow"]) == ExitCode.OK
-    assert "All equal in 2 of 3 epochs." in capsys.readouterr().out
-    with pytest.raises(ConfigError, match="replayed alone"):
+    # The first line has the speed.
+    expect(capsys.readouterr().out.partition("\n")[2], numbers=True)
+    with pytest.raises(ConfigError) as raised:
         Replayer([native.Echo], service=SERVICE, previous={2: [echo.Echo]})
+    assert raised.value.path == "previous"
 
 
 def test_a_replay_begins_at_a_snapshot(switched):
@@ -85,5 +88,5 @@ def test_other_outputs_are_a_difference_that_a_later_begin_does_not_hide(tmp_pat
     found = replayer.run(log).difference
     assert (found.what, found.cause) == (What.OUTPUT, wrong)
     assert (found.computed.payload[-1:], found.logged.payload[-1:]) == (b"a", b"A")
-    with pytest.raises(FailedError, match="omit --from"):
+    with expect_error(FailedError):
         replayer.run(log, compare_from=last)

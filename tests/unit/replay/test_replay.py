@@ -9,6 +9,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from sequencer._problems import problem_of
 from sequencer.errors import ConfigError, CorruptionError, FailedError, StorageError
 from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
 from sequencer.local._code_check import check
@@ -22,6 +23,7 @@ from sequencer.state_machine import (
 )
 from sequencer.testing import MemoryLog
 from sequencer.types import FrameKind, Position
+from support.expected import expect, expect_error
 from support.logs.files import CLUSTER, LogWriter
 from support.logs.recorded_shop import (
     COUNT,
@@ -73,8 +75,9 @@ def test_a_reload_names_the_inputs_that_the_code_cannot_decode(tmp_path: Path) -
     at = log.publish_raw(msgspec.msgpack.encode({"item": "tea"}), schema=(180, 1))
     record(log.frames, tmp_path)
     warning = check(tmp_path, "shop", "skip", machines)[-1]
-    assert "cannot decode 1 of the inputs" in warning and f"Order, version 1, at {at}" in warning
-    with pytest.raises(FailedError, match="In a replay"):
+    expect(warning, numbers=True)
+    assert str(at) in warning
+    with expect_error(FailedError):
         check(tmp_path, "shop", "stop", machines)
 
 
@@ -118,7 +121,7 @@ def test_an_answer_more_or_less_is_found_where_it_is(
     assert found.following > 100
     if machine is Silent:
         assert difference.computed is None
-        assert "not emitted output" in difference.detail
+        expect(difference.detail)
         assert difference.input is not None
         assert difference.input.fields is not None
         assert difference.input.fields["count"] == "77"
@@ -141,7 +144,7 @@ def test_an_output_that_the_log_passes_over_is_a_difference(tmp_path: Path) -> N
     difference = replay(Shop, record(frames, tmp_path).directory).difference
     assert difference is not None
     assert difference.k == 52
-    assert difference.detail == "In the log, output 52 follows output 50; this code emits output 51 there."
+    expect(difference.detail, numbers=True)
 
 
 def test_missing_code_of_the_previous_version_is_no_halt_of_the_service(tmp_path):
@@ -150,8 +153,9 @@ def test_missing_code_of_the_previous_version_is_no_halt_of_the_service(tmp_path
     fill(log, count=5)
     log.upgrade(first, Shop)
     directory = record(log.frames, tmp_path).directory
-    with pytest.raises(FailedError, match="--previous"):
+    with expect_error(FailedError) as raised:
         replay(Shop, directory, version=2)
+    assert problem_of(raised.value).code == "not_compared"
     found = Replayer([Shop], service=SERVICE, version=2, previous={1: [Shop]}).run(RecordedLog(directory))
     assert (found.is_equal, found.stopped_at, found.messages) == (True, None, 5)
 
@@ -287,31 +291,33 @@ def test_a_log_that_was_trimmed_is_replayed_from_a_snapshot(tmp_path: Path) -> N
             trimmed.frame(frame)
     trimmed.write()
     recorded = RecordedLog(trimmed.directory)
-    with pytest.raises(ConfigError, match="state directory of a replica"):
+    with expect_error(ConfigError):
         Replayer([Shop], service=SERVICE).run(recorded)
-    with pytest.raises(ConfigError, match="a snapshot at or after that"):
+    with expect_error(ConfigError):
         choose_snapshot(tmp_path / "nothing", recorded, service=SERVICE)
     chosen = choose_snapshot(state, recorded, service=SERVICE)
     assert chosen is not None
     assert Replayer([Shop], service=SERVICE).run(recorded, snapshot=chosen.kernel).messages == COUNT
-    with pytest.raises(ConfigError, match="not to service 9"):
+    with pytest.raises(ConfigError, match=r"service 9\b"):
         choose_snapshot(state, recorded, service=9)
 
 
 def test_what_cannot_be_replayed_is_refused(recorded: LogWriter, tmp_path: Path) -> None:
     log = RecordedLog(recorded.directory)
     replayer = Replayer([Shop], service=SERVICE)
-    with pytest.raises(ConfigError, match=r"Service 9 is not registered .* services: shop \(\d+\)"):
+    with expect_error(ConfigError, numbers=True):
         Replayer([Shop], service=9).run(log)
-    with pytest.raises(ConfigError, match="No frame ends at 1001"):
+    with pytest.raises(ConfigError) as raised:
         replayer.run(log, until=Position(1001))
-    with pytest.raises(ConfigError, match="ends at"):
+    problem = problem_of(raised.value)
+    assert (problem.code, problem.facts) == ("no_frame", {"position": 1001}) and raised.value.path == "to"
+    with expect_error(ConfigError):
         replayer.run(log, until=Position(recorded.end + 8))
-    with pytest.raises(StorageError, match="no log"):
+    with expect_error(StorageError):
         RecordedLog(tmp_path / "nowhere")
     second = sorted(recorded.segments)[1]
     recorded.flip(second + 100)
-    with pytest.raises(CorruptionError, match="another node"):
+    with expect_error(CorruptionError):
         replayer.run(RecordedLog(recorded.directory))
 
 
@@ -328,7 +334,7 @@ def test_a_segment_that_its_node_takes_away_meanwhile_is_noticed(
     first.rename(first.with_name("spare-1"))
     if is_replaced:
         first.write_bytes(first.with_name("spare-1").read_bytes())
-    with pytest.raises(StorageError, match="changed at"):
+    with expect_error(StorageError):
         next(parts)
 
 
@@ -345,8 +351,9 @@ def test_what_may_still_be_replaced_is_verified_again(recorded: LogWriter) -> No
     log = RecordedLog(recorded.directory)
     parts = log.parts(log.survey(SERVICE, begin=log.start))
     recorded.flip(last + 100)
-    with pytest.raises(StorageError, match=f"changed at {last} "):
+    with expect_error(StorageError) as raised:
         list(parts)
+    assert f" {last} " in str(raised.value)
 
 
 def test_the_end_may_be_chosen(recorded: LogWriter) -> None:
@@ -382,8 +389,9 @@ def test_what_stands_before_the_place_asked_for_is_not_compared(recorded: LogWri
     stopped = compare_from(Touchy, at + 8).difference
     assert stopped is not None
     assert stopped.what is What.STOP
-    with pytest.raises(ConfigError, match="nothing can be compared from"):
+    with pytest.raises(ConfigError) as raised:
         compare_from(Shop, recorded.end)
+    assert raised.value.path == "from"
 
 
 def test_a_shadow_is_judged_from_the_place_asked_for(recorded: LogWriter) -> None:
@@ -436,5 +444,5 @@ def test_a_replay_does_not_end_quietly_at_a_missing_segment(recorded):
 
 
 def test_a_machine_in_rust_is_refused_where_python_is_needed() -> None:
-    with pytest.raises(ConfigError, match=r"sequencer.service.native:Echo is in Rust"):
+    with expect_error(ConfigError):
         load_python_machines(["sequencer.service.native:Echo"])

@@ -31,6 +31,7 @@ from sequencer.state_machine import ExpiringTable
 from sequencer.state_machine.log_time import to_datetime, to_ns
 from sequencer.state_machine.message_types import MessageTypes
 from sequencer.types import FrameKind
+from support.expected import expect
 from support.logs import recorded_shop
 from support.logs.files import CLUSTER, LogWriter
 
@@ -261,12 +262,12 @@ def test_conditions_select_among_all_classes_and_name_what_they_cannot_search(de
     (one,) = printed(capsys, *dump, "--where=account=bob", "--where=request.key=2")
     assert one["position"] == desk[1][2]
     assert run([*dump, "--where=acount=bob"]) == 0
-    assert "has the field `acount`" in capsys.readouterr().err
-    for nothing, note in (("--where=is_open=yes", "No message matches"), ("--since=2099-01-01", "2099")):
+    expect(capsys.readouterr().err)
+    for nothing in ("--where=is_open=yes", "--since=2099-01-01"):
         assert run([*dump, nothing]) == 0
-        assert note in capsys.readouterr().err
+        expect(capsys.readouterr().err, numbers=True)
     assert run(["log", "dump", desk[0], f"--types={__name__}:Taken", "--where=account=ann"]) == 0
-    assert "3 messages were not searched" in capsys.readouterr().err
+    expect(capsys.readouterr().err, numbers=True)
     for wrong in (["--where=account"], ["--where=.a=1"], ["--since=5m", "--from=0"]):
         assert run([*dump, *wrong]) == 2
 
@@ -306,7 +307,7 @@ def test_a_shown_state_is_checked_against_the_outputs_behind_it(tmp_path, capsys
     monkeypatch.setattr(_later_log, "_SEARCH_BYTES", 0)
     silent = ["replay", f"{recorded_shop.__name__}:Silent", "--log", str(tmp_path), "--show"]
     assert run([*silent, "--to", str(behind.position)]) == 0
-    assert "does not prove" in capsys.readouterr().err
+    expect(capsys.readouterr().err)
 
 
 def test_a_search_names_the_older_versions_that_lack_its_field():
@@ -320,7 +321,9 @@ def test_a_search_names_the_older_versions_that_lack_its_field():
 
     def searching(condition):
         wanted = FrameFilter((), (), (), MessageTypes([First, Second]), conditions=[condition])
-        return wanted.unknown_fields(), [one.partition(",")[0] for one in wanted.blind_spots()]
+        return wanted.unknown_fields(), list(wanted.blind_spots())
 
-    assert searching("cents=100") == ([], ["Version 1 of Second (schema 70) has no field `cents`"])
+    unknown, (blind_spot,) = searching("cents=100")
+    assert unknown == []
+    expect(blind_spot, numbers=True)
     assert (searching("euros=1"), searching("euro=1")) == (([], []), (["euro"], []))

@@ -11,6 +11,7 @@ from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.replay._secondary_drills import DrilledCode, _Prover
 from sequencer.service._identity import Build
 from sequencer.state_machine import BadInputPolicy
+from support.expected import expect
 from support.machines.bank import Bank, FragileTill, Till
 from support.stepped.backup import Backup
 from support.stepped.replicas import start_replica
@@ -73,8 +74,8 @@ def sites(request, tmp_path):
 def test_another_build_is_not_ready_although_it_reproduces_all_outputs_until_the_primary_runs_it(sites):
     look = sites.wait(FragileTill)
     status = look()
-    assert "has another build of till" in status.obstacle and not status.build
-    assert status.drilled_at is not None
+    expect(status.obstacle)
+    assert not status.build and status.drilled_at is not None
     sites.start(FragileTill, 2)
     assert (look().obstacle, look().build) == ("", f"{sites.build:016x}")
 
@@ -83,8 +84,8 @@ def test_a_proof_ends_before_the_next_drill_when_the_primary_changes_its_build(s
     look = sites.wait(Till)
     assert not look().obstacle and not sites.sent
     sites.start(FragileTill, 2)
-    assert "has another build of till" in look().obstacle
-    assert ["has another build of till" in one.obstacle for one in sites.sent] == [True]
+    expect(obstacle := look().obstacle)
+    assert [one.obstacle for one in sites.sent] == [obstacle]
 
 
 def test_the_primarys_build_is_not_drilled_again_for_a_little_log(sites):
@@ -101,4 +102,4 @@ def test_a_build_that_only_a_drill_proves_is_drilled_again_for_any_new_log(sites
     look = sites.wait(FragileTill, is_trusted=is_trusted)
     assert (look().obstacle, look().build) == ("", "")
     sites.deposit(100)
-    assert "does not reproduce" in look().obstacle
+    expect(look().obstacle)

@@ -1,5 +1,7 @@
 """Replays of logs in which the version of a service changes. Real replicas on a stepped cluster write the logs."""
 
+import re
+
 import pytest
 from sequencer._records._bodies import STANDBYS_CHECKED, rollback_body
 from sequencer._records._switch_records import SwitchMethod
@@ -9,6 +11,7 @@ from sequencer.errors import ConfigError, FailedError, StorageError
 from sequencer.replay import Omission, RecordedLog, Replayer, What
 from sequencer.state_machine import Context, handles
 from sequencer.types import FrameKind
+from support.expected import expect
 from support.logs.switched import BULKY, CODE, SERVICE, Generous, One, Refusing, Strict, Switched, Three, Two
 from support.machines.bank import TAKE_OVER_S, Balance, Deposit
 
@@ -31,6 +34,11 @@ def command(log, machine, *options):
     return run(
         ["replay", f"support.logs.switched:{machine}", "--log", str(log.path), "--service=till", *options]
     )
+
+
+def expect_report(capsys):
+    """Compare a printed report with its counts, but without its positions, and without the line with its speed."""
+    expect(re.sub(r"\d{3,}", "#", capsys.readouterr().out.partition("\n")[2]), numbers=True)
 
 
 @pytest.fixture(scope="module")
@@ -64,12 +72,13 @@ def test_each_version_audits_its_own_epochs_alone_and_names_the_others(transfers
     assert compared(replay(log, [1])) == {1: 3, 3: lacking, 4: 1, 5: lacking}
     assert compared(replay(log, [2])) == {1: lacking, 3: 2, 4: lacking, 5: lacking}
     assert command(log, "Three", "--version=3") == ExitCode.OK
-    out = capsys.readouterr().out
-    assert "it needs the code of version 2" in out and "All equal in 1 of 4 epochs." in out
+    expect_report(capsys)
     assert command(log, "Three", "--version=4") == ExitCode.FAILED
     assert command(log, "One", "--previous=2=support.logs.switched:Two") == ExitCode.OK
+    capsys.readouterr()
     assert command(log, "One", "--previous=2=support.logs.switched:Three") == ExitCode.DIFFERENT
-    assert "replay it in its own environment, with --version 2" in capsys.readouterr().out
+    expect(out := capsys.readouterr().out)
+    assert "--version 2" in out
 
 
 class Hoarding(One, name="Till"):
@@ -95,7 +104,7 @@ def test_wrong_code_of_any_version_is_a_difference_in_its_epoch(transfers, code,
 
 def test_the_old_version_must_end_with_the_state_that_was_exported(transfers):
     report = Replayer([Hoarding], service=SERVICE, digests=False).run(transfers[0])
-    assert "at the switch" in report.difference.detail
+    expect(report.difference.detail)
 
 
 def test_a_violated_invariant_fails_the_replay(transfers, capsys):
@@ -112,8 +121,7 @@ def test_a_trimmed_log_is_replayed_from_its_first_export(transfers, capsys):
     with pytest.raises(FailedError, match="--version"):
         replay(till.recorded(starts[2]), [2])
     assert command(till.recorded(starts[3]), "Three", "--version=3") == ExitCode.OK
-    out = capsys.readouterr().out
-    assert "Epochs before 5: not compared" in out and "All equal from epoch 5 on." in out
+    expect_report(capsys)
     with pytest.raises(ConfigError, match="--store"):
         replay(till.recorded(till.records()[-1][1]), [3])
     assert compared(replay(log, [1, 2, 3], compare_from=starts[3]))[1] is Omission.OUT_OF_RANGE
@@ -124,7 +132,7 @@ def test_a_state_is_inspected_only_with_the_code_of_its_epoch(transfers, tmp_pat
     monkeypatch.chdir(tmp_path)
     at = till.cluster.log.frames(kind=FrameKind.MESSAGE)[4].at
     assert command(log, "One", f"--test-at={at}") == ExitCode.FAILED
-    assert "where the version of till changes" in capsys.readouterr().err
+    expect(capsys.readouterr().err)
     assert command(log, "Two", "--version=2", f"--test-at={at}") == ExitCode.OK
 
 
@@ -218,7 +226,7 @@ def test_the_outputs_that_a_version_with_its_own_state_has_sent_in_a_take_over_a
     wrong = replay(log, {1: One, 2: Rounding}).difference
     assert (wrong.epoch, wrong.computed.fields, wrong.logged.fields) == (1, {"cents": "20"}, {"cents": "21"})
     assert command(log, "One") == ExitCode.OK
-    assert "but 3 outputs of a take-over were not compared" in capsys.readouterr().out
+    expect_report(capsys)
 
 
 def test_the_state_behind_a_rewind_is_the_last_one_and_a_switch_in_process_continues_it(tmp_path):
@@ -273,4 +281,4 @@ def test_the_summary_does_not_call_a_version_without_outputs_equal(tmp_path, mon
     table = "[tool.sequencer.services.till]\nentrypoints = ['support.logs.switched:Two']\nversion = 2\n"
     (tmp_path / "pyproject.toml").write_text(table)
     assert run(["replay", "--log", str(log.path)]) == ExitCode.FAILED
-    assert "0 of 1 services are equal" in capsys.readouterr().out
+    expect(capsys.readouterr().out, numbers=True)

@@ -5,6 +5,7 @@ the books, and that a start needs nothing older than the base. All parts are rea
 """
 
 import pytest
+from sequencer._problems import problem_of
 from sequencer._records._switch_records import Converted, ExportWanted
 from sequencer.backup import LogArchive, SnapshotStore
 from sequencer.hosting.snapshots import list_snapshots
@@ -13,6 +14,7 @@ from sequencer.service import Mode
 from sequencer.service._divergence import DivergenceError
 from sequencer.service._readiness import ReadyState
 from sequencer.types import FrameKind, Term
+from support.expected import expect
 from support.machines.bank import SERVICE
 from support.machines.switching_bank import POISON, FeeTill, FreeTill, HaltingTill, SwitchingBank
 
@@ -55,7 +57,9 @@ def test_a_base_in_archived_log_is_found(tmp_path):
     archive.save(bank.log.data[base:trimmed_to], base, Term(1))
     bank.start(FeeTill, 22, may_fail=True)
     bank.cluster.run_until(lambda: bank.replicas[22].program.error)
-    assert f"from {base} on. Name an object store" in str(bank.replicas[22].program.error)
+    error = bank.replicas[22].program.error
+    expect(error)
+    assert problem_of(error).code == "log_is_gone" and f" {base} " in str(error)
     bank.start_version(FeeTill, 2, stores=(store,))
     bank.deposit(10)
     bank.check_books()
@@ -144,7 +148,7 @@ def test_changed_code_is_checked_from_the_base_on(bank):
     bank.start(FreeTill, 20, may_fail=True)
     bank.cluster.run_until(lambda: bank.replicas[20].program.error)
     error = bank.replicas[20].program.error
-    assert isinstance(error, DivergenceError) and "has changed" in str(error)
+    assert isinstance(error, DivergenceError) and problem_of(error).code == "code_differs"
     bank.deposit(10)
     bank.check_books()
 
@@ -245,7 +249,7 @@ def test_changed_code_of_a_recomputed_version_is_checked_although_its_only_snaps
 def test_changed_code_that_has_no_log_to_compare_fails_until_a_store_has_it(tmp_path):
     bank, store = SwitchingBank(tmp_path, hold_bytes=0), str(tmp_path / "store")
     trimmed_to = bank.cluster.trim(recompute_and_change_the_code(bank))
-    assert "cannot be checked" in str(error_of(bank, FeeTill))
+    assert problem_of(error_of(bank, FeeTill)).code == "code_unchecked"
     archive = LogArchive(ObjectStore(store), cluster=bank.cluster.connection.cluster)
     archive.save(bank.log.data[:trimmed_to], 0, Term(0))
     assert isinstance(error_of(bank, FreeTill, stores=(store,)), DivergenceError)

@@ -5,12 +5,14 @@ Input: real replicas on a stepped cluster. Checked: who is compared, what the lo
 
 import pytest
 from sequencer import _native
+from sequencer._problems import problem_of
 from sequencer._records._switch_records import Converted, SwitchMethod
-from sequencer.errors import RejectedError
+from sequencer.errors import FailedError, RejectedError
 from sequencer.service import Mode
 from sequencer.service._check_extent import OUTPUTS_MIN
 from sequencer.state_machine import migrates
 from sequencer.types import FrameKind
+from support.expected import expect, expect_error
 from support.machines.bank import SERVICE
 from support.machines.code_checks import (
     DoublePoints,
@@ -139,7 +141,7 @@ def test_other_code_than_the_promoted_one_is_refused_before_the_log_names_a_buil
     bank.cluster.run_until(lambda: len(bank.records(Converted)) == 2)
     bank.kill()
     assert not bank.whereabouts().builds
-    assert "cannot be checked" in str(start(bank, InventingTill, 30, previous={2: [FeeTill]}))
+    assert problem_of(start(bank, InventingTill, 30, previous={2: [FeeTill]})).code == "code_unchecked"
     assert start(bank, FeeTill, 30, previous={2: [FeeTill]}) is None
 
 
@@ -202,7 +204,9 @@ def test_a_build_that_has_dropped_the_migration_of_its_epoch_is_refused(bank, nu
     if number == 20:
         bank.kill(20)
     for _ in range(2):
-        assert "could not start from an empty disk" in str(start(bank, FeeTill, number))
+        error = start(bank, FeeTill, number)
+        assert isinstance(error, FailedError)
+        expect(error)
     assert start(bank, StillNotingTill, number) is None
     bank.cluster.run(0.1)
     assert builds(bank)[-1]["checked_from"] > bank.whereabouts().base.position, "it has not converted"
@@ -211,6 +215,7 @@ def test_a_build_that_has_dropped_the_migration_of_its_epoch_is_refused(bank, nu
 def test_clients_send_no_version_that_an_active_handler_cannot_read(bank):
     bank.publish(b"", 401, 2)
     start(bank, FreeTill, 10)
-    with pytest.raises(RejectedError, match="first deploy each of its handlers with that version"):
+    with expect_error(RejectedError) as raised:
         bank.publish(b"", 401, 2)
+    assert raised.value.kind == "unknown_schema"
     bank.deposit(1)

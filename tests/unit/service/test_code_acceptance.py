@@ -9,18 +9,20 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
+from sequencer._problems import problem_of
 from sequencer._records._switch_records import SwitchMethod
 from sequencer.backup import LogArchive, SnapshotStore
 from sequencer.errors import FailedError
 from sequencer.hosting.snapshots import list_snapshots
 from sequencer.object_store import ObjectStore
-from sequencer.service import Mode
+from sequencer.service import Mode, _code_acceptance
 from sequencer.service._check_extent import OUTPUTS_MIN
 from sequencer.service._code_acceptance import PATIENCE_S
 from sequencer.service._divergence import DivergenceError
 from sequencer.service._readiness import ReadyState
 from sequencer.state_machine import Kernel
 from sequencer.types import FrameKind, Term
+from support.expected import expect
 from support.machines.bank import SERVICE
 from support.machines.code_checks import (
     DoublePoints,
@@ -56,6 +58,12 @@ def delete_older_snapshots(bank):
         store.delete(one)
 
 
+def warnings_of_check(caplog):
+    """Return the warnings that the check of the code has logged, one in each line."""
+    records = [one for one in caplog.records if one.name == _code_acceptance.__name__]
+    return "\n".join(one.message for one in records if one.levelname == "WARNING")
+
+
 # An empty directory behind a stored snapshot.
 
 
@@ -81,9 +89,9 @@ def test_without_older_log_only_the_build_of_the_snapshot_starts(bank, caplog):
     bank.cluster.trim(floor)
     bank.kill(10, loses_disk=True)
     error = outcome(bank, FeeTill, 12)
-    assert isinstance(error, FailedError) and "cannot be checked" in str(error)
+    assert isinstance(error, FailedError) and problem_of(error).code == "code_unchecked"
     assert outcome(bank, FreeTill) is None
-    assert "reached no output" in caplog.text
+    expect(warnings_of_check(caplog))
 
 
 @pytest.mark.parametrize("is_archived", [False, True])
@@ -144,19 +152,20 @@ def test_a_new_pod_without_outputs_is_compared_with_the_last_digest(bank, monkey
         assert is_refused(outcome(bank, Points))
     caplog.clear()
     assert outcome(bank, Points) is None
-    assert ("reached no output" in caplog.text) == (snapshots == 2), "only if it has left out some of the log"
+    # It warns of missing outputs only with two snapshots, because it has then left out some of the log.
+    expect(warnings_of_check(caplog))
 
 
 @pytest.mark.parametrize("has_digest", [False, True])
 def test_another_build_warns_if_no_digest_has_shown_its_state(bank, caplog, has_digest):
     store_snapshot = with_store(bank, Points)
-    assert "reached no" not in caplog.text, "the first build has nothing to be compared with"
+    assert not warnings_of_check(caplog), "the first build has nothing to be compared with"
     bank.deposit(100)
     if has_digest:
         store_snapshot()
     bank.kill(10, loses_disk=True)
     assert outcome(bank, SamePoints) is None
-    assert ("reached no digest" in caplog.text) != has_digest
+    expect(warnings_of_check(caplog))
 
 
 def test_each_refusal_leaves_its_state_and_the_first_one_stays(bank, caplog):
@@ -252,7 +261,10 @@ def test_a_check_warns_if_the_promoted_version_has_no_output_yet(bank, caplog, h
     bank.check_books()
     caplog.clear()
     assert outcome(bank, SameFeeTill, 29) is None
-    assert ("reached no output" in caplog.text) != has_output
+    warnings = warnings_of_check(caplog)
+    assert bool(warnings) != has_output
+    if warnings:
+        expect(warnings)
 
 
 def test_a_version_that_has_halted_at_its_base_starts_in_an_empty_directory(bank):
@@ -308,7 +320,7 @@ def test_another_build_that_converts_the_state_again_needs_a_digest(bank, stops_
         host.save()
     bank.kill()
     error = outcome(bank, InventingTill, 30, previous={2: [FeeTill]})
-    assert is_refused(error) if stops_cleanly else "cannot be checked" in str(error)
+    assert is_refused(error) if stops_cleanly else problem_of(error).code == "code_unchecked"
     promoted = bank.start(FeeTill, 30, previous={2: [FeeTill]})
     bank.cluster.run_until(lambda: promoted.ready_state is ReadyState.READY)
     assert outcome(bank, SameFeeTill, 31, previous={1: [FreeTill], 2: [FeeTill]}) is None
@@ -332,7 +344,7 @@ def test_another_build_that_recomputes_the_state_needs_a_digest(bank, is_interru
         checking.save()
         bank.kill()
         assert not list_snapshots(bank.directory / "20"), "every build would trust that state"
-    assert "cannot be checked" in str(outcome(bank, DoublePoints, 20, recomputes=True))
+    assert problem_of(outcome(bank, DoublePoints, 20, recomputes=True)).code == "code_unchecked"
     promoted = bank.start(Points, 20, recomputes=True)
     bank.cluster.run_until(lambda: promoted.ready_state is ReadyState.READY)
 

@@ -215,8 +215,8 @@ def fill() -> None:
         (refuse, "refused", "it cannot be saved"),
         (fill, "unwritable", "the disk is full"),
         (lambda: 1 / 0, "error", "ZeroDivisionError"),
-        (lambda: os.kill(os.getpid(), signal.SIGKILL), "error", "ended early: signal 9"),
-        (lambda: os._exit(3), "error", "ended early: exit code 3"),
+        (lambda: os.kill(os.getpid(), signal.SIGKILL), "error", "signal 9"),
+        (lambda: os._exit(3), "error", "exit code 3"),
     ],
 )
 def test_a_copy_that_fails_says_why(

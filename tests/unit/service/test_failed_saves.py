@@ -168,8 +168,9 @@ def test_the_command_fails_until_a_replica_saves(world, cause):
 def test_a_digest_without_a_report_of_the_file_is_no_success(world):
     host = world.start(1)
     host.snapshots.is_recounting = True
-    with pytest.raises(UnavailableError, match="No replica of till has saved"):
+    with pytest.raises(UnavailableError) as raised:
         world.service.snapshot(wait_s=2)
+    assert problem_of(raised.value).code == "snapshot_not_reported"
 
 
 def test_replicas_of_earlier_releases_leave_it_unknown_unless_another_one_fails(world, monkeypatch):

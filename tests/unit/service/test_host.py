@@ -14,6 +14,7 @@ from typing import Any
 import msgspec
 import pytest
 from prometheus_client import CollectorRegistry, generate_latest
+from sequencer._problems import problem_of
 from sequencer.client.refusals import PartialLogError
 from sequencer.errors import SubscriptionEndedError
 from sequencer.hosting.snapshots import SnapshotDirectory
@@ -26,6 +27,7 @@ from sequencer.service._saving._snapshots import ReplicaSnapshots
 from sequencer.service.echo import ECHO_COUNT, ECHO_MESSAGE, EchoCount, EchoCounted
 from sequencer.service.metrics import ServiceCollector
 from sequencer.state_machine import BadInputPolicy
+from support.expected import expect_error
 from support.machines.bank import Bank
 
 KNOWN, TOO_NEW = 1, 2
@@ -90,7 +92,8 @@ def test_bad_input_is_skipped_named_and_counted(world: World, caplog: pytest.Log
         positions = [world.send(0, TOO_NEW) for _ in range(20)]
         world.send(2)
         world.run(host)
-        facts = [getattr(one, "facts", {}) for one in caplog.records if "skipped" in one.message]
+        warnings = [getattr(one, "facts", {}) for one in caplog.records if one.levelname == "WARNING"]
+        facts = [one for one in warnings if one.keys() & {"schema", "count"}]
         # The log lists only the newest 16 positions, and the number of the others.
         assert [one["position"] for one in facts[:-1]] == positions[-16:]
         assert (facts[0]["schema"], facts[0]["version"], facts[0]["reason"]) == (
@@ -137,8 +140,9 @@ def test_a_new_replica_refuses_a_log_without_its_registration(world: World) -> N
     world.send(1)
     world.cluster.trim()
     world.send(2)
-    with world.echo() as host, pytest.raises(SubscriptionEndedError, match="after the start"):
+    with world.echo() as host, pytest.raises(SubscriptionEndedError) as raised:
         world.run(host)
+    assert problem_of(raised.value).code == "log_is_gone"
 
 
 def test_a_gap_in_what_is_read_is_not_gone_over(world: World) -> None:
@@ -198,7 +202,7 @@ def test_reports_of_an_epoch_before_stop_nobody(world: World, at_once: int) -> N
         world.run(host)
         world.assert_answered(1, 2, 3)
         world.promote(3)
-        with pytest.raises(DivergenceError, match=r"in epoch 2 \(replica numbers: 3, 4\)"):
+        with expect_error(DivergenceError, numbers=True):
             world.run(host)
 
 

@@ -9,12 +9,14 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
+from sequencer._problems import problem_of
 from sequencer._records._switch_records import Converted
 from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead, list_snapshots, position_of
 from sequencer.service._code_acceptance import PATIENCE_S
 from sequencer.service._readiness import ReadyState
 from sequencer.service._saving._snapshot_writer import SnapshotWriter
 from sequencer.types import FrameKind
+from support.expected import expect
 from support.machines.code_checks import DoublePoints, Points, SamePoints, is_refused, outcome, with_store
 from support.machines.switching_bank import FeeTill, FreeTill, SwitchingBank
 
@@ -106,7 +108,8 @@ def test_a_snapshot_that_is_copied_behind_a_failed_start_is_used(bank):
     bank.cluster.trim(floor)
     empty = bank.start(FreeTill, 11, may_fail=True).snapshots.directory
     bank.cluster.run_until(lambda: bank.replicas[11].program.error)
-    assert "snapshot of another replica" in str(bank.replicas[11].program.error)
+    expect(error := bank.replicas[11].program.error)
+    assert problem_of(error).code == "log_is_gone"
     bank.kill(11)
     shutil.copy(list_snapshots(healthy.path)[0], empty.path)
     assert outcome(bank, FreeTill) is None

@@ -13,6 +13,7 @@ from sequencer.service._leader._leader import LOST, Leader, Request
 from sequencer.service._leader._leader_requests import LeaderRequests
 from sequencer.state_machine import Diverged, Divergence, Progress
 from sequencer.types import FrameKind, Position
+from support.expected import expect_error
 from support.machines.bank import SERVICE, Bank
 
 
@@ -93,16 +94,13 @@ def test_a_request_is_repeated_at_once_after_a_lost_answer_and_later_after_a_tem
         assert replica.hear(now_s) == answers
 
 
-@pytest.mark.parametrize(
-    ("role", "kind", "hint"),
-    [("client", "reserved_kind", "role operator"), ("operator", "service_taken", "another id")],
-)
-def test_a_refused_registration_is_an_error_that_says_what_to_do(role, kind, hint):
+@pytest.mark.parametrize(("role", "kind"), [("client", "reserved_kind"), ("operator", "service_taken")])
+def test_a_refused_registration_is_an_error_that_says_what_to_do(role, kind):
     replica = Replica(role=role, is_registered=False)
     body = service_body(name="other", version=1, hold_bytes=0, tick_ns=0, agree=1)
     replica.requester.command(FrameKind.SERVICE_REGISTRATION, body, source_id=SERVICE)
     replica.requests.register(0.0, is_registered=False)
-    with pytest.raises(RejectedError, match=hint) as caught:
+    with expect_error(RejectedError) as caught:
         replica.hear()
     assert caught.value.kind == kind
 

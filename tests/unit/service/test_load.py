@@ -14,6 +14,7 @@ from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import ConfigError
 from sequencer.service import load_class
+from support.expected import expect, expect_error
 
 SOURCE = """
 from sequencer.state_machine import StateMachine
@@ -54,40 +55,41 @@ def test_a_module_may_be_named_by_its_file(here: Path, name: str, module: str) -
 
 
 @pytest.mark.parametrize(
-    ("name", "advice"),
+    "name",
     [
-        ("named_accounts.Accounts", "write named_accounts:Accounts"),
-        ("named_accounts", "write module:Class"),
-        (".named_accounts:Accounts", "write 'named_accounts'"),
-        ("./absent.py:Accounts", r"There is no Python file '\./absent\.py'"),
-        ("absent:Accounts", "There is no module 'absent'"),
-        ("./named_accounts.py:Account", "has no class 'Account'"),
+        pytest.param("named_accounts.Accounts", id="dot"),
+        pytest.param("named_accounts", id="no class"),
+        pytest.param(".named_accounts:Accounts", id="relative"),
+        pytest.param("./absent.py:Accounts", id="no file"),
+        pytest.param("absent:Accounts", id="no module"),
+        pytest.param("./named_accounts.py:Account", id="unknown class"),
     ],
 )
-def test_what_cannot_be_found_is_said(here: Path, name: str, advice: str) -> None:
-    with pytest.raises(ConfigError, match=advice):
+def test_what_cannot_be_found_is_said(here: Path, name: str) -> None:
+    with expect_error(ConfigError):
         load_class(name, path="machines")
 
 
 def test_a_file_elsewhere_says_where_to_start(here: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(here / "named_bank")
-    with pytest.raises(ConfigError, match=f"Run the command in {here}, and write 'named_accounts'"):
+    with expect_error(ConfigError) as raised:
         load_class("../named_accounts.py:Accounts", path="machines")
+    assert f" {here}," in str(raised.value)
 
 
 def test_source_in_another_encoding_says_so(here: Path) -> None:
     (here / "named_wide.py").write_text(SOURCE, encoding="utf-16")
     (here / "named_text.py").write_text(f"{SOURCE}\nNAME = 'Zürich'\n", encoding="cp1252")
     for name in ("named_wide", "named_text"):
-        with pytest.raises(ConfigError, match="save it as UTF-8"):
+        with pytest.raises(ConfigError, match="UTF-8"):
             load_class(f"{name}:Accounts", path="machines")
 
 
 def test_commands_take_files(here: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["lint", "./named_accounts.py:Accounts"]) == ExitCode.OK
-    assert "No problems found in named_accounts." in capsys.readouterr().out
+    expect(capsys.readouterr().out)
     # Older Pythons accept comments in any encoding, and newer ones refuse the import.
     (here / "named_comment.py").write_text(f"{SOURCE}\n# Zürich\n", encoding="cp1252")
     importlib.invalidate_caches()
     assert run(["lint", "named_comment:Accounts"]) == ExitCode.CONFIGURATION
-    assert re.search(r"named_comment.py, line 7(, is not UTF-8)?; save it as UTF-8", capsys.readouterr().err)
+    assert re.search(r"named_comment.py, line 7\b.* UTF-8", capsys.readouterr().err)

@@ -6,6 +6,7 @@ term. Checked: no state of the lost log goes on, whether it is in memory, on a d
 
 import msgspec
 import pytest
+from sequencer._problems import problem_of
 from sequencer.backup import LogArchive, LogPoint, StoredCluster, fetch_snapshots
 from sequencer.errors import StorageError, SubscriptionEndedError
 from sequencer.hosting.snapshots import SnapshotDirectory, list_snapshots, read_snapshot
@@ -13,6 +14,7 @@ from sequencer.object_store import ObjectStore
 from sequencer.replay import RecordedLog
 from sequencer.replay._start_point import choose_snapshot
 from sequencer.types import FrameKind, Term
+from support.expected import expect_error
 from support.machines.bank import SERVICE, Bank, Till
 from support.stepped.requester import Requester
 
@@ -146,8 +148,9 @@ def test_a_running_replica_ends_when_its_log_is_replaced_and_can_be_started_agai
             bank.deposit(1)
             bank.run(host, seconds=3)
 
-    with pytest.raises(SubscriptionEndedError, match="Start the replica again"):
+    with expect_error(SubscriptionEndedError) as raised:
         run_through_the_loss()
+    assert raised.value.reason == "other_history"
     assert not list_snapshots(bank.directory / "1"), "the lost state would displace good snapshots"
     deposit(bank, 2, replica=1)
     assert bank.balances() == [10, 17, 18, 20]
@@ -202,5 +205,7 @@ def test_replays_and_restores_do_not_count_on_a_snapshot_of_lost_log(bank, tmp_p
     assert fetch_snapshots([archive.store], archive.cluster, tmp_path / "fetched") == {}
     (registration,) = bank.log.frames(kind=FrameKind.SERVICE_REGISTRATION)
     archive.delete([part for part in archive.own_parts() if part.first == registration.at])
-    with pytest.raises(StorageError, match="No intact snapshot of service till"):
+    with pytest.raises(StorageError) as raised:
         StoredCluster([archive.store], archive.cluster).state_at(LogPoint(), known=state)
+    problem = problem_of(raised.value)
+    assert (problem.code, problem.facts["names"]) == ("no_snapshot", ["till"])

@@ -8,6 +8,7 @@ from sequencer.service._divergence import halt_error, own_error
 from sequencer.service._processing_times import BUCKETS_S, SAMPLE_EVERY_S, Histogram, ProcessingTimes
 from sequencer.state_machine import Context, Diverged, Divergence, Kernel, StateMachine, handles, message
 from sequencer.types import FrameKind, Position, Term
+from support.expected import expect
 
 SERVICE = 9
 
@@ -116,5 +117,5 @@ def test_a_service_halts_when_half_of_its_replicas_differ_from_the_log(
 
 
 def test_an_error_says_what_differs() -> None:
-    assert "output 10 of epoch 2, caused at 800:" in str(own_error(report(1)))
-    assert "the state at 800 in epoch 2:" in str(own_error(report(1, Diverged.DIGEST)))
+    expect(own_error(report(1)), numbers=True)
+    expect(own_error(report(1, Diverged.DIGEST)), numbers=True)

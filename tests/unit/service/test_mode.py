@@ -8,6 +8,7 @@ import contextlib
 from collections import defaultdict, deque
 
 import pytest
+from sequencer._problems import problem_of
 from sequencer.service import Mode
 from sequencer.service._divergence import DivergenceError
 from sequencer.types import FrameKind
@@ -108,10 +109,11 @@ def test_a_running_replica_does_everything_and_a_stopped_one_only_sends_what_it_
 def test_a_replica_that_differs_only_reports_that(bank):
     tempt(bank)
     with (
-        pytest.raises(DivergenceError, match="differs from"),
+        pytest.raises(DivergenceError) as raised,
         watched(bank, WrongTill, 2, check_code=False) as (run, deeds),
     ):
         run()
+    assert problem_of(raised.value).code == "service_diverged"
     assert deeds[Mode.DIVERGED] == {"divergence"}
 
 
@@ -163,10 +165,11 @@ def test_wrong_code_leaves_no_digest_and_no_snapshot_for_the_previous_code(tmp_p
     with bank.replica(Till, 2) as other:
         bank.run(other)
     with (
-        pytest.raises(DivergenceError, match="has changed"),
+        pytest.raises(DivergenceError) as raised,
         watched(bank, WrongTill, 1, check_code=True) as (run, deeds),
     ):
         run()
+    assert problem_of(raised.value).code == "code_differs"
     assert deeds == {Mode.CHECKING: set(), Mode.REJECTED: set()}
     bank.deposit(2)
     with bank.replica(Till, 1, check_code=True) as host:

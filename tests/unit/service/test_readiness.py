@@ -4,6 +4,7 @@ Input: observations of a replica with their times, and a host on a stepped clust
 answer.
 """
 
+import errno
 import socket
 import urllib.error
 import urllib.request
@@ -96,8 +97,9 @@ def test_probes_are_answered_beside_the_metrics(host: str) -> None:
         for path in ("/readyz", "/metrics"):
             with urllib.request.urlopen(f"http://{host}:{port}{path}", timeout=10) as answer:
                 assert answer.status == 200
-        with pytest.raises(StartError, match="free the port"):
+        with pytest.raises(StartError) as raised:
             serve_probes(CollectorRegistry(), {}, f"{host}:{port}")
+        assert raised.value.__cause__.errno == errno.EADDRINUSE
     finally:
         server.shutdown()
         server.server_close()

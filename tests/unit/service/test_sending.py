@@ -3,11 +3,13 @@
 from pathlib import Path
 
 import pytest
+from sequencer._problems import problem_of
 from sequencer._records._bodies import OwnerKind, schema_body, service_body
 from sequencer.errors import RejectedError
 from sequencer.service._output_sender import RETRY_S_MAX, RETRY_S_MIN, OutputSender
 from sequencer.state_machine import Kernel
 from sequencer.types import FrameKind
+from support.expected import expect
 from support.machines.bank import SERVICE, Bank, Till
 
 RESEND_S = 1.0
@@ -140,7 +142,7 @@ def test_a_full_disk_is_waited_for_but_the_schema_of_another_owner_is_an_error()
     error = replica.hear(0.0)
     assert isinstance(error, RejectedError)
     assert error.kind == "not_owner"
-    assert "schema 402, which belongs to clients" in str(error)
+    assert (problem_of(error).code, error.facts["schema"]) == ("foreign_schema", 402)
     assert replica.sender.on_refused(("log_full", "The disks are full.", True, b"{}"), 0.0) is None
 
 
@@ -152,11 +154,12 @@ def test_the_same_code_under_a_new_name_learns_the_name_of_the_owner():
     replica.requester.command(FrameKind.SCHEMA_REGISTRATION, body)
     replica.emit(1)
     replica.sender.turn(0.0)
-    error = str(replica.hear(0.0))
-    assert "schema 402, which belongs to service old-till" in error
-    assert "deploy it as a new version of old-till" in error
-    with pytest.raises(RejectedError, match="outputs of service old-till"):
+    error = replica.hear(0.0)
+    assert (problem_of(error).code, error.facts["owner_name"]) == ("schema_taken", "old-till")
+    expect(error, numbers=True)
+    with pytest.raises(RejectedError, match="old-till") as raised:
         replica.requester.publish(b"", (402, 1))
+    assert raised.value.kind == "not_owner"
 
 
 def test_a_restored_kernel_sends_the_outputs_that_it_has_not_read_back():

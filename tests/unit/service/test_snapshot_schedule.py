@@ -16,6 +16,7 @@ from sequencer.service._saving._snapshots import ReplicaSnapshots
 from sequencer.state_machine import Context, Input, Kernel, StateMachine, handles, message
 from sequencer.testing import MemoryLog
 from sequencer.types import Position
+from support.expected import expect
 
 
 @message(schema=1)
@@ -67,7 +68,7 @@ def test_a_replica_goes_on_without_a_snapshot_that_is_refused_and_says_why(
         ends = [item[1] for item in inputs]
         assert positions == [*ends[:2], *[ends[1]] * 3, ends[5]]
         (record,) = caplog.records
-        assert "Shares.last: it cannot be saved" in record.__dict__["facts"]["why"]
+        expect(record.__dict__["facts"]["why"])
 
 
 def test_markers_do_not_pile_up_copies_of_the_process(
@@ -94,7 +95,8 @@ def test_markers_do_not_pile_up_copies_of_the_process(
         assert keeper.is_marking
         keeper.finish()
         assert (keeper.taken, keeper.is_marking) == (3, False)
-        assert ["is omitted" in one.message for one in caplog.records] == [True] * 3
+        assert caplog.messages == caplog.messages[:1] * 3
+        expect(caplog.messages[0])
 
         apply(keeper, kernel, last)
         keeper.mark()

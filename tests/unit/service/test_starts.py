@@ -5,10 +5,12 @@ docs/internals/starts.md.
 """
 
 import logging
+import re
 import shutil
 
 import msgspec
 import pytest
+from sequencer._problems import problem_of
 from sequencer._records._bodies import read_record
 from sequencer._records._starts import ServiceStart
 from sequencer.admin import Admin
@@ -24,6 +26,7 @@ from sequencer.service.echo import ECHO_COUNT, ECHO_MESSAGE, Echo
 from sequencer.state_machine import Context, HandoverError, Kernel, StateMachine, handles, on_start, on_timer
 from sequencer.testing import MemoryLog
 from sequencer.types import FrameKind, service_id
+from support.expected import expect, expect_error
 from support.machines.bank import SERVICE, Balance, Bank, Deposit, FragileTill, Till
 from support.stepped.backup import Backup
 from support.stepped.cluster import SteppedCluster
@@ -128,10 +131,11 @@ def test_a_name_that_never_arrives_holds_the_log_visibly_until_it_is_deleted(ban
     admin.expect(["typo"])
     floor = bank.cluster.end_segment()
     bank.cluster.start_node()
-    with pytest.raises(RefusedError, match="service typo needs the log"):
+    with pytest.raises(RefusedError) as raised:
         admin.trim(floor)
-    shown = " ".join(headlines(admin.status()))
-    assert "Service typo holds the log" in shown
+    assert raised.value.kind == "trim_held" and "typo" in str(raised.value)
+    shown = "\n".join(headlines(admin.status()))
+    expect(shown)
     assert "`sequencer service delete typo`" in shown
     admin.service("typo").delete()
     assert admin.trim(floor).outcome == "admitted"
@@ -156,8 +160,9 @@ def test_a_snapshot_from_before_the_registration_is_not_used(bank, admin):
     admin.expect(["till"])
     bank.deposit(10)
     with bank.replica(Till, 1, role="client") as host:
-        with pytest.raises(RejectedError, match="cannot be registered"):
+        with pytest.raises(RejectedError) as raised:
             bank.run(host)
+        assert raised.value.kind == "reserved_kind"
         host.save()
     assert list((bank.directory / "1").glob("snapshot-*"))
     bank.register()
@@ -170,7 +175,7 @@ def test_a_kernel_that_was_not_told_the_start_stops_at_the_registration(bank, ad
     bank.deposit(10)
     at = bank.register()
     kernel = Kernel([Till], service=SERVICE, version=1)
-    with pytest.raises(HandoverError, match="starts before its registration") as stop:
+    with expect_error(HandoverError) as stop:
         kernel.apply_frames(bank.log.data, 0)
     assert stop.value.position == at
 
@@ -181,23 +186,29 @@ def test_the_route_announces_under_a_lease_and_refuses_bad_names(bank, admin):
     assert admin.change("POST", "/v1/expect", body).outcome == "already_admitted"
     assert [one.name for one in bank.cluster.status().expected] == ["a", "b"]
     for wrong in ([], ["c", ""], ["c", "d,e"], ["x" * 65], [f"{number:060}" for number in range(20)]):
-        with pytest.raises(RefusedError, match=r"[Nn]ame"):
+        with expect_error(RefusedError):
             admin.change("POST", "/v1/expect", {"services": wrong})
-    with pytest.raises(ConfigError, match="in a list"):
+    with expect_error(ConfigError):
         admin.expect("abc")
     assert len(bank.cluster.status().expected) == 2
 
 
 def test_below_version_4_both_starts_are_refused_and_nothing_is_registered(tmp_path):
     bank = Bank(tmp_path, SteppedCluster(cluster_version=3), is_registered=False)
-    with pytest.raises(RejectedError, match="sequencer finalize"):
+    with pytest.raises(RejectedError) as raised:
         Admin(bank.cluster.connection, bank.cluster.environment).expect(["till"])
-    with pytest.raises(RejectedError, match=r"was not registered.*sequencer finalize"):
+    assert raised.value.kind == "not_finalized" and "sequencer finalize" in str(raised.value)
+    with expect_error(RejectedError) as raised:
         run(bank, **HISTORY)
+    assert raised.value.kind == "not_finalized"
     assert bank.cluster.status().services == ()
 
 
 # History.
+
+
+def events(caplog):
+    return [getattr(one, "facts", {}).get("event") for one in caplog.records]
 
 
 def test_history_builds_the_state_without_outputs_and_replicas_follow_the_log(bank, caplog):
@@ -206,7 +217,7 @@ def test_history_builds_the_state_without_outputs_and_replicas_follow_the_log(ba
     bank.deposit(10)
     with caplog.at_level(logging.WARNING):
         run(bank, 2, **HELD)
-    assert "has started with `--start history`, so this replica ignores `--start registration`" in caplog.text
+    assert "start_registration_ignored" in events(caplog)
     bank.deposit(10)
     run(bank, **HISTORY)
     assert bank.balances() == [13, 23]
@@ -217,7 +228,7 @@ def test_a_service_that_exists_gets_no_history(bank, caplog):
     bank.deposit(10)
     run(bank, 2, **HISTORY)
     assert bank.balances() == [10]
-    assert "so this replica ignores `--start history`" in caplog.text
+    assert "start_history_ignored" in events(caplog)
 
 
 def test_history_ends_at_an_earlier_announcement(bank, admin):
@@ -297,14 +308,13 @@ def test_status_samples_and_verdicts_say_that_the_history_is_being_read(bank, ad
         sample = msgspec.structs.replace(Sampler(host, host.settings).take(), is_halted=False)
     bank.cluster.run(0.1)
     end = bank.cluster.status().services[0].start.position
-    assert f"no replica has finished its history, which ends at position {end}" in admin.services()[0].why
+    expect(why := admin.services()[0].why)
+    assert str(end) in why
     arrivals = {1: Arrival(at_s=1.0, time_ns=1, commit=end, sample=sample)}
     service = ServiceLook(name="till", epoch=1, last_input=poison, inputs=3, arrivals=arrivals)
     (figures,) = judge([Look(at_s=1.0, node=1, term=1, commit=end, services={SERVICE: service})]).services
-    assert (
-        figures.why_unknown
-        == f"till builds its state from history, and has reached position {poison} of {end}."
-    )
+    expect(figures.why_unknown)
+    assert re.findall(r"\d+", figures.why_unknown) == [str(poison), str(end)]
     with bank.replica(Till, 2, **HISTORY) as host:
         bank.run(host, seconds=2)
         assert (Sampler(host, host.settings).take().history_end, admin.services()[0].state) == (0, "up")
@@ -316,8 +326,9 @@ def test_without_the_whole_history_nothing_enters_the_log(bank, backup, has_stor
     backup.program.kill()
     backup.path("regular", 0).unlink()
     end = bank.log.end
-    with pytest.raises(SubscriptionEndedError, match="cannot start with history, and was not registered"):
+    with expect_error(SubscriptionEndedError) as raised:
         run(bank, stores=stores if has_store else (), **HISTORY)
+    assert problem_of(raised.value).code == "log_is_gone"
     assert [read_record(one) for one in bank.log.frames(end) if one.kind != FrameKind.TICK] == []
 
 

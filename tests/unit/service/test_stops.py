@@ -16,6 +16,7 @@ from sequencer.service import native
 from sequencer.state_machine import HandoverError, answers, handles, message
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind
+from support.expected import expect
 from support.machines.bank import SERVICE, Balance, Bank, Deposit, Till, WrongTill
 from support.stepped.cluster import SteppedCluster
 
@@ -155,8 +156,8 @@ def test_a_replica_stops_at_a_return_to_code_that_it_lacks_until_it_gets_that_co
         (halted,) = bank.connected()
     assert bank.balances() == [11]
     assert (halted.halted_at, halted.halt.code) == (switch, "code_missing")
-    assert halted.reason.startswith("a skip does not help")
-    assert "lacks the code of version 1: restart it with `--previous 1=DIRECTORY`" in halted.reason
+    expect(halted.reason)
+    assert "`--previous 1=DIRECTORY`" in halted.reason
     with bank.replica(WrongTill, 3, version=3, previous={1: [Till]}) as host:
         bank.run(host)
         assert bank.connected()[0].version == LogVersion(1, 3).number
@@ -170,7 +171,7 @@ def test_a_machine_in_rust_stops_at_a_return_as_well(tmp_path):
         bank.run(host)
         assert isinstance(host.kernel.stopped, HandoverError)
         assert bank.connected()[0].halted_at == switch
-        assert bank.connected()[0].reason.endswith("version 1, which a state machine in Rust cannot run")
+        expect(bank.connected()[0].reason, numbers=True)
         assert bank.connected()[0].halt.code == "handover_failed"
 
 

@@ -5,6 +5,7 @@ registration of its service on, and reads them without a pause.
 """
 
 import pytest
+from sequencer._problems import problem_of
 from sequencer.backup import LogArchive
 from sequencer.errors import SubscriptionEndedError
 from sequencer.object_store import ObjectStore
@@ -71,5 +72,6 @@ def test_a_replica_that_has_registered_its_service_does_not_restart_behind_the_r
         assert bank.balances() == [10]
         bank.cluster.trim(floor)
         bank.skip(poison)
-        with pytest.raises(SubscriptionEndedError, match="after the start"):
+        with pytest.raises(SubscriptionEndedError) as raised:
             bank.run(host)
+        assert problem_of(raised.value).code == "log_is_gone"

@@ -26,6 +26,7 @@ from sequencer.state_machine import Kernel, MisuseError, StateMachine, handles, 
 from sequencer.state_machine._snapshot import pack, unpack
 from sequencer.state_machine.notices import Notice, TimerNotice
 from sequencer.types import FrameKind
+from support.expected import expect_error
 from support.machines.bank import SERVICE, Balance, Deposit
 from support.machines.strict_till import (
     SKIPPED,
@@ -319,7 +320,7 @@ def test_the_same_version_without_a_handler_refuses_the_snapshot_of_a_strict_epo
     wait_for_answers(bank, 1)
     restore = partial(Kernel.restore, host.kernel.snapshot(), service=SERVICE, version=1)
     assert restore([Till]).machine(Till).cents == 1
-    with pytest.raises(MisuseError, match="schema 401") if cluster_version == 5 else nullcontext():
+    with expect_error(MisuseError, numbers=True) if cluster_version == 5 else nullcontext():
         restore([DeafTill])
 
 
@@ -364,8 +365,9 @@ def test_a_handler_that_a_version_has_gained_is_needed_once_its_message_has_come
     monkeypatch.setattr(
         ReplicaSnapshots, "begin", lambda *args, **named: begun.append(1) or begin(*args, **named)
     )
-    with pytest.raises(ProgramFailedError, match="lost that handler") if is_used else nullcontext():
+    with pytest.raises(ProgramFailedError) if is_used else nullcontext() as raised:
         bank.start_version(Till, 1)
+    assert not is_used or problem_of(raised.value.__cause__).code == "handler_lost"
     assert len(begun) < 20
 
 

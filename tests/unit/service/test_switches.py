@@ -26,6 +26,7 @@ from sequencer.state_machine import Context, StateMachine, handles, message, on_
 from sequencer.state_machine.exports import read_export
 from sequencer.types import FrameKind
 from support.environment import outage
+from support.expected import expect
 from support.machines.bank import SERVICE, Balance, Deposit
 from support.machines.switching_bank import (
     POISON,
@@ -135,14 +136,14 @@ def test_a_switch_survives_a_fault_at_every_step(tmp_path, fault):
 
 
 @pytest.mark.parametrize(
-    ("machines", "reason", "text"),
+    ("machines", "reason"),
     [
-        ((UnconvertibleTill, UnconvertibleTill), VoidReason.FAILED, "ZeroDivisionError"),
-        ((FeeTill, OtherwiseTill), VoidReason.DIFFERS, "different results"),
-        ((FeeTill,), VoidReason.DEADLINE, "too few replicas"),
+        pytest.param((UnconvertibleTill, UnconvertibleTill), VoidReason.FAILED, id="failed"),
+        pytest.param((FeeTill, OtherwiseTill), VoidReason.DIFFERS, id="differs"),
+        pytest.param((FeeTill,), VoidReason.DEADLINE, id="deadline"),
     ],
 )
-def test_the_old_version_goes_on_after_a_conversion_that_fails(bank, machines, reason, text):
+def test_the_old_version_goes_on_after_a_conversion_that_fails(bank, machines, reason):
     bank.start_version(FreeTill, 1)
     bank.deposit(100)
     for index, machine in enumerate(machines):
@@ -150,7 +151,8 @@ def test_the_old_version_goes_on_after_a_conversion_that_fails(bank, machines, r
     at = bank.begin_switch(2, timeout_ns=10**8)
     bank.deposit(10)
     void = bank.decision(at)
-    assert void.reason is reason and text in void.text
+    assert void.reason is reason
+    expect(void.text)
     bank.check_books()
     assert bank.modes()[20] is Mode.STANDBY
     bank.kill(*range(20, 20 + len(machines)))
@@ -173,7 +175,7 @@ def test_a_rollback_drops_an_attribute_only_with_consent(bank):
 
 def test_only_the_approved_code_converts(bank):
     prepare(bank)
-    assert "other code" in bank.switch(2, code="0123").text
+    expect(bank.switch(2, code="0123").text)
     assert isinstance(bank.switch(2, code=bank.replicas[20].host.identity.code), Converted)
 
 
@@ -213,7 +215,8 @@ def test_old_replicas_with_different_states_make_the_switch_void(bank):
     hosts = [bank.start(FreeTill, 10), bank.start(DriftedTill, 11)]
     bank.cluster.run_until(lambda: all(host.ready_state is ReadyState.READY for host in hosts))
     void = bank.switch(2, timeout_ns=10**9)
-    assert void.reason is VoidReason.DIFFERS and "exported different states" in void.text
+    assert void.reason is VoidReason.DIFFERS
+    expect(void.text)
 
 
 @pytest.mark.parametrize("other", [FreeTill, None])
@@ -286,7 +289,8 @@ def test_a_halted_version_is_not_rolled_back_over_a_message_that_the_older_one_c
     halt(bank)
     bank.undeclare()
     at = bank.publish(msgspec.msgpack.encode(Deposit(5)), 401, 2)
-    assert f"the message at {at} has version 2" in bank.switch(1, schemas=((401, 1),)).text
+    expect(text := bank.switch(1, schemas=((401, 1),)).text)
+    assert {str(at), "2"} <= set(text.split())
 
 
 def test_a_rehearsal_gets_the_current_state_and_recent_queries_or_the_state_in_front_of_a_halt(bank):

@@ -13,6 +13,7 @@ from sequencer.node.service_view import decode_view, view_command
 from sequencer.service import Mode
 from sequencer.service._readiness import ReadyState
 from sequencer.verdict import ReplicaReport
+from support.expected import expect
 from support.machines.bank import SERVICE
 from support.machines.switching_bank import (
     POISON,
@@ -125,7 +126,7 @@ def test_a_wrong_copy_of_the_old_code_falls_back_to_a_transfer(bank):
     prepare(bank, old=FeeTill)
     bank.cluster.run(6)
     assert "transfer" in methods(bank, 20) and "in_process" not in methods(bank, 20)
-    assert "differs from the log" in bank.switch(2, **HERE).text
+    expect(bank.switch(2, **HERE).text)
     assert isinstance(bank.switch(2), Converted)
     bank.deposit(10)
     bank.check_books()

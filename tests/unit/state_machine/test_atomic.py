@@ -24,6 +24,7 @@ from sequencer.state_machine import (
 )
 from sequencer.state_machine.onlooker import failed_messages
 from sequencer.testing import MemoryLog
+from support.expected import expect_error
 from support.machines.tables import Account, Done, Refused, books
 
 
@@ -149,23 +150,23 @@ def test_a_rejected_message_gives_its_ids_back():
 
 
 @pytest.mark.parametrize(
-    ("key", "end", "said"),
+    ("key", "end", "method", "error"),
     [
-        ("new", "bug", "Second.end has raised KeyError"),
-        ("new", "invalid output", "Second.end has raised MisuseError"),
-        ("new", "invalid rejection", "Second.end has raised MisuseError"),
-        ("invalid", "bug", "First.check has raised KeyError"),
+        ("new", "bug", "Second.end", "KeyError"),
+        ("new", "invalid output", "Second.end", "MisuseError"),
+        ("new", "invalid rejection", "Second.end", "MisuseError"),
+        ("invalid", "bug", "First.check", "KeyError"),
     ],
 )
-def test_a_bug_costs_one_request(key, end, said, caplog):
+def test_a_bug_costs_one_request(key, end, method, error, caplog):
     log, service = started(FirstRefuses, SecondRefuses)
     before = whole_state(service)
-    with pytest.raises(NotHandledError, match=f"because {said}, so it is undone") as raised:
+    with pytest.raises(NotHandledError, match=f"{method}.*{error}") as raised:
         log.call(service, Work(key, end), Done)
     assert (raised.value.reason, service.take(), whole_state(service)) == ("failed", [], before)
     assert "a secret" not in str(raised.value)
-    assert failed_messages(service._replicas.kernels[0]) == {said.split()[0]: 1}
-    assert any(one.exc_info and "is refused" in one.message for one in caplog.records)
+    assert failed_messages(service._replicas.kernels[0]) == {method: 1}
+    assert any(one.exc_info and one.facts["method"] == method for one in caplog.records)
     assert log.call(service, Work("next"), Done) == Done("next")
     log.check()
 
@@ -190,7 +191,7 @@ def test_a_bug_in_an_upcaster_costs_one_request():
 
     log = MemoryLog()
     service = log.start(Shares)
-    with pytest.raises(NotHandledError, match="an upcaster has raised ZeroDivisionError"):
+    with pytest.raises(NotHandledError, match=r"upcaster.*ZeroDivisionError"):
         log.call(service, Old(0), Done)
     assert log.call(service, Old(4), Done) == Done("25")
 
@@ -208,8 +209,9 @@ def test_what_may_differ_between_replicas_still_halts(end):
 def test_a_timer_still_halts(end):
     log, _ = started(FirstRefuses, SecondRefuses)
     log.publish(Work("timer", end))
-    with pytest.raises(PoisonError, match="a timer"):
+    with pytest.raises(PoisonError) as raised:
         log.advance(timedelta(hours=2))
+    assert raised.value.handler == "First.later"
 
 
 def test_an_output_of_another_service_is_never_dropped_for_a_bug():
@@ -239,29 +241,26 @@ def test_by_default_a_bug_halts_and_only_an_atomic_handler_may_reject():
 
 
 @pytest.mark.parametrize(
-    ("members", "said"),
+    "members",
     [
-        (books(dict[str, int]), "Books.x: .*a mapping; use a frozen struct, or a Table"),
-        (books(tuple[list[int], ...]), "a list; use a tuple"),
-        (books(ExpiringMap[str, int]), "use an ExpiringTable"),
-        (books(tuple[tuple[int, ...]], lambda: ([],)), "it holds a list"),
-        (books(tuple[tuple[int, ...]], x=([],)), "it holds a list"),
-        (books(Account, lambda: msgspec.defstruct("Thawed", ["cents"])(1)), "it holds a Thawed"),
-        (books(int, __slots__=("y",)), "__slots__"),
+        pytest.param(books(dict[str, int]), id="mapping"),
+        pytest.param(books(tuple[list[int], ...]), id="list"),
+        pytest.param(books(ExpiringMap[str, int]), id="expiring map"),
+        pytest.param(books(tuple[tuple[int, ...]], lambda: ([],)), id="list in a value"),
+        pytest.param(books(tuple[tuple[int, ...]], x=([],)), id="list in the class"),
+        pytest.param(books(Account, lambda: msgspec.defstruct("Thawed", ["cents"])(1)), id="thawed value"),
+        pytest.param(books(int, __slots__=("y",)), id="slots"),
     ],
 )
-def test_state_that_cannot_be_undone_is_refused_at_the_start(members, said):
-    with pytest.raises(MisuseError, match=said):
+def test_state_that_cannot_be_undone_is_refused_at_the_start(members):
+    with expect_error(MisuseError):
         Kernel([type("Books", (members,), {}, atomic=True)], service=1, version=1)
 
 
 def test_the_classes_of_a_service_must_agree():
     for other in (books(int), SecondRefuses):
-        with pytest.raises(MisuseError, match="the same `atomic` and `on_error` as First"):
+        with expect_error(MisuseError):
             Kernel([First, other], service=1, version=1)
-    for options, said in (
-        ({"on_error": "refuse"}, "needs `atomic=True`"),
-        ({"on_error": "skip"}, "not 'skip'"),
-    ):
-        with pytest.raises(MisuseError, match=said):
-            type("Wrong", (StateMachine,), {}, **options)
+    for on_error in ("refuse", "skip"):
+        with expect_error(MisuseError):
+            type("Wrong", (StateMachine,), {}, on_error=on_error)

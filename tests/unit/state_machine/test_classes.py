@@ -24,6 +24,7 @@ from sequencer.state_machine import (
     upcast,
 )
 from sequencer.state_machine.messages import SCHEMA_ID_MAX
+from support.expected import expect_error
 
 
 @message(schema=20, version=3)
@@ -136,24 +137,24 @@ def upcast_from_nowhere() -> None:
 
 
 @pytest.mark.parametrize(
-    ("write", "sentence"),
+    "write",
     [
-        (not_a_message, "decorate its class with `@message"),
-        (two_handlers, "one method for each"),
-        (shared_default, "all instances would share"),
-        (shared_struct, "all instances would share"),
-        (half_a_hook, "`restore` is missing"),
-        (unmarked_override, "mark it too"),
-        (nameless_timer, "name of the timer"),
-        (thawed_message, "frozen=True"),
-        (schema_that_no_cluster_registers, "from 1 to 4095, not 4096"),
-        (version_out_of_range, "from 1 to 65535, not 70000"),
-        (upcast_from_the_future, "below the current version 3"),
-        (upcast_from_nowhere, "annotated with the struct of the old version"),
+        not_a_message,
+        two_handlers,
+        shared_default,
+        shared_struct,
+        half_a_hook,
+        unmarked_override,
+        nameless_timer,
+        thawed_message,
+        schema_that_no_cluster_registers,
+        version_out_of_range,
+        upcast_from_the_future,
+        upcast_from_nowhere,
     ],
 )
-def test_it_is_refused_when_the_class_is_made(write: Callable[[], None], sentence: str) -> None:
-    with pytest.raises(MisuseError, match=sentence) as caught:
+def test_it_is_refused_when_the_class_is_made(write: Callable[[], None]) -> None:
+    with expect_error(MisuseError, numbers=True) as caught:
         write()
     assert caught.value.path
 
@@ -179,7 +180,7 @@ def test_a_schema_has_one_class_in_a_module(monkeypatch: pytest.MonkeyPatch) -> 
     def run(name: str, version: int) -> None:
         exec(MODULE.format(name=name, version=version), vars(module))  # noqa: S102  # as an import does
 
-    with pytest.raises(MisuseError, match=r"Cancel: Order already has version 1 of schema 7"):
+    with expect_error(MisuseError, numbers=True):
         run("Cancel", 1)
     # The next version of a message, and a module that is loaded a second time.
     run("OrderV2", 2)
@@ -255,25 +256,25 @@ class Fine(StateMachine):
 
 
 @pytest.mark.parametrize(
-    ("machines", "sentence"),
+    "machines",
     [
-        ([OtherType], "annotated as Level"),
-        ([TooFew], r"the signature must be `def order\(self, message, ctx\)"),
-        ([Async], "without await"),
-        ([NoPayloadType], "annotate the payload type"),
-        ([Undeclared], "must be declared"),
-        ([UnknownContents], "Any"),
-        ([NoSuchType], "ChainMap"),
-        ([SetInMessage], "contains a set"),
-        ([Sharing], "two references to the same Level"),
-        ([], "at least one"),
-        ([Fine, Fine], "have the name"),
-        ([Twin, type("Sharing", (StateMachine,), {})], "have the name"),
-        ([StateMachine], "derive the class"),
+        pytest.param([OtherType], id="other type"),
+        pytest.param([TooFew], id="too few arguments"),
+        pytest.param([Async], id="async"),
+        pytest.param([NoPayloadType], id="no payload type"),
+        pytest.param([Undeclared], id="undeclared"),
+        pytest.param([UnknownContents], id="unknown contents"),
+        pytest.param([NoSuchType], id="no such type"),
+        pytest.param([SetInMessage], id="set in a message"),
+        pytest.param([Sharing], id="sharing"),
+        pytest.param([], id="none"),
+        pytest.param([Fine, Fine], id="twice"),
+        pytest.param([Twin, type("Sharing", (StateMachine,), {})], id="one name"),
+        pytest.param([StateMachine], id="base class"),
     ],
 )
-def test_it_is_refused_when_it_is_started(machines: list[type[StateMachine]], sentence: str) -> None:
-    with pytest.raises(MisuseError, match=sentence):
+def test_it_is_refused_when_it_is_started(machines: list[type[StateMachine]]) -> None:
+    with expect_error(MisuseError):
         start(*machines)
 
 

@@ -15,9 +15,11 @@ import msgspec
 import pytest
 from sequencer.errors import CorruptionError, UnsupportedError
 from sequencer.state_machine import HandoverError, Kernel, StateMachine, migrates
+from sequencer.state_machine._post_init import REWRITTEN
 from sequencer.state_machine.exports import compare_way_back, read_export
 from sequencer.state_machine.versions import LogVersion
 from sequencer.testing import MemoryLog
+from support.expected import expect_error
 
 BIG = 2**70
 """Only the exact form can hold it."""
@@ -155,27 +157,30 @@ def test_values_continue_and_dropped_fields_are_named(old, new, value, expected,
 
 @pytest.mark.parametrize("down", [False, True])
 @pytest.mark.parametrize(
-    ("old", "new", "value", "why"),
+    ("old", "new", "value"),
     [
-        (Longer, Status, Longer.IN_REVIEW, "Invalid enum value 3"),
-        (tuple[int, Longer], tuple[int, Status], (BIG, Longer.IN_REVIEW), "Invalid enum value 3"),
-        (Status, Shifted, Status.PAID, "PAID was encoded as 2"),
-        (Row, ShortRow, Row(1, 500), "encoded by its position"),
-        (Row, Point, Row(1, 500), "encoded by its position"),
-        (Sparse, OtherSparse, Sparse(), "limit was encoded as 5"),
-        (list[int], set[int], [1, 1], "order and repeated items"),
-        (dict[str, int], Account, {"cents": 1, "held": 2}, "cannot hold its keys"),
-        (int, Account, 5, "Expected `object`"),
-        (int, Account, BIG, "a value of type int where Account is declared"),
-        (Account, NeedsOwner, Account(5), "missing required field"),
-        (Account, NeedsOwner, Account(BIG), "owner"),
-        (float, int, 0.5, "Expected `int`"),
+        pytest.param(Longer, Status, Longer.IN_REVIEW, id="lost member"),
+        pytest.param(
+            tuple[int, Longer], tuple[int, Status], (BIG, Longer.IN_REVIEW), id="lost member, exact"
+        ),
+        pytest.param(Status, Shifted, Status.PAID, id="shifted member"),
+        pytest.param(Row, ShortRow, Row(1, 500), id="shorter row"),
+        pytest.param(Row, Point, Row(1, 500), id="row to struct"),
+        pytest.param(Sparse, OtherSparse, Sparse(), id="other default"),
+        pytest.param(list[int], set[int], [1, 1], id="list to set"),
+        pytest.param(dict[str, int], Account, {"cents": 1, "held": 2}, id="dict to struct"),
+        pytest.param(int, Account, 5, id="int to struct"),
+        pytest.param(int, Account, BIG, id="int to struct, exact"),
+        pytest.param(Account, NeedsOwner, Account(5), id="new field"),
+        pytest.param(Account, NeedsOwner, Account(BIG), id="new field, exact"),
+        pytest.param(float, int, 0.5, id="float to int"),
     ],
 )
-def test_a_value_that_would_change_its_meaning_is_an_error(old, new, value, why, down):
+def test_a_value_that_would_change_its_meaning_is_an_error(old, new, value, down):
     which = "to_version=1" if down else "from_version=1"
-    with pytest.raises(HandoverError, match=rf"Books\.x: .*{why}.* version 2 .*@migrates\({which}\)"):
+    with expect_error(HandoverError, numbers=True) as raised:
         switch(machine(dict[str, old], dict), machine(dict[str, new], dict), {"x": {"ann": value}}, down=down)
+    raised.match(rf"Books\.x: .*@migrates\({which}\)")
 
 
 def test_containers_take_the_form_that_the_new_version_assigns():
@@ -188,7 +193,7 @@ def test_containers_take_the_form_that_the_new_version_assigns():
 
 
 def test_a_decimal_does_not_become_text_in_an_attribute_without_a_type():
-    with pytest.raises(HandoverError, match="needs a declared type such as Decimal"):
+    with expect_error(HandoverError):
         switch(machine(Decimal, Decimal), machine(None, int), {"x": Decimal("1.5")})
 
 
@@ -253,7 +258,7 @@ def test_the_way_down_names_what_its_method_does_not_pass_on():
 
 
 def test_a_method_for_one_attribute_does_not_excuse_another_that_does_not_fit():
-    with pytest.raises(HandoverError, match=r"First\.states: its value does not fit"):
+    with expect_error(HandoverError):
         switch(Second, First, {"states": [Longer.IN_REVIEW]}, down=True)
 
 
@@ -275,7 +280,7 @@ def test_a_method_must_set_an_attribute_that_does_not_fit():
         self.x = []
 
     forgetful = converting(list[int], list, forgets)
-    with pytest.raises(HandoverError, match="does not fit"):
+    with expect_error(HandoverError):
         switch(old, forgetful, {"x": {5: 1}})
     assert switch(old, forgetful, {})[0].x == []
     assert switch(old, converting(list[int], list, fills), {"x": {5: 1}})[0].x == [5]
@@ -300,15 +305,13 @@ def test_a_method_must_not_leave_objects_of_the_old_shape_or_read_the_clock():
     def looks(self, before):
         self.x = time.time_ns()
 
-    with pytest.raises(
-        HandoverError, match="has assigned a value of type Account where WithHold is declared"
-    ):
+    with expect_error(HandoverError):
         switch(
             machine(dict[str, Account], dict),
             converting(dict[str, WithHold], dict, keeps),
             {"x": {"a": Account(1)}},
         )
-    with pytest.raises(HandoverError, match=r"used time\.time_ns"):
+    with pytest.raises(HandoverError, match=r"time\.time_ns"):
         switch(machine(int, int), converting(int, int, looks), {})
 
 
@@ -320,7 +323,7 @@ def test_without_an_annotation_only_the_old_code_can_read_its_classes():
         before.x = {name: Account(cents) for name, cents in self.x.items()}
 
     old, new = machine(dict[str, Account], dict), converting(dict[str, int], dict, up, down)
-    with pytest.raises(HandoverError, match="the annotation of `before` must be a class that declares"):
+    with expect_error(HandoverError):
         switch(old, new, {"x": {"ann": Account(5)}})
     observer = Kernel([new], service=1, version=2, previous={1: [old]})
     observer.machines[0].x["ann"] = Account(5)
@@ -416,12 +419,8 @@ def test_an_export_serves_only_its_service_and_version_and_shows_damage():
     books = [machine(int, int)]
     data = Kernel(books, service=1, version=3).export(2)
     assert read_export(data).snapshot is None
-    for service, version, why in [
-        (2, 2, "belongs to service 1"),
-        (1, 1, "for version 2"),
-        (1, 3, "for version 2"),
-    ]:
-        with pytest.raises(HandoverError, match=why):
+    for service, version in [(2, 2), (1, 1), (1, 3)]:
+        with expect_error(HandoverError, numbers=True):
             Kernel.continue_from(data, books, epoch=2, service=service, version=version)
     for at in range(12, len(data)):
         damaged = data[:at] + bytes([data[at] ^ 0x80]) + data[at + 1 :]
@@ -449,7 +448,7 @@ def with_bonus(
 def test_a_value_that_a_new_post_init_changes_is_named_as_lost(new, lost, other):
     books = (machine(tuple[int, dict[str, one]], lambda: (0, {})) for one in (Account, new))
     continued, names = switch(*books, {"x": (other, {"ann": Account(100)})})
-    assert names == ["Books.x.cents (changed by __post_init__)"] * lost
+    assert names == [f"Books.x.cents{REWRITTEN}"] * lost
     assert lost or continued.x[1]["ann"].cents == 100
 
 

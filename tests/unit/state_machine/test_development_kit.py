@@ -22,6 +22,7 @@ from sequencer.state_machine import Context, Kernel, PoisonError, StateMachine, 
 from sequencer.state_machine.log_time import to_ns
 from sequencer.testing import MemoryLog, ReplayMismatchError
 from sequencer.types import FrameKind
+from support.expected import expect_error
 from support.logs.builder import LogBuilder
 
 OUTSIDE = itertools.count()
@@ -68,7 +69,7 @@ def test_midnight_follows_daylight_saving_time(month: int, day: int, hours: int)
     service = log.start(Ledger)
     log.publish(Transfer(Request("a"), "ann", "bob", DAILY_LIMIT))
     log.advance(hours * 3600, ns=-1)
-    with pytest.raises(NoAnswerError, match=r"service ledger answered Transfer.* which is not Booked"):
+    with pytest.raises(NoAnswerError, match=r"ledger.*Transfer.*Booked"):
         log.call(service, Transfer(Request("b"), "ann", "bob", 1), Booked)
     log.advance(ns=1)
     answer = log.call(service, Transfer(Request("c"), "ann", "bob", 1), Booked | Refused)
@@ -84,7 +85,7 @@ def test_a_due_time_needs_a_time_zone() -> None:
             assert ctx.time.tzinfo is UTC
             ctx.schedule("again", at=ctx.time.replace(tzinfo=None))
 
-    with pytest.raises(PoisonError, match=r"service naive .*Naive.again .*needs a time zone"):
+    with expect_error(PoisonError):
         MemoryLog().start(Naive)
 
 
@@ -93,9 +94,7 @@ def test_a_mismatch_names_the_attribute_and_both_values() -> None:
     service = log.start(Drifting)
     log.publish(PING)
     first = service.machine(Drifting).seen["ann"]
-    with pytest.raises(
-        ReplayMismatchError, match=rf"Drifting.seen\['ann'\] is {first + 2} instead of {first};"
-    ):
+    with pytest.raises(ReplayMismatchError, match=rf"Drifting.seen\['ann'\]\D+{first + 2}\D+{first}\b"):
         log.check()
 
 
@@ -112,7 +111,7 @@ def test_a_mismatch_shows_both_outputs() -> None:
     assert client_schemas_of([Guessing]) == [104], "its own output is no message of clients"
     log = MemoryLog()
     log.start(Guessing)
-    with pytest.raises(ReplayMismatchError, match=r"Balance\(cents=\d+\) instead of Balance\(cents=\d+\)"):
+    with pytest.raises(ReplayMismatchError, match=r"Balance\(cents=\d+\).*Balance\(cents=\d+\)"):
         log.publish(PING)
 
 

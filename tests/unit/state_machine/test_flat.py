@@ -15,6 +15,7 @@ from sequencer._native import TableMapping
 from sequencer.state_machine import PoisonError, StateMachine, handles
 from sequencer.state_machine._flat import flat_codec
 from sequencer.testing import MemoryLog
+from support.expected import expect_error
 from support.machines.tables import Done, Refused
 
 Side, Word = enum.IntEnum("Side", {"BUY": 1, "SELL": 300}), enum.StrEnum("Word", {"A": "a"})
@@ -128,5 +129,5 @@ def test_an_invalid_output_is_refused_behind_valid_ones():
     log = MemoryLog()
     log.start(Sender)
     log.publish(Done("a"))
-    with pytest.raises(PoisonError, match="does not match its class"):
+    with expect_error(PoisonError):
         log.publish(Done(""))

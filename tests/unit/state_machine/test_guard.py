@@ -108,8 +108,9 @@ def test_it_is_refused_in_a_handler(name: str) -> None:
 def test_it_is_refused_where_it_is_less_plain(what: str) -> None:
     log = MemoryLog()
     log.start(Touching)
-    with pytest.raises(DeterminismError, match=r"time\.time"):
+    with pytest.raises(DeterminismError) as raised:
         log.publish(Touch(what))
+    assert raised.value.name == "time.time"
 
 
 @pytest.mark.parametrize("what", ["nothing", "logging", "logging of a message that is made late", "import"])
@@ -177,7 +178,7 @@ def test_a_message_that_was_refused_for_it_and_skipped_stays_skipped(what: str) 
 def test_the_error_says_what_to_write() -> None:
     log = MemoryLog()
     log.start(Touching)
-    with pytest.raises(DeterminismError, match=r"time\.time .* use `ctx\.time_ns`"):
+    with pytest.raises(DeterminismError, match=r"time\.time .*`ctx\.time_ns`"):
         log.publish(Touch("time.time"))
 
 

@@ -16,6 +16,7 @@ from sequencer.state_machine import (
     on_start,
 )
 from sequencer.testing import InvariantError, MemoryLog
+from support.expected import expect, expect_error
 
 
 @message(schema=101)
@@ -48,9 +49,7 @@ def test_a_violation_fails_the_test_at_the_input_that_caused_it():
     log.start(Books)
     log.publish(Move(5))
     at = log.end
-    with pytest.raises(
-        InvariantError, match=r"after Move\(cents=13\) .* Books\.adds_up: it returned False"
-    ) as caught:
+    with expect_error(InvariantError, numbers=True) as caught:
         log.publish(Move(13))
     assert caught.value.position == at
 
@@ -64,7 +63,7 @@ def test_a_conversion_that_breaks_a_rule_fails_the_upgrade():
     log = MemoryLog()
     books = log.start(Books)
     log.publish(Move(5))
-    with pytest.raises(InvariantError, match="version 2 of service books"):
+    with expect_error(InvariantError, numbers=True):
         log.upgrade(books, Rounded)
 
 
@@ -105,14 +104,7 @@ class Careless(StateMachine):
 def test_a_rule_that_was_not_shown_to_hold_is_violated_and_the_state_stays():
     kernel = Kernel([Careless, Books], service=1, version=1)
     before = kernel.snapshot()
-    assert [line.split("\n")[0] for line in kernel.violations()] == [
-        "Careless.reads_another: it raised AssertionError: no accounts",
-        "Careless.forgets_to_return: it returned NoneType instead of a bool",
-        "Careless.counts: it returned int instead of a bool",
-        "Careless.reads_the_clock: it used time.time, which differs between replicas",
-        "Careless.assigns: it assigned items, but must only read the state",
-        "Books.adds_up: it returned False",
-    ]
+    expect("\n".join(line.split("\n")[0] for line in kernel.violations()))
     assert kernel.snapshot() == before
     assert not {"__getattribute__", "__setattr__"} & vars(Careless).keys()
 
@@ -145,5 +137,6 @@ def takes_more(self, moment, more): ...
     "method", [invariant(waits), invariant(takes_more), staticmethod(invariant(lambda self: True))]
 )
 def test_a_wrong_signature_is_refused_when_the_class_is_defined(method):
-    with pytest.raises(MisuseError, match=r"Wrong\.rule: "):
+    with pytest.raises(MisuseError) as raised:
         type("Wrong", (StateMachine,), {"rule": method})
+    assert raised.value.path == "Wrong.rule"

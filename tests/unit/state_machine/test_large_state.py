@@ -66,10 +66,10 @@ def kernel_with(annotation, **values):
 def test_a_mutable_object_is_found_twice_also_below_a_shared_immutable_one(annotation, make, container):
     declared = container[annotation]
     assert kernel_with(declared, one=container([make(), make()]), other=container([make()])).snapshot()
-    with pytest.raises(MisuseError, match="two references"):
+    with pytest.raises(MisuseError, match=r"Holder\.one.*Holder\.one"):
         kernel_with(declared, one=container([make()] * 2)).snapshot()
     one = container([make()])
-    with pytest.raises(MisuseError, match=r"other one is in Holder\.one"):
+    with pytest.raises(MisuseError, match=r"Holder\.other.*Holder\.one"):
         kernel_with(declared, one=one, other=container(one)).snapshot()
 
 

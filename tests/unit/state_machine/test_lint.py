@@ -14,6 +14,7 @@ from sequencer.cli.output import Output
 from sequencer.errors import ConfigError
 from sequencer.state_machine import MisuseError
 from sequencer.state_machine.nondeterminism import find_leaks
+from support.expected import expect, expect_error
 
 FOUND = {
     "import time\ntime.time()": "time.time",
@@ -135,7 +136,7 @@ def test_the_command_prints_json(module: str, capsys: pytest.CaptureFixture[str]
 def test_a_clean_module_is_said_to_be_one(module: str, capsys: pytest.CaptureFixture[str]) -> None:
     Path("linted_module.py").write_text(MODULE.replace("print(time.time())", "..."))
     lint([f"{module}:Leaky", f"{module}:Clean"])
-    assert "No problems found" in capsys.readouterr().out
+    expect(capsys.readouterr().out)
 
 
 SHOP = {
@@ -231,13 +232,11 @@ def test_two_modules_with_different_messages_of_one_schema_are_named(
     with pytest.raises(typer.Exit):
         lint(["linted_trade.machine:Trade"])
     (line,) = capsys.readouterr().out.splitlines()
-    assert line.startswith(
-        "linted_trade/orders.py:5:1: schema 1: Order and linted_trade.machine.Filled both use it"
-    )
+    expect(line, numbers=True)
 
 
 def test_a_machine_in_rust_has_nothing_to_be_read() -> None:
-    with pytest.raises(typer.BadParameter, match="only checks state machines in Python"):
+    with expect_error(typer.BadParameter):
         lint(["sequencer.service.native:Echo"])
 
 
@@ -245,7 +244,7 @@ def test_what_would_not_start_is_refused(module: str) -> None:
     Path("linted_module.py").write_text(
         MODULE.replace("    pass", "    def __init__(self) -> None: self.x = []")
     )
-    with pytest.raises(MisuseError, match="must be declared"):
+    with expect_error(MisuseError):
         lint([f"{module}:Clean"])
 
 

@@ -281,8 +281,9 @@ def test_the_changed_replica_refuses_alone_and_the_previous_code_continues(code,
             host.save()
         files = {path: path.read_bytes() for path in (tmp_path / "2").iterdir()}
         new, _ = code({"Balance(deposit.cents)": "Balance(self.cents)"} | RENAMED, module="renamed_till")
-        with pytest.raises(MisuseError, match=r"Till\.cents"), bank.replica(new, 2):
+        with pytest.raises(MisuseError) as raised, bank.replica(new, 2):
             pass
+        assert raised.value.problem.facts["path"] == "Till.cents"
         assert {path: path.read_bytes() for path in (tmp_path / "2").iterdir()} == files
         bank.deposit(1)
         bank.run(other, seconds=2)

@@ -17,6 +17,7 @@ from sequencer.errors import NoAnswerError, NotHandledError, RejectedError
 from sequencer.state_machine import MisuseError, PoisonError
 from sequencer.state_machine.onlooker import oldest_request_ns
 from sequencer.types import FrameKind
+from support.expected import expect_error
 
 DAY = timedelta(days=1)
 
@@ -60,30 +61,32 @@ def listener(once, *, has_keys=True, takes=Bid, **options):
 
 
 @pytest.mark.parametrize(
-    ("make", "advice"),
+    "make",
     [
-        (lambda: listener(None), "once=False"),
-        (lambda: listener(DAY, has_keys=False), "requests: Requests"),
-        (lambda: listener(DAY, takes=Plain), "request: Request"),
-        (lambda: listener(True), "lifetime"),
-        (lambda: listener(timedelta(0)), "lifetime"),
-        (lambda: listener(DAY, keys_max=0), "keys_max"),
-        (lambda: listener(DAY), "handle the other's answer"),
-        (
+        pytest.param(lambda: listener(None), id="no choice"),
+        pytest.param(lambda: listener(DAY, has_keys=False), id="no keys"),
+        pytest.param(lambda: listener(DAY, takes=Plain), id="no request"),
+        pytest.param(lambda: listener(True), id="true"),
+        pytest.param(lambda: listener(timedelta(0)), id="zero lifetime"),
+        pytest.param(lambda: listener(DAY, keys_max=0), id="no room"),
+        pytest.param(lambda: listener(DAY), id="second service"),
+        pytest.param(
             lambda: type("Mute", (StateMachine,), {"__annotations__": {"requests": Requests[None]}}),
-            "its answers",
+            id="no answers",
         ),
-        (lambda: type("Bare", (StateMachine,), {"__annotations__": {"requests": Requests}}), "its answers"),
-        (
+        pytest.param(
+            lambda: type("Bare", (StateMachine,), {"__annotations__": {"requests": Requests}}), id="bare"
+        ),
+        pytest.param(
             lambda: type("Odd", (StateMachine,), {"__annotations__": {"requests": Requests[int]}}),
-            "message classes",
+            id="no messages",
         ),
     ],
 )
-def test_a_service_does_not_start_if_a_repeat_could_surprise_it(make, advice):
+def test_a_service_does_not_start_if_a_repeat_could_surprise_it(make):
     log = MemoryLog()
     log.start(Auction)
-    with pytest.raises(MisuseError, match=advice):
+    with expect_error(MisuseError):
         log.start(make())
 
 
@@ -242,5 +245,5 @@ def test_an_answer_that_is_too_large_costs_only_its_request(size):
 def test_a_reply_that_the_log_would_refuse_halts_in_front_of_its_request():
     log = MemoryLog()
     log.start(Filler)
-    with pytest.raises(PoisonError, match="make a reply of"):
+    with expect_error(PoisonError):
         log.publish(Fill(Request("k" * 200), PAYLOAD_BYTES_MAX - 100, "reject"))

@@ -2,10 +2,10 @@
 
 from datetime import datetime
 
-import pytest
 from msgspec import Struct
 from sequencer import MemoryLog, StateMachine, handles, message
 from sequencer.state_machine import PoisonError
+from support.expected import expect_error
 
 
 @message(schema=441)
@@ -27,5 +27,5 @@ class Grants(StateMachine):
 def test_the_advice_names_the_range_of_a_datetime():
     log = MemoryLog()
     log.start(Grants)
-    with pytest.raises(PoisonError, match="1 to 9999"):
+    with expect_error(PoisonError, numbers=True):
         log.publish(Grant("9999-12-31T23:59:59-05:00"))

@@ -5,6 +5,7 @@ The expected numbers are the published test vector of SplitMix64 for seed 123456
 
 import pytest
 from sequencer.state_machine import Random
+from support.expected import expect_error
 
 
 def test_the_stream_is_that_of_the_published_generator() -> None:
@@ -45,7 +46,7 @@ def test_numbers_below_a_limit_reach_all_and_none_beyond() -> None:
 
 @pytest.mark.parametrize("limit", [0, -1, 2**64 + 1])
 def test_a_limit_has_bounds(limit: int) -> None:
-    with pytest.raises(ValueError, match="limit must be from 1 to"):
+    with expect_error(ValueError, numbers=True):
         Random(1).below(limit)
 
 

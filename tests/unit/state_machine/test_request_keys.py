@@ -22,6 +22,7 @@ from sequencer.state_machine import (
 from sequencer.state_machine._codec._state import StateCodec
 from sequencer.state_machine.exports import compare_way_back, read_export, short_hash
 from sequencer.testing import MemoryLog
+from support.expected import expect, expect_error
 from support.machines.request_keys import MINUTE, SOMEDAY, Done, Priced, Refused, Request
 
 
@@ -138,9 +139,9 @@ def test_a_conversion_names_a_lost_field_of_one_member():
 def test_a_member_can_be_removed_only_while_the_state_has_none():
     new = machine(dict[str, Done | Priced], dict)
     assert convert(dict[str, Done | Refused], {"a": Done("a")}, new) == ({"a": Done("a")}, [])
-    with pytest.raises(HandoverError, match="cannot hold its schema 902"):
+    with expect_error(HandoverError, numbers=True):
         convert(dict[str, Done | Refused], BOTH, new)
-    with pytest.raises(MisuseError, match="schema 902, which no union"):
+    with expect_error(MisuseError, numbers=True):
         Kernel.restore(
             kernel_with(machine(dict[str, Done | Refused], dict), BOTH).snapshot(),
             [new],
@@ -159,9 +160,9 @@ def test_a_dict_of_one_message_needs_a_migration_to_become_a_map_of_a_union():
 
     old = {"a": Done("a")}
     assert convert(dict[str, Done], {}, machine(dict[str, Done | Refused], dict)) == ({}, [])
-    with pytest.raises(HandoverError, match="without the schema ids"):
+    with expect_error(HandoverError):
         convert(dict[str, Done], old, machine(dict[str, Done | Refused], dict))
-    with pytest.raises(HandoverError, match="does not fit"):
+    with expect_error(HandoverError):
         convert(dict[str, Done], old, machine(ExpiringMap[str, Done], ExpiringMap))
     new = machine(ExpiringMap[str, Done | Refused], ExpiringMap, migrate=migrate)
     assert convert(dict[str, Done], old, new) == (ExpiringMap.of(old, until=SOMEDAY), [])
@@ -195,7 +196,7 @@ def test_changed_code_of_the_same_version_does_not_load_a_message_as_another_ver
     snapshot = kernel_with(machine(declare(Done), None), fill(Done("a"))).snapshot()
     same = Kernel.restore(snapshot, [machine(declare(Done), None)], service=1, version=1)
     assert same.snapshot() == snapshot
-    with pytest.raises(MisuseError, match=r"Books.x: .*holds version 1 of schema 901.*higher version"):
+    with expect_error(MisuseError, numbers=True):
         Kernel.restore(snapshot, [machine(declare(second_version()), None)], service=1, version=1)
 
 
@@ -207,9 +208,7 @@ def test_a_snapshot_without_the_message_is_loaded_by_code_with_another_version_o
 
 @HOLDERS
 def test_a_message_in_the_state_is_not_read_as_another_version(declare, fill):
-    with pytest.raises(
-        HandoverError, match=r"Books.x: it holds version 1 of schema 901.*@migrates\(from_version=1"
-    ):
+    with expect_error(HandoverError, numbers=True):
         convert(declare(Done), fill(Done("a")), machine(declare(second_version()), None))
 
 
@@ -236,7 +235,7 @@ def test_a_migration_must_replace_each_message_that_it_has_read_as_another_versi
         return convert(dict[str, list[Done]], {"a": [Done("a"), Done("b")]}, new)
 
     for method in (changes_another_part, copies, replaces_one):
-        with pytest.raises(HandoverError, match=r"Books.x: it holds version 1 of schema 901.*has kept"):
+        with expect_error(HandoverError, numbers=True):
             run(method)
     assert run(replaces_all) == ({"a": [done2("aa"), done2("bb")]}, [])
 
@@ -253,7 +252,7 @@ def test_a_migration_for_a_lower_version_must_replace_them_too():
 
     kernel = Kernel([machine(list[done2], list, down=down)], service=1, version=2)
     kernel.machines[0].x = [done2("a")]
-    with pytest.raises(HandoverError, match=r"holds version 2 of schema 901.*has kept"):
+    with expect_error(HandoverError, numbers=True):
         kernel.export(1)
 
 
@@ -283,7 +282,7 @@ def test_a_lower_version_refuses_newer_messages_that_a_method_has_passed_on_with
         return lower.kernel.machines[0].x
 
     for method in (reorders, copies):
-        with pytest.raises(HandoverError, match="holds version 2 of schema 901"):
+        with expect_error(HandoverError, numbers=True):
             run(method)
     assert run(converts) == [Done("a")]
 
@@ -312,9 +311,8 @@ def test_a_migration_converts_the_messages_of_a_map_and_a_rehearsal_misses_the_w
     old = Before.__annotations__["x"]
     export = kernel_with(machine(old, ExpiringMap), ExpiringMap.of(BOTH, until=SOMEDAY)).export(2)
     assert way_back(up=up, down=down) == ([], [])
-    assert way_back(up=up).obstacles == [
-        "Books.x: it holds version 2 of schema 901, which would be read as version 1"
-    ]
+    (obstacle,) = way_back(up=up).obstacles
+    expect(obstacle, numbers=True)
     assert convert(old, ExpiringMap(), machine(ExpiringMap[str, done2 | Refused], ExpiringMap)) == (
         ExpiringMap(),
         [],
@@ -338,13 +336,13 @@ def test_a_pending_timer_is_not_read_as_another_version_of_its_message():
     log = MemoryLog()
     service = log.start(reminder(Done))
     log.publish(Request("a"))
-    with pytest.raises(HandoverError, match="pending timer 'remind': it holds version 1 of schema 901"):
+    with expect_error(HandoverError, numbers=True):
         log.upgrade(service, reminder(second_version()))
 
     def restart():
         return Kernel.restore(service.snapshot(), [reminder(second_version())], service=service.id, version=1)
 
-    with pytest.raises(MisuseError, match=r"timers\(remind\): .*holds version 1 of schema 901"):
+    with expect_error(MisuseError, numbers=True):
         restart()
     log.advance(MINUTE)
     assert service.outputs == [Done("a")]
@@ -353,19 +351,19 @@ def test_a_pending_timer_is_not_read_as_another_version_of_its_message():
 
 
 def test_a_union_as_the_payload_of_a_timer_names_the_timer():
-    with pytest.raises(MisuseError, match=r"Reminder: timer 'remind'.*a timer of its own"):
+    with expect_error(MisuseError):
         MemoryLog().start(reminder(Done | Refused))
 
 
 @pytest.mark.parametrize(
-    ("annotation", "text"),
+    "annotation",
     [
-        (dict[str, Done | Unmarked], "a union may also consist of messages"),
-        (dict[str, Done | second_version()], "both have schema 901"),
-        (dict[object, Done | Refused], "contains Any"),
-        (ExpiringMap, "contains Any"),
+        pytest.param(dict[str, Done | Unmarked], id="unmarked member"),
+        pytest.param(dict[str, Done | second_version()], id="one schema twice"),
+        pytest.param(dict[object, Done | Refused], id="any key"),
+        pytest.param(ExpiringMap, id="bare map"),
     ],
 )
-def test_a_type_that_cannot_be_restored_is_refused_at_the_start(annotation, text):
-    with pytest.raises(MisuseError, match=text):
+def test_a_type_that_cannot_be_restored_is_refused_at_the_start(annotation):
+    with expect_error(MisuseError, numbers=True):
         Kernel([machine(annotation, None)], service=1, version=1)

@@ -21,6 +21,7 @@ from sequencer.state_machine._links import load_export
 from sequencer.state_machine._row_migrations import describe_losses
 from sequencer.state_machine.exports import Parent, read_export
 from sequencer.state_machine.versions import LogVersion
+from support.expected import expect, expect_error
 from support.machines.tables import (
     SOMEDAY,
     Account,
@@ -92,7 +93,7 @@ def test_a_row_that_does_not_come_back_is_named():
     assert continued(kernel, first, 1).lost == ["Books.x"]
     kernel._draft_export(1, known=known)
     (said,) = describe_losses(known)
-    assert "2 of 3 rows" in said and said.endswith("'bob'")
+    expect(said, numbers=True)
 
 
 def test_only_the_version_that_they_name_passes_the_functions():
@@ -204,7 +205,7 @@ def test_a_filled_field_that_the_annotation_lacks_is_named():
 
 
 def _divides(key, row: int):
-    return Account(1 // row)
+    return Account(1 / row)
 
 
 def _forgets(key, row: int):
@@ -221,39 +222,40 @@ def _expects_text(key, row: str):
 
 @pytest.mark.parametrize("way", [by_export, in_process])
 @pytest.mark.parametrize(
-    ("up", "said"),
+    "up",
     [
-        (_divides, "_divides: it has failed for the key 'b' with ZeroDivisionError"),
-        (_forgets, r"Books.x\['a'\]: the value None does not fit"),
-        (_leaks, "used time.time_ns"),
-        (_expects_text, "_expects_text: .*got `int`.*annotate the row with its type in the lower version"),
+        _divides,
+        _forgets,
+        _leaks,
+        _expects_text,
     ],
 )
-def test_a_function_that_fails_stops_the_switch(way, up, said):
-    with pytest.raises(HandoverError, match=said):
+def test_a_function_that_fails_stops_the_switch(way, up):
+    with expect_error(HandoverError):
         way(books(Table[str, int]), {"a": 1, "b": 0}, in_cents(up=up))
 
 
 @pytest.mark.parametrize(
-    ("members", "said"),
+    "members",
     [
-        (
-            {"up": staticmethod(migrates(from_version=1, table="x")(lambda key, row: 1))},
-            r"to_version=1, table='x'",
+        pytest.param(
+            {"up": staticmethod(migrates(from_version=1, table="x")(lambda key, row: 1))}, id="no way down"
         ),
-        ({"up": staticmethod(migrates(from_version=1, table="y")(lambda key, row: 1))}, "has no table 'y'"),
-        ({"up": migrates(from_version=1, table="x")(lambda self, row: 1)}, "write `@staticmethod` above"),
-        (
+        pytest.param(
+            {"up": staticmethod(migrates(from_version=1, table="y")(lambda key, row: 1))}, id="unknown table"
+        ),
+        pytest.param({"up": migrates(from_version=1, table="x")(lambda self, row: 1)}, id="no static method"),
+        pytest.param(
             {
                 "up": staticmethod(migrates(from_version=1, table="x")(lambda key, row: 1)),
                 "down": staticmethod(migrates(to_version=1, table="x")(lambda key, row: 1)),
             },
-            "annotate `row` with the type of a row in version 1",
+            id="no annotation",
         ),
     ],
 )
-def test_functions_that_cannot_work_are_refused_at_the_start(members, said):
-    with pytest.raises(MisuseError, match=said):
+def test_functions_that_cannot_work_are_refused_at_the_start(members):
+    with expect_error(MisuseError, numbers=True):
         Kernel([books(Table[str, int], **members)], service=1, version=2)
 
 

@@ -23,6 +23,7 @@ from sequencer.state_machine import (
 )
 from sequencer.testing import START_NS, MemoryLog, ReplayMismatchError
 from sequencer.types import FrameKind, Position
+from support.expected import expect_error
 
 SECOND_NS = 1_000_000_000
 
@@ -306,20 +307,20 @@ class Misusing(StateMachine):
 
 
 @pytest.mark.parametrize(
-    ("what", "sentence"),
+    "what",
     [
-        ("unknown", "no method is marked `@on_timer"),
-        ("payload", "must be int, not str"),
-        ("view", "does not run Accounts"),
-        ("ids", "1024 ids"),
-        ("emit", "is not a message"),
-        ("reject", "@validates"),
+        "unknown",
+        "payload",
+        "view",
+        "ids",
+        "emit",
+        "reject",
     ],
 )
-def test_misuse_of_the_context_stops_with_a_sentence(what: str, sentence: str) -> None:
+def test_misuse_of_the_context_stops_with_a_sentence(what: str) -> None:
     log = MemoryLog()
     log.start(Misusing)
-    with pytest.raises(PoisonError, match=sentence) as caught:
+    with expect_error(PoisonError, numbers=True) as caught:
         log.publish(Remind(what, 0))
     assert caught.value.handler == "Misusing.remind" or what == "emit"
     assert isinstance(caught.value.__cause__, MisuseError | Reject)
@@ -397,8 +398,9 @@ def test_a_timer_that_raises_is_skipped_alone() -> None:
     service = log.start(Fragile)
     for account in ("before", "broken", "after"):
         log.publish(Remind(account, 1))
-    with pytest.raises(PoisonError, match=r"a timer.*Fragile\.fragile") as caught:
+    with pytest.raises(PoisonError) as caught:
         log.advance(1)
+    assert caught.value.handler == "Fragile.fragile"
     assert service.outputs == [], "all of a frame happens, or nothing"
     log.skip(service, caught.value.position)
     assert [getattr(it, "account", "") for it in service.outputs] == ["before", "after"]
@@ -450,7 +452,7 @@ class Leaking(StateMachine):
 def test_state_outside_of_a_machine_is_found() -> None:
     log = MemoryLog()
     log.start(Leaking)
-    with pytest.raises(ReplayMismatchError, match="state outside of the state machine"):
+    with expect_error(ReplayMismatchError):
         log.publish(Deposit("a", 1, ""))
 
 

@@ -7,6 +7,7 @@ from sequencer.errors import NoAnswerError, RejectedError
 from sequencer.state_machine import Context, StateMachine, handles, on_start, on_timer
 from sequencer.testing import START_NS, MemoryLog, _leader
 from sequencer.types import FrameKind
+from support.expected import expect_error
 from support.machines.chain import IGNORED, LOW, Accepted, Accounts, Auctions, Bid, Placed, Reserved, TooLow
 
 S = 1_000_000_000
@@ -17,11 +18,11 @@ def test_a_call_follows_only_the_named_services():
     accounts, auctions = log.start(Accounts), log.start(Auctions)
     assert log.call(accounts, Bid(1, 5), Accepted | TooLow, through=[auctions]) == Accepted(1)
     assert log.call(accounts, Bid(2, LOW), Accepted | TooLow, through=[auctions]) == TooLow(2)
-    with pytest.raises(NoAnswerError, match=r"with Reserved\(key=3, cents=5\); .* add auctions to `through`"):
+    with expect_error(NoAnswerError, numbers=True):
         log.call(accounts, Bid(3, 5), Accepted)
-    with pytest.raises(NoAnswerError, match=r"with nothing; .* add accounts to `through`"):
+    with expect_error(NoAnswerError):
         log.call(auctions, Bid(4, 5), Placed)
-    with pytest.raises(NoAnswerError, match=r"with Reserved\(key=5, cents=13\)$"):
+    with expect_error(NoAnswerError, numbers=True):
         log.call(accounts, Bid(5, IGNORED), Accepted, through=[auctions])
 
 
@@ -117,6 +118,6 @@ def test_too_many_timers_in_one_step_name_the_remedy(monkeypatch):
     monkeypatch.setattr(_leader, "_TICKS_MAX", 50)
     log = MemoryLog()
     log.start(repeating(1000))
-    with pytest.raises(RejectedError, match="pass `jump=True`"):
+    with pytest.raises(RejectedError, match="`jump=True`"):
         log.advance(1)
     log.advance(1, jump=True)

@@ -11,6 +11,7 @@ from msgspec import Struct
 from sequencer.state_machine import Kernel, MisuseError, StateMachine
 from sequencer.state_machine._changes import CheckingForm
 from sequencer.state_machine._codec._state import StateCodec
+from support.expected import expect_error
 
 LOCAL = datetime(2025, 10, 26, 2, 30, tzinfo=ZoneInfo("Europe/Berlin"), fold=1)
 
@@ -71,5 +72,5 @@ def test_bytes_that_a_digest_covers_stay():
 def test_a_shared_object_behind_an_unusual_time_is_found():
     kernel, rows = book(300)
     rows[200].tags = rows[100].tags
-    with pytest.raises(MisuseError, match="two references"):
+    with expect_error(MisuseError):
         kernel.snapshot()

@@ -28,6 +28,7 @@ from sequencer.state_machine.notices import Notice, TimerNotice, read_notice
 from sequencer.state_machine.query_failures import read_failure
 from sequencer.testing import MemoryLog
 from sequencer.types import FrameKind
+from support.expected import expect_error
 
 
 @message(schema=701)
@@ -90,7 +91,7 @@ def test_a_sender_halts_at_an_output_that_its_own_class_refuses():
     log = MemoryLog()
     wallets = log.start(Wallets, bad_input=BadInputPolicy.SKIP)
     at = log.end
-    with pytest.raises(PoisonError, match=r"Paid that does not match its class.*\$\.memo") as halt:
+    with expect_error(PoisonError) as halt:
         log.publish(Buy("the long summer concert", 30))
     assert (halt.value.position, wallets.outputs) == (at, [])
 
@@ -115,9 +116,10 @@ def test_a_service_goes_on_with_a_notice_only_if_all_its_handlers_of_the_output_
     paid = next(one.position for one in log.frames if one.schema_id == 702)
     assert notices(log) == [(paid, Notice("undecodable", 702, 1))]
     assert statistics.machine(Statistics).cents == 1
-    log.start(Statistics, Shop, name="both")
-    with pytest.raises(PoisonError, match="service both"):
+    both = log.start(Statistics, Shop, name="both")
+    with pytest.raises(PoisonError) as raised:
         log.publish(Buy("opera", 30))
+    assert raised.value.service == both.id
 
 
 def test_a_call_in_a_test_raises_the_notice_of_its_chain():
@@ -260,7 +262,7 @@ def test_one_firing_still_takes_at_most_1024_ids():
     log = MemoryLog()
     log.start(Seats)
     log.publish(Hold(1, ids=1025))
-    with pytest.raises(PoisonError, match="at most 1024 ids"):
+    with expect_error(PoisonError, numbers=True):
         log.advance(2)
 
 
@@ -270,10 +272,12 @@ def test_each_firing_is_skipped_alone_and_the_message_at_its_frame_runs():
     log.publish(Hold(4, bad=(1, 2)))
     log.time_ns += 2 * 10**9
     at = log.end
-    with pytest.raises(PoisonError, match="a timer"):
+    with pytest.raises(PoisonError) as raised:
         log.publish(Hold(0))
-    with pytest.raises(PoisonError, match="a timer"):
+    assert raised.value.handler == "Seats.expire"
+    with pytest.raises(PoisonError) as raised:
         log.skip(seats, at)
+    assert raised.value.handler == "Seats.expire"
     log.skip(seats, at)
     assert [one.seat for one in seats.outputs] == [-1, 0, 3, -1]
     assert notices(log) == [(at, TimerNotice(2)), (at, TimerNotice(3))]

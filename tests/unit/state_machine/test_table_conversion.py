@@ -26,6 +26,7 @@ from sequencer.state_machine._snapshot import has_tables
 from sequencer.state_machine._table_conversion import table_outline, twin_of
 from sequencer.state_machine._table_types import TableType
 from sequencer.state_machine.exports import Parent, compare_way_back, read_export
+from support.expected import expect_error
 from support.machines.tables import (
     SOMEDAY,
     Account,
@@ -125,34 +126,32 @@ BUY_FIRST, CENTS, EUROS = _side("BUY", "SELL"), _priced(1), _priced(2)
 
 @pytest.mark.parametrize("way", [by_export, in_process])
 @pytest.mark.parametrize(
-    ("old", "value", "new", "said"),
+    ("old", "value", "new"),
     [
-        (Table[str, int], {"a": 1}, Table[str, str], "Expected `str`, got `int`"),
-        (Table[str, int], {"a": 1}, Table[int, int], "'a' is no key"),
-        (Table[str, int], {"a": 1}, dict[int, int], "Expected `int`, got `str`"),
-        (Table[str, int], {"a": 1}, list[int], "cannot hold its keys"),
-        (Table[str, int], {"a": 1}, ExpiringTable[str, int], "cannot hold its keys"),
-        (
+        pytest.param(Table[str, int], {"a": 1}, Table[str, str], id="other row"),
+        pytest.param(Table[str, int], {"a": 1}, Table[int, int], id="other key"),
+        pytest.param(Table[str, int], {"a": 1}, dict[int, int], id="other key of a dict"),
+        pytest.param(Table[str, int], {"a": 1}, list[int], id="list"),
+        pytest.param(Table[str, int], {"a": 1}, ExpiringTable[str, int], id="gains expiry"),
+        pytest.param(
             ExpiringTable[str, int],
             ExpiringMap.of({"a": 1}, until=SOMEDAY),
             Table[str, int],
-            "times of expiry",
+            id="loses expiry",
         ),
-        (dict[str, int], {"a": 2**70}, Table[str, int], "does not fit"),
-        (
-            Table[str, BUY_FIRST],
-            {"a": BUY_FIRST.BUY},
-            Table[str, _side("SELL", "BUY")],
-            "BUY was encoded as 1",
+        pytest.param(dict[str, int], {"a": 2**70}, Table[str, int], id="large int"),
+        pytest.param(
+            Table[str, BUY_FIRST], {"a": BUY_FIRST.BUY}, Table[str, _side("SELL", "BUY")], id="shifted member"
         ),
-        (Table[str, Done | Refused], BOTH, Table[str, Done | CENTS], "cannot hold its schema 912"),
-        (Table[str, CENTS], {"a": CENTS(100)}, Table[str, EUROS], "version 1 of schema 913"),
-        (dict[str, CENTS], {"a": CENTS(100)}, Table[str, EUROS], "version 1 of schema 913"),
+        pytest.param(Table[str, Done | Refused], BOTH, Table[str, Done | CENTS], id="lost schema"),
+        pytest.param(Table[str, CENTS], {"a": CENTS(100)}, Table[str, EUROS], id="other version"),
+        pytest.param(dict[str, CENTS], {"a": CENTS(100)}, Table[str, EUROS], id="other version in a dict"),
     ],
 )
-def test_rows_that_would_change_their_meaning_stop_the_switch(way, old, value, new, said):
-    with pytest.raises(HandoverError, match=f"Books.x: .*{said}.*@migrates"):
+def test_rows_that_would_change_their_meaning_stop_the_switch(way, old, value, new):
+    with expect_error(HandoverError, numbers=True) as raised:
         way(books(old), value, books(new))
+    raised.match("Books.x: .*@migrates")
 
 
 @pytest.mark.parametrize("old", [dict, Table])
@@ -164,7 +163,7 @@ def test_a_migration_cannot_keep_a_message_that_it_has_read_as_another_version(o
     def up(self, before: Before):
         self.x = Table(before.x.items())
 
-    with pytest.raises(HandoverError, match="version 1 of schema 913"):
+    with expect_error(HandoverError, numbers=True):
         by_export(books(old[str, CENTS]), {"a": CENTS(100)}, books(Table[str, EUROS], up=up))
 
 
@@ -199,7 +198,7 @@ def test_a_migration_that_repairs_only_the_rows_that_do_not_fit_is_refused():
     def up(self, before: Before):
         self.x.update({key: 0 for key, cents in before.x.items() if cents is None})
 
-    with pytest.raises(HandoverError, match="wrote only 1 of 2 rows"):
+    with expect_error(HandoverError, numbers=True):
         by_export(books(Table[str, int | None]), {"a": 1, "b": None}, books(Table[str, int], up=up))
 
 
@@ -216,7 +215,7 @@ def test_other_rows_do_not_make_up_for_one_that_a_migration_has_left_out():
         self.x.update({ord(key): cents or 0 for key, cents in before.x.items()})
 
     first, rows = books(Table[str, int | None]), {"a": 1, "b": None, "c": 3}
-    with pytest.raises(HandoverError, match="wrote no row for the key 'b'"):
+    with expect_error(HandoverError):
         by_export(first, rows, books(Table[str, int], up=up))
     kernel, _ = by_export(first, rows, books(Table[int, int], up=numbering))
     assert kernel.machines[0].x == {97: 1, 98: 0, 99: 3}
@@ -228,7 +227,7 @@ def test_a_migration_that_converts_the_empty_stand_in_is_refused(kind):
     def up(self, before):
         self.x = kind({key: Account(cents) for key, cents in self.x.items()})
 
-    with pytest.raises(HandoverError, match="began empty, and the migration has read it"):
+    with expect_error(HandoverError):
         by_export(books(kind[str, int]), {"a": 1}, books(kind[str, Account], kind, up=up))
 
 
@@ -337,7 +336,7 @@ def test_the_outline_of_samples_is_that_of_all_rows(kind, row, values, data):
 
 def test_a_new_default_that_does_not_fit_its_field_stops_the_switch():
     odd = msgspec.defstruct("Odd", [("held", int, None)], bases=(Account,), frozen=True)
-    with pytest.raises(HandoverError, match="does not fit the declared type of its rows"):
+    with expect_error(HandoverError):
         by_export(books(Table[str, Account]), ROWS, books(Table[str, odd]))
 
 

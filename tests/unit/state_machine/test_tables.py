@@ -33,6 +33,7 @@ from sequencer.state_machine import (
 from sequencer.state_machine.onlooker import collection_sizes
 from sequencer.state_machine.state_differences import state_differences
 from sequencer.testing import InvariantError, MemoryLog
+from support.expected import expect, expect_error
 from support.machines.tables import Account, Done, Refused, books, kernel_with, table_of
 
 MINUTE = timedelta(minutes=1)
@@ -126,9 +127,9 @@ def test_a_range_takes_bounds_and_the_first_parts_of_keys():
     assert found(prefix=("ann",), reverse=True) == [("ann", 5), ("ann", -1)]
     assert found(("ann", 0), prefix=("ann",)) == [("ann", 5)] == found(None, ("b",), prefix=("ann", 5))
     assert found(("b",), ("a",)) == []
-    with pytest.raises(MisuseError, match="must be a tuple"):
+    with expect_error(MisuseError):
         found(prefix="ann")
-    with pytest.raises(MisuseError, match=r"\(5,\) is no key of its type tuple\[str, int\]"):
+    with expect_error(MisuseError, numbers=True):
         found((5,))
 
 
@@ -141,61 +142,59 @@ def test_a_loop_may_write_and_sees_the_rows_as_they_were():
 
 
 @pytest.mark.parametrize(
-    ("annotation", "said"),
+    "annotation",
     [
-        (Table, "declare the types of its keys and values"),
-        (Table[float, int], "keys of a table are int, str"),
-        (Table[tuple[int, ...], int], "keys of a table are int, str"),
-        (Table[str, Loose], "Loose, which can change in place; declare it with `frozen=True`"),
-        (Table[str, tuple[list[int], ...]], "a list; use a tuple"),
-        (Table[str, dict[str, int]], "a mapping"),
-        (Table[str, frozenset[int]], "use a sorted tuple"),
-        (Table[str, Any], "declare a specific one"),
-        (Table[str, Nested], "make the union the type of the whole row"),
-        (Table[str, Account | Frozen], "not supported"),
-        (dict[str, Table[str, int]], "direct attribute"),
-        (Table[str, int] | None, "direct attribute"),
+        pytest.param(Table, id="bare"),
+        pytest.param(Table[float, int], id="float key"),
+        pytest.param(Table[tuple[int, ...], int], id="open tuple key"),
+        pytest.param(Table[str, Loose], id="mutable row"),
+        pytest.param(Table[str, tuple[list[int], ...]], id="list"),
+        pytest.param(Table[str, dict[str, int]], id="dict"),
+        pytest.param(Table[str, frozenset[int]], id="set"),
+        pytest.param(Table[str, Any], id="any"),
+        pytest.param(Table[str, Nested], id="nested union"),
+        pytest.param(Table[str, Account | Frozen], id="union of structs"),
+        pytest.param(dict[str, Table[str, int]], id="in a dict"),
+        pytest.param(Table[str, int] | None, id="optional"),
     ],
 )
-def test_a_type_that_cannot_work_is_refused_at_the_start(annotation, said):
-    with pytest.raises(MisuseError, match=f"^Books.x: .*{said}"):
+def test_a_type_that_cannot_work_is_refused_at_the_start(annotation):
+    with expect_error(MisuseError) as raised:
         Kernel([books(annotation)], service=1, version=1)
+    assert raised.value.path == "Books.x"
 
 
 def test_a_table_in_a_place_that_no_snapshot_covers_is_refused():
     def restore(self, saved: int): ...
 
-    for cls, said in (
-        (books(Table[str, int], snapshot=lambda _: 0, restore=restore), "cannot have a table"),
-        (books(Table[str, int], x=Table()), "no value in the class"),
-        (
-            books(int, __init__=lambda self: setattr(self, "y", Table())),
-            r"must be declared .* `y: Table\[...\]`",
-        ),
+    for cls in (
+        books(Table[str, int], snapshot=lambda _: 0, restore=restore),
+        books(Table[str, int], x=Table()),
+        books(int, __init__=lambda self: setattr(self, "y", Table())),
     ):
-        with pytest.raises(MisuseError, match=said):
+        with expect_error(MisuseError):
             Kernel([cls], service=1, version=1)
-    with pytest.raises(MisuseError, match="works only as a declared attribute"):
+    with expect_error(MisuseError):
         Table()["a"] = 1
 
 
 @pytest.mark.parametrize(
-    ("row_type", "key", "value", "said"),
+    ("row_type", "key", "value"),
     [
-        (int, 1, 1, "1 is no key of its type str"),
-        (int, "a", 1.5, r"x\['a'\]: the value 1.5 does not fit .*Expected `int`, got `float`"),
-        (int, "a", 2**64, "does not fit"),
-        (Annotated[int, msgspec.Meta(ge=0)], "a", -1, "Expected `int` >= 0"),
-        (tuple[int, ...], "a", [1], r"it would be read as \(1,\)"),
-        (Account, "a", Account("many"), "Expected `int`, got `str`"),
-        (Done, "a", Refused("a"), "it would be read as Done"),
+        pytest.param(int, 1, 1, id="key"),
+        pytest.param(int, "a", 1.5, id="float"),
+        pytest.param(int, "a", 2**64, id="large int"),
+        pytest.param(Annotated[int, msgspec.Meta(ge=0)], "a", -1, id="constraint"),
+        pytest.param(tuple[int, ...], "a", [1], id="list"),
+        pytest.param(Account, "a", Account("many"), id="field"),
+        pytest.param(Done, "a", Refused("a"), id="other class"),
     ],
 )
-def test_a_write_that_would_not_come_back_fails_and_changes_nothing(row_type, key, value, said):
+def test_a_write_that_would_not_come_back_fails_and_changes_nothing(row_type, key, value):
     machine = books(Table[str, row_type])()
-    with pytest.raises(MisuseError, match=said):
+    with expect_error(MisuseError, numbers=True):
         machine.x[key] = value
-    with pytest.raises(MisuseError, match=said):
+    with expect_error(MisuseError, numbers=True):
         machine.x = Table({key: value})
     assert not machine.x
 
@@ -215,12 +214,12 @@ def test_assignments_swap_and_rotate_tables_as_they_do_dicts():
     table = two.today
     two.today, two.before = Table(), two.today
     assert (two.today, two.before, table) == ({}, {"a": 1}, {"a": 1})
-    with pytest.raises(MisuseError, match="has replaced this table"):
+    with expect_error(MisuseError):
         table["a"] = 3
-    for wrong, said in ((rows, "assigned before"), (None, "assign a Table to it, not NoneType")):
-        with pytest.raises(MisuseError, match=said):
+    for wrong in (rows, None):
+        with expect_error(MisuseError):
             two.before = wrong
-    with pytest.raises(MisuseError, match="cannot be deleted"):
+    with expect_error(MisuseError):
         del two.today
 
 
@@ -240,7 +239,7 @@ def test_rows_expire_at_once_and_are_freed_behind_a_long_lived_one():
     assert [len(list(table.items(at(second)))) for second in (2999, 3058, 3059)] == [61, 2, 1]
     table.discard(-1)
     assert list(table.items(at(3059))) == []
-    with pytest.raises(MisuseError, match="positive timedelta"):
+    with expect_error(MisuseError):
         table.put(1, "never", at(0), keep=60)
 
 
@@ -322,20 +321,20 @@ class Rewritten(Account, frozen=True):
 
 
 @pytest.mark.parametrize(
-    ("annotation", "said"),
+    "annotation",
     [
-        (Table[str, Fewer], r"x\['ann'\].owner: it is in the snapshot, but this code lacks it"),
-        (Table[str, More], r"x\['ann'\].held: it is not in the snapshot"),
-        (Table[str, Narrower], "Expected `int` <= 5"),
-        (Table[str, Rewritten], r"x\['ann'\].owner: it would get another value"),
-        (Table[bytes, Account], "is no key"),
-        (ExpiringTable[str, Account], "times of expiry"),
-        (dict[str, Account], "a table only in this code or only in the snapshot"),
+        pytest.param(Table[str, Fewer], id="fewer fields"),
+        pytest.param(Table[str, More], id="more fields"),
+        pytest.param(Table[str, Narrower], id="narrower"),
+        pytest.param(Table[str, Rewritten], id="rewritten"),
+        pytest.param(Table[bytes, Account], id="other key"),
+        pytest.param(ExpiringTable[str, Account], id="expiry"),
+        pytest.param(dict[str, Account], id="dict"),
     ],
 )
-def test_changed_code_of_the_same_version_loads_no_changed_rows(annotation, said):
+def test_changed_code_of_the_same_version_loads_no_changed_rows(annotation):
     kernel = kernel_with(books(Table[str, Account]), {"ann": Account(100, "a")})
-    with pytest.raises(MisuseError, match=said):
+    with expect_error(MisuseError, numbers=True):
         restored(kernel, books(annotation))
 
 
@@ -352,9 +351,8 @@ def test_a_renamed_class_of_rows_is_no_change():
 def test_differences_name_the_row_and_sizes_count_it():
     cls = books(Table[str, Account])
     one, other = (kernel_with(cls, {"ann": Account(1), "bob": Account(cents)}) for cents in (2, 3))
-    assert state_differences(one.state_parts(), other.state_parts()) == [
-        "Books.x['bob']['cents'] is 2 instead of 3"
-    ]
+    (difference,) = state_differences(one.state_parts(), other.state_parts())
+    expect(difference, numbers=True)
     assert collection_sizes(one) == {"Books.x": 2}
 
 
@@ -415,24 +413,24 @@ def test_handlers_write_and_all_others_read():
         == log.query(service, Refused(""), Refused).value
     )
     log.check()
-    with pytest.raises(InvariantError, match="is_small: it returned False"):
+    with expect_error(InvariantError):
         log.publish(Done("c"))
 
 
 @pytest.mark.parametrize(
     ("place", "act", "error"),
     [
-        ("validator", lambda log, _: log.publish(Done("a")), PoisonError),
-        ("invariant", lambda log, _: log.publish(Done("a")), InvariantError),
-        ("query", lambda log, service: log.query(service, Refused(""), Refused), RejectedError),
-        ("query", lambda log, service: log.ask(service, Refused(""), Refused), RejectedError),
+        pytest.param("validator", lambda log, _: log.publish(Done("a")), PoisonError, id="validator"),
+        pytest.param("invariant", lambda log, _: log.publish(Done("a")), InvariantError, id="invariant"),
+        pytest.param("query", lambda log, it: log.query(it, Refused(""), Refused), RejectedError, id="query"),
+        pytest.param("query", lambda log, it: log.ask(it, Refused(""), Refused), RejectedError, id="ask"),
     ],
 )
 def test_only_handlers_can_write(place, act, error, monkeypatch):
     log = MemoryLog()
     service = log.start(Writer)
     monkeypatch.setattr(Writer, "place", place)
-    with pytest.raises(error, match=r"must only read the state|MisuseError"):
+    with expect_error(error):
         act(log, service)
     assert "second" not in service.machine(Writer).x
     service.machine(Writer).x["writes work again"] = 1
@@ -445,5 +443,5 @@ def test_a_gateway_cannot_have_a_table():
         def __init__(self):
             self.x = Table()
 
-    with pytest.raises(MisuseError, match="direct attribute of a state machine"):
+    with expect_error(MisuseError):
         TypedState(Edge())

@@ -13,6 +13,7 @@ from sequencer.errors import RejectedError
 from sequencer.state_machine import BadInputPolicy, Context, MisuseError, StateMachine, handles, message
 from sequencer.testing import START_NS, MemoryLog, ReplayMismatchError
 from sequencer.types import FrameKind, service_id
+from support.expected import expect_error
 
 
 @message(schema=1)
@@ -74,24 +75,25 @@ def test_a_machine_that_answers_itself_for_ever_is_found(monkeypatch: pytest.Mon
     monkeypatch.setattr("sequencer.testing._leader._OUTPUTS_MAX", 50)
     log = MemoryLog()
     log.start(Endless)
-    with pytest.raises(RejectedError, match="handles its own outputs"):
+    with expect_error(RejectedError):
         log.publish(Order(1))
 
 
 def test_what_makes_no_sense_is_refused() -> None:
     log = MemoryLog()
     service = log.start(Matching, bad_input=BadInputPolicy.SKIP)
-    with pytest.raises(ValueError, match="cannot go back"):
+    with expect_error(ValueError):
         log.advance(-1)
-    with pytest.raises(RejectedError, match="with Filled"):
+    with pytest.raises(RejectedError) as raised:
         log.ask(service, Order(1), Filled)
+    assert raised.value.kind == "unknown_query" and "Filled" in str(raised.value)
 
 
 def test_only_messages_are_published() -> None:
     class Plain(msgspec.Struct):
         number: int
 
-    with pytest.raises(MisuseError, match="is not a message"):
+    with expect_error(MisuseError):
         MemoryLog().publish(Plain(1))
 
 
@@ -145,7 +147,7 @@ def test_the_local_time_zone_is_found_out(replicas: int, quantity: int) -> None:
         log.publish(Order(quantity))
         log.check()
 
-    with pytest.raises(ReplayMismatchError, match="local time zone"):
+    with pytest.raises(ReplayMismatchError, match=r"(?i)localdays"):
         run()
     assert time.localtime(0) == before
 
@@ -169,7 +171,7 @@ def test_the_order_of_a_set_is_found_out_by_a_check() -> None:
     log.start(Walking)
     for quantity in range(12):
         log.publish(Order(quantity))
-    with pytest.raises(ReplayMismatchError, match="iteration over sets"):
+    with pytest.raises(ReplayMismatchError, match=r"(?i)walking"):
         log.check()
 
 
@@ -178,7 +180,7 @@ def test_services_get_their_ids_from_their_names():
     risk, matching = log.start(Risk), log.start(Matching)
     assert (risk.id, matching.id) == (service_id("risk"), service_id("matching"))
     assert log.start(Matching, version=2).id == matching.id
-    with pytest.raises(MisuseError, match="risk or matching"):
+    with pytest.raises(MisuseError, match=r"risk.*matching"):
         log.start(Endless, version=2)
     assert log.start(Endless, version=2, service=risk.id).id == risk.id
     log.check()

@@ -24,6 +24,7 @@ from sequencer.state_machine import (
 )
 from sequencer.state_machine.versions import LogVersion
 from sequencer.testing import MemoryLog, ReplayMismatchError
+from support.expected import expect, expect_error
 
 
 @message(schema=101)
@@ -151,7 +152,7 @@ def test_changed_types_need_a_method_that_converts_them() -> None:
     log = MemoryLog()
     teller = log.start(Teller)
     log.publish(Deposit("ann", 100))
-    with pytest.raises(HandoverError, match=r"Number\.accounts: .* `@migrates\(from_version=1\)`"):
+    with pytest.raises(HandoverError, match=r"Number\.accounts: .*`@migrates\(from_version=1\)`"):
         log.upgrade(teller, Number)
     log = MemoryLog()
     teller = log.start(Teller)
@@ -247,7 +248,7 @@ def test_a_promote_frame_also_minds_only_pending_timers() -> None:
     log.start(Teller)
     new = log.start(Forgetful, version=2, previous={1: [Teller]})
     log.publish(Deposit("ann", 100))
-    with pytest.raises(HandoverError, match="timer 'interest', but no method"):
+    with expect_error(HandoverError):
         new._replicas.kernels[0].copy().switch(LogVersion.of(2))
     log.advance(1)
     log.promote(new)
@@ -262,7 +263,7 @@ def test_a_pending_timer_with_another_payload_refuses_the_switch_and_the_old_ver
     log = MemoryLog()
     teller = log.start(Teller)
     log.publish(Deposit("ann", 100))
-    with pytest.raises(HandoverError, match="pending timer 'interest' has a payload of another type"):
+    with expect_error(HandoverError):
         log.upgrade(teller, OtherPayload)
     log.advance(1)
     assert log.upgrade(teller, OtherPayload).machine(OtherPayload).accounts == {"ann": Account(101)}
@@ -310,7 +311,7 @@ def test_a_rollback_returns_to_the_version_that_was_continued_and_not_to_a_withd
     log.return_from(third)
     log.publish(Deposit("ann", 100))
     assert (third.version, third.outputs) == (3, [Balance("ann", 100)])
-    with pytest.raises(MisuseError, match="version 1 has been replaced"):
+    with expect_error(MisuseError, numbers=True):
         log.promote(first)
 
 
@@ -336,7 +337,7 @@ class Wavering(Teller, name="Teller"):
 
 def test_replicas_must_convert_alike() -> None:
     log = MemoryLog()
-    with pytest.raises(ReplayMismatchError, match=r"converted the same state differently: Teller\.total"):
+    with expect_error(ReplayMismatchError):
         log.upgrade(log.start(Teller), Wavering)
 
 
@@ -350,8 +351,9 @@ def test_a_method_that_needs_the_old_code_still_works_with_a_warning() -> None:
     log = MemoryLog()
     teller = log.start(Teller)
     log.publish(Deposit("ann", 100))
-    with pytest.warns(UserWarning, match="only with --previous.* annotation of `before`"):
+    with pytest.warns(UserWarning, match="--previous") as warnings:
         assert log.upgrade(teller, Unannotated).machine(Unannotated).accounts == {"ann": 100}
+    expect(warnings[0].message)
 
 
 class Careless(Teller, name="Teller"):
@@ -383,7 +385,7 @@ def test_a_wrong_copy_of_the_previous_version_is_noticed_and_not_continued() -> 
     kernel = new._replicas.kernels[0]
     assert kernel.divergence is None
     assert kernel.observed_difference is not None
-    with pytest.raises(HandoverError, match="differs from the log in output 1 of epoch 1"):
+    with expect_error(HandoverError, numbers=True):
         log.promote(new)
 
 
@@ -393,7 +395,7 @@ def test_a_replica_with_a_state_of_its_own_does_not_answer_for_a_version_that_co
     log.publish(Deposit("ann", 100))
     continuing = log.start(TellerWithFee, version=2, previous={1: [Teller]})
     log.start(TellerWithFee, version=2)
-    with pytest.raises(HandoverError, match="computed its own state from the start of the log"):
+    with expect_error(HandoverError):
         log.promote(continuing)
 
 
@@ -402,7 +404,7 @@ def test_after_a_rollback_to_replicas_with_their_own_state_the_copy_stops() -> N
     teller = log.start(Teller)
     new = log.start(TellerWithFee, version=2, previous={1: [Teller]})
     log.promote(new)
-    with pytest.raises(HandoverError, match="a state that only its own replicas have"):
+    with expect_error(HandoverError):
         log.promote(teller)
 
 
@@ -413,23 +415,23 @@ def test_a_snapshot_before_the_promotion_needs_the_code_of_the_previous_version(
     new = log.start(TellerWithFee, version=2, previous={1: [Teller]})
     snapshot = new.snapshot()
     assert int.from_bytes(snapshot[8:12], "little") == 4, "earlier releases refuse this format"
-    with pytest.raises(RejectedError, match="the state of version 1"):
+    with expect_error(RejectedError, numbers=True):
         Kernel.restore(snapshot, [TellerWithFee], service=1, version=2)
-    with pytest.raises(RejectedError, match="the state of version 1, whose code this replica lacks"):
+    with expect_error(RejectedError, numbers=True):
         Kernel.restore(snapshot, [TellerWithFee], service=1, version=3, previous={2: [TellerWithFee]})
     newer = snapshot[:8] + (7).to_bytes(4, "little") + snapshot[12:]
-    with pytest.raises(UnsupportedError, match="format 7"):
+    with expect_error(UnsupportedError, numbers=True):
         Kernel.restore(newer, [TellerWithFee], service=1, version=2)
 
 
 @pytest.mark.parametrize("previous", [{2: [Teller]}, {0: [Teller]}])
 def test_versions_rise(previous: dict[int, list[type[StateMachine]]]) -> None:
-    with pytest.raises(MisuseError, match="versions rise"):
+    with expect_error(MisuseError):
         Kernel([TellerWithFee], service=1, version=2, previous=previous)
 
 
 def test_a_migration_names_one_version_and_takes_the_previous_state_machine() -> None:
-    with pytest.raises(MisuseError, match="either `from_version` or `to_version`"):
+    with expect_error(MisuseError):
         migrates(from_version=1, to_version=1)
 
     class Wrong(StateMachine):

@@ -180,7 +180,7 @@ def test_a_rollback_waits_for_converted_rows_as_long_as_its_caller_says(monkeypa
         ends_s = clock() + 16
         monkeypatch.setattr(Exporter, "is_converting", property(lambda _: clock() < ends_s))
         refused = roll_back(4)
-        assert refused.code and "raise --wait" in " ".join(refused.text.split())
+        assert refused.code and "--wait" in refused.text
         assert roll_back(100).code == 0
 
     play(story)

@@ -39,6 +39,7 @@ from sequencer.state_machine._links import ExportDraft
 from sequencer.state_machine.exports import parent_of, read_export
 from sequencer.types import service_id
 from support.chain_scene import FIRST, WIDER, play
+from support.expected import expect
 
 
 def test_a_promotion_and_its_rollback_convert_only_the_rows_that_have_changed(monkeypatch):
@@ -344,6 +345,9 @@ def test_a_link_in_the_log_is_loaded_as_a_complete_export():
 @pytest.mark.parametrize("place", [0, -1])
 def test_a_chain_is_restorable_only_with_every_link(place):
     def story(scene):
+        def expect_problem(*, reads):
+            expect(scene.base_problem(reads=reads).replace(scene.ground.store, "STORE"))
+
         scene.start_canary()
         scene.switch("promote")
         # The switch may overtake a link that is stored, but not in the log yet. Nothing continues that one.
@@ -351,11 +355,11 @@ def test_a_chain_is_restorable_only_with_every_link(place):
         link = [one for one in scene.links() if one.stem.partition("-")[2] in named][place]
         data = link.read_bytes()
         link.write_bytes(data[:-1] + bytes([data[-1] ^ 1]))
-        assert "is damaged in" in scene.base_problem(reads=True)
+        expect_problem(reads=True)
         _exports._PARENTS.clear()
-        assert "is damaged in" in scene.base_problem(reads=False)
+        expect_problem(reads=False)
         link.unlink()
-        assert "is missing in" in scene.base_problem(reads=False)
+        expect_problem(reads=False)
         assert link.name in scene.base_problem(reads=True)
         link.write_bytes(data)
 
@@ -420,9 +424,8 @@ def test_a_link_that_misses_a_removal_stops_the_switch(monkeypatch):
         monkeypatch.setattr(ExportDraft, "chained", forgetful)
         scene.start_canary()
         result = scene.site.run("service", "canary", "promote", SHOP, "--min-messages", 1)
-        assert result.code and "do not give the rows that Shop.rows had there" in " ".join(
-            result.text.split()
-        )
+        assert result.code
+        expect(result.text)
 
     play(story)
 
@@ -449,10 +452,8 @@ def test_the_status_names_a_slow_migration_with_its_direction(monkeypatch, slow_
 
     def story(scene):
         scene.start_canary()
-        text = " ".join(scene.site.run("service", "canary", "status", SHOP).text.split())
-        assert "would pause the service" in text
-        named = re.findall(r"Shop[.]([a-z]+) takes .{1,12} of (that pause|the pause of a rollback)", text)
-        assert named == ([] if slow_s else [("up", "that pause"), ("down", "the pause of a rollback")])
+        expect(text := scene.site.run("service", "canary", "status", SHOP).text)
+        assert re.findall(r"Shop[.]([a-z]+)", text) == ([] if slow_s else ["up", "down"])
 
     play(story)
 

@@ -99,12 +99,14 @@ def test_the_admin_endpoint_times_out_while_the_node_is_paused_and_refuses_while
     url = f"http://{ADMIN_ADDRESS}/readyz"
     cluster.pause_node()
     began_s = clock.monotonic()
-    with pytest.raises(UnavailableError, match="timed out"):
+    with pytest.raises(UnavailableError) as raised:
         transport.request("GET", url, timeout_s=3)
+    assert isinstance(raised.value.__cause__, TimeoutError)
     assert clock.monotonic() - began_s == pytest.approx(3, abs=0.01)
     cluster.kill_node()
-    with pytest.raises(UnavailableError, match="refused"):
+    with pytest.raises(UnavailableError) as raised:
         transport.request("GET", url)
+    assert isinstance(raised.value.__cause__, ConnectionRefusedError)
     cluster.start_node()
     assert transport.request("GET", url).status == 200
 

@@ -6,6 +6,7 @@ cent is booked, without a halt or a notice.
 
 import asyncio
 import json
+import logging
 import random
 
 import pytest
@@ -18,7 +19,9 @@ from sequencer.gateway._host import GatewayHost
 from sequencer.gateway._snapshots import GatewaySnapshots
 from sequencer.node.admin_surface import RefusedError, send_command
 from sequencer.node.service_view import record_command
+from sequencer.service import _contract_checks
 from sequencer.types import service_id
+from support.expected import expect
 from support.stepped.deployments import FIRST, MEMBER, VERSIONED, play
 from support.stepped.loop import SteppedLoop
 
@@ -26,18 +29,17 @@ from support.stepped.loop import SteppedLoop
 def test_a_new_enum_member_reaches_its_readers_first_and_leaves_them_last():
     def story(scene):
         scene.start(WALLETS, 2, MEMBER)
-        said = scene.refusal("promote", WALLETS, "--may-lose")
-        assert "service shop would not read Paid" in said and "reader statement would not read Paid" in said
+        expect(scene.refusal("promote", WALLETS, "--may-lose"))
         for service in (SHOP, AUDIT):
             scene.start(service, 2, MEMBER)
             scene.succeeds("promote", service)
-        assert "service shop" not in scene.refusal("promote", WALLETS)
+        expect(scene.refusal("promote", WALLETS))
         scene.replace_reader(MEMBER)
         scene.succeeds("promote", WALLETS)
         scene.pay_newest(MEMBER)
 
-        assert "Deploy service wallets first" in scene.refusal("rollback", SHOP, "--may-lose")
-        assert "would not read Pay as clients may send it" in scene.refusal("rollback", WALLETS)
+        expect(scene.refusal("rollback", SHOP, "--may-lose"))
+        expect(scene.refusal("rollback", WALLETS))
         scene.customer.image = FIRST
         scene.succeeds("rollback", WALLETS, "--may-lose")
         scene.succeeds("rollback", SHOP)
@@ -53,7 +55,7 @@ def test_a_consumer_returns_to_an_older_message_once_its_sender_has():
         scene.start(WALLETS, 2, VERSIONED, "--expect", "Paid=intended", "--expect", f"{PAID}=intended")
         scene.succeeds("promote", WALLETS)
         scene.pay_newest(FIRST)
-        assert "knows only version 1" in scene.refusal("rollback", SHOP)
+        expect(scene.refusal("rollback", SHOP), numbers=True)
         scene.succeeds("rollback", WALLETS)
         scene.succeeds("rollback", SHOP)
 
@@ -77,7 +79,10 @@ def test_a_rollback_returns_to_the_last_build_of_a_version():
     play(story)
 
 
-def test_a_consent_names_the_message_and_both_programs():
+def test_a_consent_names_the_message_and_both_programs(caplog, monkeypatch):
+    # The story takes the records of the package for itself.
+    monkeypatch.setattr(logging.getLogger(_contract_checks.__name__), "handlers", [caplog.handler])
+
     def story(scene):
         scene.replace_reader(Image(paid_memo=30))
         scene.start(WALLETS, 2, Image(paid_memo=30))
@@ -85,7 +90,8 @@ def test_a_consent_names_the_message_and_both_programs():
         assert consent in scene.refusal("promote", WALLETS)
         scene.succeeds("promote", WALLETS, "--accept-conflict", consent)
         scene.ground.run(0.5)
-        assert "may not answer yet" not in str(scene.story)
+        assert not [one for one in caplog.records if one.name == _contract_checks.__name__]
+        assert "code_waits" not in [one["code"] for one in scene.site.status()[WALLETS]["warnings"]]
 
     play(story)
 
@@ -116,11 +122,11 @@ def test_of_two_conflicting_deployments_exactly_one_passes(seed):
         if seed % 2:
             scene.ground.restart_node()
             scene.ground.run(3.0)
-        assert f"Wait until service {first} has switched" in scene.refusal("promote", second)
+        expect(scene.refusal("promote", second))
         units[0].process.freeze(is_frozen=False)
         assert scene.ground.run(5.0, lambda: scene.active(first) == version)
         scene.ground.run(0.5)
-        assert f"Deploy service {first} first" in scene.refusal("promote", second)
+        expect(scene.refusal("promote", second))
 
     play(story, seed)
 
@@ -165,12 +171,13 @@ def test_a_gateway_whose_code_reads_less_stays_out_of_its_group():
     def story(scene):
         start_gateway(scene, "east", FIRST)
         narrow = start_gateway(scene, "west", Image(kinds=1))
-        assert narrow.state is GatewayState.CANARY and "Deploy service wallets first" in narrow.waits_for
+        assert narrow.state is GatewayState.CANARY
+        expect(narrow.waits_for)
         scene.replace_reader(MEMBER)
         scene.start(SHOP, 2, MEMBER)
         scene.succeeds("promote", SHOP)
         scene.start(WALLETS, 2, MEMBER)
-        assert "gateway windows would not read Paid" in scene.refusal("promote", WALLETS)
+        expect(scene.refusal("promote", WALLETS))
         assert scene.site.run("schema", "forget", "windows").code == 0
         assert scene.ground.run(3.0, lambda: narrow.state is not GatewayState.CANARY)
         scene.ground.run(4.0)
@@ -192,7 +199,8 @@ def test_a_warm_gateway_takes_no_role_once_a_sender_has_gone_beyond_it():
             scene.succeeds("promote", service)
         new._ended.get_loop().call_soon(new.hand_over)
         assert scene.ground.run(5.0, lambda: old.waits_for and new.member.counts["promotions"] == 2)
-        assert "Deploy service wallets first" in old.waits_for and not old.member.counts["promotions"]
+        expect(old.waits_for)
+        assert not old.member.counts["promotions"]
         scene.pay_newest(MEMBER)
 
     play(story)
@@ -204,7 +212,7 @@ def test_a_promotion_that_drops_a_handler_needs_consent():
 
     def story(scene):
         scene.start(WALLETS, 2, Deaf(build=2))
-        assert "future messages of type Settled" in scene.refusal("promote", WALLETS, "--max-differences", 9)
+        expect(scene.refusal("promote", WALLETS, "--max-differences", 9))
 
     play(story)
 

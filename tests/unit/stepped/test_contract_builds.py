@@ -12,19 +12,32 @@ from life.application.images import Image
 from life.application.oracle import ANSWER, AUDIT, READER, SHOP, WALLETS
 from life.application.site import Unit, module_of
 from life.application.steps import Setting, parse
+from support.expected import expect
 from support.stepped.deployments import FIRST, MEMBER, WIDE, play
+
+
+def warning(scene, service, code):
+    """Return a warning about a service, and require that `sequencer status` prints it."""
+    (found,) = (one for one in scene.site.status()[service]["warnings"] if one["code"] == code)
+    printed = " ".join(scene.site.run("status").text.split())
+    assert found["text"] in printed and found["steps"][0]["purpose"] in printed
+    return found
+
+
+def expect_end(scene, replica, within_s):
+    """Require that a replica ends in time, with the recorded error."""
+    assert scene.ground.run(within_s, lambda: replica.error)
+    expect(replica.error)
 
 
 def test_changed_code_under_the_same_version_takes_over_in_the_order_of_the_refusals():
     def story(scene):
         scene.restart_all(WALLETS, MEMBER)
         assert not scene.is_ready(WALLETS, 3.0)
-        said = " ".join(scene.site.run("status").text.split())
-        assert (
-            "may not answer yet (10), because" in said and " first, with code that reads the new Paid" in said
-        )
+        assert warning(scene, WALLETS, "code_waits")["facts"]["replicas"] == [10]
         health = scene.site.status()[WALLETS]
-        assert health["state"] == "down" and " first, with code that reads" in health["why"]
+        assert health["state"] == "down"
+        expect(health["why"])
         for service in (SHOP, AUDIT):
             scene.restart_all(service, MEMBER)
             assert scene.is_ready(service, 5.0)
@@ -66,20 +79,19 @@ def test_an_old_replica_ends_in_front_of_a_message_that_only_the_new_build_reads
         scene.customer.image = wide
         scene.customer.pay("call", 7, memo="x" * 25)
         scene.ground.run(1.0)
-        assert "but a newer build of service audit does" in old.process.error and new.is_ready
+        expect(old.process.error)
+        assert new.is_ready
         scene.site.units.remove(old)
         new.stop()
         scene.ground.run(1.0)
         health = scene.site.status()[AUDIT]
-        assert list(health["remedies"]) == ["Start one with the code that was released last"], health
+        (remedy,) = health["remedies"]
+        expect(remedy)
         assert scene.admin.service(AUDIT).builds()[-1].build in health["why"]
         scene.site.start(old)
         scene.ground.run(5.0)
         assert not old.process.is_ready
-        assert (
-            next(iter(scene.site.status()[AUDIT]["remedies"]))
-            == "Start one with the code that was released last"
-        )
+        assert next(iter(scene.site.status()[AUDIT]["remedies"])) == remedy
         old.process.kill()
         scene.site.start(scene.site.of(AUDIT)[0])
 
@@ -125,9 +137,7 @@ def test_an_old_replica_that_restarts_during_a_rollout_waits_while_a_new_handler
             old.process.stop()
             scene.site.start(old)
             assert not scene.ground.run(5.0, lambda: old.process.is_ready)
-            assert "lacks the handler that the running replicas have" in " ".join(
-                scene.site.run("status").text.split()
-            )
+            expect(warning(scene, AUDIT, "code_waits")["text"])
         assert scene.admin.schemas.catalogue().position == declared_at
         assert is_admitted()
         assert scene.ground.run(2.0, lambda: not old.process.is_running) and new.process.is_ready
@@ -177,7 +187,7 @@ def test_a_returning_build_is_refused_for_a_message_that_the_old_code_has_passed
         scene.ground.run(0.1)
         old.process.stop()
         scene.site.start(new)
-        assert scene.ground.run(20.0, lambda: "which the code before it has passed" in new.process.error)
+        expect_end(scene, new.process, 20.0)
         scene.site.units.remove(new)
         scene.site.start(old)
         assert scene.is_ready(AUDIT, 10.0)
@@ -199,7 +209,7 @@ def test_a_replica_ends_in_front_of_a_message_that_the_declared_build_passes():
         scene.site.start(old)
         scene.ground.run(2.0)
         assert is_admitted()
-        assert scene.ground.run(2.0, lambda: "a newer build of service audit does not" in new.process.error)
+        expect_end(scene, new.process, 2.0)
         assert old.process.is_ready
         scene.site.units.remove(new)
 
@@ -217,9 +227,7 @@ def test_after_an_abandoned_rollout_a_message_of_the_new_handler_is_refused_or_w
         if pause_s < 30:
             for _ in range(2):
                 scene.site.start(old)
-                assert scene.ground.run(
-                    5.0, lambda: "but a newer build of service audit" in old.process.error
-                )
+                expect_end(scene, old.process, 5.0)
             scene.site.start(new)
         scene.site.units.remove(old if pause_s < 30 else new)
         assert scene.is_ready(AUDIT, 5.0)
@@ -249,7 +257,7 @@ def test_an_old_replica_ends_in_front_of_a_sequenced_query_that_only_the_new_bui
 
         task = scene.customer._loop.create_task(ask())
         assert scene.ground.run(2.0, task.done) and task.result().value == app.Told()
-        assert scene.ground.run(1.0, lambda: "a newer build of service audit does" in old.process.error)
+        expect_end(scene, old.process, 1.0)
         scene.site.units.remove(old)
 
     play(story, checks_code=True)
@@ -261,7 +269,7 @@ def test_a_sender_waits_until_the_last_old_replica_of_its_consumer_is_gone():
         new = beside(scene, SHOP, WIDE)
         assert scene.ground.run(5.0, lambda: new.is_ready)
         scene.start(WALLETS, 2, WIDE)
-        assert "replicas with its older code still run" in scene.refusal("promote", WALLETS)
+        expect(scene.refusal("promote", WALLETS))
         scene.site.of(SHOP)[0].process.stop()
         scene.ground.run(1.5)
         scene.succeeds("promote", WALLETS)
@@ -336,9 +344,9 @@ def test_an_unknown_build_behind_an_unreadable_past_needs_live_outputs():
                 scene.site.units.pop().process.stop()
             new = beside(scene, SHOP, Doubling(build=7))
             assert not scene.ground.run(8.0, lambda one=new: one.is_ready or not one.is_running)
-            assert "cannot be compared with the log before" in " ".join(scene.site.run("status").text.split())
+            expect(warning(scene, SHOP, "check_waits")["steps"][0]["purpose"])
         scene.customer.pay("chain", 7)
-        assert scene.ground.run(2.0, lambda: "has changed, and differs" in new.error)
+        expect_end(scene, new, 2.0)
         scene.site.units.pop()
 
     play(story, 2, checks_code=True)
@@ -350,8 +358,8 @@ def test_a_reverted_service_lets_the_code_before_it_read_the_newer_outputs():
         after_an_express_payment(scene, shop_has_read_it=False)
         reverted = beside(scene, SHOP, first)
         scene.ground.run(4.0)
-        health = scene.site.status()[SHOP]
-        assert list(health["remedies"]) == ["Start one with the code that has answered last"], health
+        (remedy,) = scene.site.status()[SHOP]["remedies"]
+        expect(remedy)
         scene.site.start(scene.site.of(SHOP)[0])
         assert scene.ground.run(15.0, lambda: reverted.is_ready)
 
@@ -369,7 +377,7 @@ def test_a_reverted_reader_waits_until_the_code_before_it_has_read_the_newer_out
         scene.ground.run(0.2)
         scene.site.start_reader(FIRST)
         scene.ground.run(3.0)
-        assert "it would stop at a waiting message" in scene.site.status()[READER]["verdict"]["text"]
+        expect(scene.site.status()[READER]["verdict"]["text"])
         scene.replace_reader(newer)
         assert not scene.troubles()
         scene.replace_reader(FIRST)
@@ -390,7 +398,7 @@ def test_a_reverted_reader_takes_no_role_before_its_sender_has_gone_back():
         rows = len(scene.site.table.rows)
         scene.customer.pay("call", 5)
         assert not scene.ground.run(3.0, lambda: len(scene.site.table.rows) > rows)
-        assert "Deploy service wallets first" in scene.site.status()[READER]["verdict"]["text"]
+        expect(scene.site.status()[READER]["verdict"]["text"])
         scene.succeeds("rollback", WALLETS)
         assert scene.ground.run(3.0, lambda: len(scene.site.table.rows) > rows)
         scene.ground.run(3.0)

@@ -2,6 +2,8 @@
 
 import contextlib
 
+from sequencer.service import _contract_checks
+from support.expected import expect
 from support.machines.club import Audit, Fee, FeeOnAnswer, Gym
 from support.stepped.cluster import SteppedCluster
 from support.stepped.replicas import start_replica
@@ -26,4 +28,5 @@ def test_a_second_service_with_once_begins_only_when_it_has_followed_the_advice(
         assert names == ["audit", "gym"]
         assert not list((tmp_path / "fee-1-1").glob("snapshot*"))
         assert start(stack, FeeOnAnswer, name="fee")[1] == ["audit", "fee", "gym"]
-    assert caplog.text.count("service fee and service gym would disagree") == 1
+    (warning,) = (one.message for one in caplog.records if one.name == _contract_checks.__name__)
+    expect(warning)

@@ -20,6 +20,7 @@ from sequencer.object_store import ObjectStore
 from sequencer.service import open_replica
 from sequencer.service._trial._canary_page import canary_page
 from sequencer.types import FrameKind
+from support.expected import expect
 from support.machines.bank import SERVICE, Bank, Till
 from support.stepped.cluster import HOST, SteppedCluster
 
@@ -115,13 +116,13 @@ def test_the_age_of_a_report_file_follows_the_clock_of_the_cluster(tmp_path):
     bank = Bank(tmp_path)
     service = Admin(bank.cluster.connection, bank.cluster.environment).service("till", service_id=SERVICE)
 
-    def is_stale():
-        return "last report" in str(service.canary(states=[tmp_path / "2"]).status().unmet)
+    def expect_unmet():
+        expect("\n".join(service.canary(states=[tmp_path / "2"]).status().unmet) or "nothing")
 
     with bank.replica(Till, 1) as one, bank.replica(Till, 2, version=2, previous={1: [Till]}) as two:
         for jump_s in (0, 50 * 365 * 86_400):
             bank.cluster.jump(jump_s)
             bank.run(one, two, seconds=2)
-            assert not is_stale()
+            expect_unmet()
             bank.run(one, seconds=6)
-            assert is_stale()
+            expect_unmet()
