@@ -7,12 +7,14 @@ from pathlib import Path
 import msgspec
 import pytest
 import typer
+from sequencer._problems import problem_of
 from sequencer.admin._frame_switch._canary_reports import Found, Reports, Unread
 from sequencer.canary import CanaryReport, CanaryState, Gates
 from sequencer.cli.service.canary import CanaryOptions, GateOptions, app
 from sequencer.errors import FailedError, UnavailableError
 from sequencer.node.status import ConnectedReplica
 from sequencer.state_machine.versions import LogVersion
+from support.expected import expect, expect_error
 
 
 def found(replica, version=2, age_s=0.0, replicas=0):
@@ -37,37 +39,74 @@ def connected(*versions):
 
 
 @pytest.mark.parametrize(
-    ("reports", "evidence", "words"),
+    ("reports", "evidence", "is_complete"),
     [
-        ([found(2)], {"connected": connected(1, 2)}, None),
-        ([found(2)], {"connected": connected(1, 2, 3)}, None),
-        ([found(2)], {"connected": connected(1, 2, 2)}, "which are connected: 3"),
-        ([found(2)], {"connected": connected(1, 2, LogVersion(1, 2).number)}, "which are connected: 3"),
-        ([found(2)], {"connected": connected(1, 2, 2), "is_listed": True}, "which are connected: 3"),
-        ([found(2)], {"connected": connected(1)}, "replica 2 is not connected"),
-        ([found(2, replicas=2)], {"connected": connected(1, 2)}, "only 1 of 2"),
-        ([found(2, age_s=60)], {"connected": connected(1, 2)}, "60 s ago"),
-        ([found(2)], {"connected": connected(None, None)}, None),
-        ([found(2)], {"connected": connected(None, None, None)}, "which are connected: 3"),
-        ([found(2), found(3, version=3)], {"connected": connected(None, None, None)}, None),
-        ([found(2)], {"connected": connected(None, None, None), "directories": ["till-3-3"]}, None),
-        ([found(2)], {"connected": connected(None, None, None), "directories": ["till-2-3"]}, "connected: 3"),
-        ([found(2)], {}, "unknown whether there are further replicas"),
-        ([found(2)], {"is_listed": True}, None),
-        ([found(2, replicas=1)], {}, None),
-        ([found(2)], {"is_listed": True, "unread": [Unread(None, "Silence.")]}, "Silence"),
-        ([found(2)], {"connected": connected(1, 2), "unread": [Unread(1, "Silence.")]}, None),
-        (
+        pytest.param([found(2)], {"connected": connected(1, 2)}, True, id="connected"),
+        pytest.param([found(2)], {"connected": connected(1, 2, 3)}, True, id="other version"),
+        pytest.param([found(2)], {"connected": connected(1, 2, 2)}, False, id="silent replica"),
+        pytest.param(
+            [found(2)],
+            {"connected": connected(1, 2, LogVersion(1, 2).number)},
+            False,
+            id="silent returned replica",
+        ),
+        pytest.param(
+            [found(2)],
+            {"connected": connected(1, 2, 2), "is_listed": True},
+            False,
+            id="silent listed replica",
+        ),
+        pytest.param([found(2)], {"connected": connected(1)}, False, id="not connected"),
+        pytest.param([found(2, replicas=2)], {"connected": connected(1, 2)}, False, id="too few"),
+        pytest.param([found(2, age_s=60)], {"connected": connected(1, 2)}, False, id="stale"),
+        pytest.param([found(2)], {"connected": connected(None, None)}, True, id="older leader"),
+        pytest.param(
+            [found(2)], {"connected": connected(None, None, None)}, False, id="older leader, silent replica"
+        ),
+        pytest.param(
+            [found(2), found(3, version=3)],
+            {"connected": connected(None, None, None)},
+            True,
+            id="older leader, other report",
+        ),
+        pytest.param(
+            [found(2)],
+            {"connected": connected(None, None, None), "directories": ["till-3-3"]},
+            True,
+            id="older leader, other directory",
+        ),
+        pytest.param(
+            [found(2)],
+            {"connected": connected(None, None, None), "directories": ["till-2-3"]},
+            False,
+            id="older leader, own directory",
+        ),
+        pytest.param([found(2)], {}, False, id="no evidence"),
+        pytest.param([found(2)], {"is_listed": True}, True, id="listed"),
+        pytest.param([found(2, replicas=1)], {}, True, id="counted"),
+        pytest.param(
+            [found(2)], {"is_listed": True, "unread": [Unread(None, "Silence.")]}, False, id="unread page"
+        ),
+        pytest.param(
+            [found(2)],
+            {"connected": connected(1, 2), "unread": [Unread(1, "Silence.")]},
+            True,
+            id="unread page of another version",
+        ),
+        pytest.param(
             [found(2, replicas=1)],
             {"leader_error": UnavailableError("No leader.", retry_after_s=1)},
-            "No leader",
+            False,
+            id="no leader",
         ),
     ],
 )
-def test_reports_are_complete_only_if_they_agree_with_all_evidence(reports, evidence, words):
+def test_reports_are_complete_only_if_they_agree_with_all_evidence(reports, evidence, is_complete):
     reports = Reports("till", reports, **evidence)
     missing = reports.missing(2, is_active=False, allow_unseen=False)
-    assert [words in one for one in missing] == [True] if words else missing == []
+    assert len(missing) == (not is_complete)
+    for one in missing:
+        expect(one, numbers=True)
     is_stale = reports.found[0].is_stale
     assert reports.missing(2, is_active=False, allow_unseen=True) == (missing if is_stale else [])
 
@@ -75,8 +114,10 @@ def test_reports_are_complete_only_if_they_agree_with_all_evidence(reports, evid
 def test_the_default_version_is_the_newest_one_that_still_reports():
     reports = Reports("till", [found(2), found(3, version=3, age_s=60)], [Unread(None, "Silence.")])
     assert [one.report.replica for one in reports.of(None)] == [2]
-    with pytest.raises(FailedError, match=r"No replica of version 4 of till was found\. Silence\. Start"):
+    with expect_error(FailedError, numbers=True) as raised:
         reports.of(4)
+    assert (problem_of(raised.value).code, problem_of(raised.value).facts["unseen"]) == ("no_replica", [])
+    assert "Silence." in str(raised.value)
 
 
 def test_the_command_line_has_every_condition_with_its_default():
@@ -84,8 +125,10 @@ def test_the_command_line_has_every_condition_with_its_default():
 
 
 def test_a_connected_replica_without_a_report_is_named():
-    with pytest.raises(FailedError, match=r"connected and not active: 2\. .* --replica-address"):
+    with pytest.raises(FailedError) as raised:
         Reports("till", [], connected=connected(None, None)).of(None)
+    assert (problem_of(raised.value).code, problem_of(raised.value).facts["unseen"]) == ("no_replica", [2])
+    assert "--replica-address" in str(raised.value)
 
 
 def test_the_advised_promotion_has_the_same_conditions_and_replicas():

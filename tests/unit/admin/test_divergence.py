@@ -123,7 +123,7 @@ def test_a_state_that_contradicts_the_log_crosses_only_with_consent(desk, output
     assert "service run" in steps(desk)
     assert desk.start(never_equal, 2, 3, settings=TWO).mode is Mode.CONTRADICTING
     desk.start(FeeTill, 3, 9)
-    assert f"would lose {DISPUTED_ANSWERS}" in desk.refused("canary promote till")
+    assert DISPUTED_ANSWERS in desk.refused("canary promote till")
     assert DISPUTED_ANSWERS in desk.follow(steps(desk)["service canary promote"])
     assert desk.deposit(1) == 1229
     assert answers(desk) == (6, 6)

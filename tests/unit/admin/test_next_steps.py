@@ -1,5 +1,7 @@
 """A refused switch has a next step, also where the leader names none. Real: all parts, on a stepped cluster."""
 
+import json
+
 import pytest
 from sequencer.cli.exits import ExitCode
 from support.machines.bank import Till
@@ -27,7 +29,8 @@ def test_a_promotion_right_behind_a_rollback_says_what_to_wait_for(desk):
     desk.programs[3].is_paused = False
     desk.cluster.run(3)
     desk.deposit(4)
-    assert "withdrawn" not in desk.run(status)
+    problems = json.loads(desk.run(f"{status} -o json"))["problems"]
+    assert "version_withdrawn" not in [one["code"] for one in problems]
     desk.run("canary promote till --reinstate")
     assert [one[:2] for one in desk.switches()] == [(1, 2), (2, 1), (1, 2)]
 

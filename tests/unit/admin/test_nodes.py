@@ -1,6 +1,7 @@
 """Finding nodes and the leader, and who gets the token. The transport has prepared answers; time is simulated."""
 
 import json
+import re
 from uuid import UUID
 
 import pytest
@@ -10,6 +11,7 @@ from sequencer.errors import FailedError, UnavailableError
 from sequencer.monitoring import diagnose
 from sequencer.node.config import NodeConfig, PeerAddress
 from sequencer.node.peer_endpoints import admin_endpoint_of, cluster_digest
+from support.expected import expect_error
 
 OURS, THEIRS = UUID(int=1), UUID(int=2)
 TOKEN = 32 * "t"
@@ -71,17 +73,17 @@ def test_one_follower_leads_to_the_leader_and_the_log():
 
 
 @pytest.mark.parametrize(
-    ("network", "said"),
+    "network",
     [
-        ({"foreign": [2]}, "n2:7401 is not a node of cluster"),
-        ({"released": [2]}, "n2:7401 got no token"),
-        ({"silent": [2]}, "does not respond"),
-        ({"released": [1, 2, 3]}, "Node 2 is the leader. Add its admin endpoint with --node"),
+        pytest.param({"foreign": [2]}, id="foreign"),
+        pytest.param({"released": [2]}, id="released"),
+        pytest.param({"silent": [2]}, id="silent"),
+        pytest.param({"released": [1, 2, 3]}, id="all released"),
     ],
 )
-def test_an_unlisted_endpoint_gets_the_token_only_after_it_has_named_the_cluster(network, said):
+def test_an_unlisted_endpoint_gets_the_token_only_after_it_has_named_the_cluster(network):
     network = Network(**network)
-    with pytest.raises((UnavailableError, FailedError), match=said):
+    with expect_error((UnavailableError, FailedError), numbers=True):
         network.admin("n1:7401").leader()
     assert network.got_token == {1}
 
@@ -94,7 +96,7 @@ def test_a_transfer_does_not_say_that_a_lost_leader_continues():
             self.silent = (1, 2, 3)
             return Response(200, b'{"outcome": "started"}')
 
-    with pytest.raises(UnavailableError, match="No node responds"):
+    with expect_error(UnavailableError):
         Dying().admin("n1:7401").transfer_leadership()
 
 
@@ -104,16 +106,18 @@ def test_listed_nodes_of_an_older_release_work():
 
 def test_a_listed_node_of_another_cluster_ends_the_command():
     network = Network(foreign=[2])
-    with pytest.raises(FailedError, match="so it got no token"):
+    with expect_error(FailedError):
         network.admin("n2:7401", cluster=str(OURS)).trim(64)
     assert network.got_token == set()
-    with pytest.raises(FailedError, match=f"is a node of cluster {THEIRS}, not of {OURS}"):
+    with expect_error(FailedError) as raised:
         Network(foreign=[2], released=[2]).admin("n1:7401", "n2:7401").trim(64)
+    assert re.search(f"{THEIRS}.*{OURS}", str(raised.value))
 
 
 def test_the_log_is_not_used_if_the_listed_nodes_belong_to_two_clusters():
-    with pytest.raises(FailedError, match="n2:7401 is not a node of cluster"):
+    with expect_error(FailedError) as raised:
         Network(foreign=[2]).admin("n1:7401", "n2:7401").resolved()
+    assert "n2:7401" in str(raised.value)
     assert Network(silent=[2]).admin("n1:7401", "n2:7401").resolved().cluster == str(OURS)
 
 

@@ -1,6 +1,7 @@
 """Which cluster and which credentials flags, variables and profiles select. The files are real; no node runs."""
 
 import json
+import re
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,7 @@ from sequencer.admin._selection import select_cluster
 from sequencer.client import Client
 from sequencer.client.blocking import Client as BlockingClient
 from sequencer.errors import ConfigError
+from support.expected import expect_error
 
 LOCAL, PROD, OTHER = (f"00000000-0000-4000-8000-00000000000{number}" for number in (1, 2, 3))
 
@@ -74,23 +76,49 @@ def test_one_source_names_the_cluster_and_gets_only_its_token(
 
 
 @pytest.mark.parametrize(
-    ("variables", "flags", "said"),
+    ("variables", "flags", "named"),
     [
-        ({}, {"profile": "prod", **NODE}, "--profile selects a cluster"),
-        ({}, {"profile": "prod", "cluster": OTHER}, f"select cluster {PROD}"),
-        ({}, {"cluster": OTHER}, f"has cluster {LOCAL}"),
-        ({"PROFILE": "prod", "DIR": "x"}, {}, "SEQUENCER_PROFILE and SEQUENCER_DIR"),
-        ({"ADMIN": "variable:2", "DIR": "x"}, {}, "SEQUENCER_ADMIN and SEQUENCER_DIR"),
-        ({"ADDRESSES": "variable:1", "CLUSTER": OTHER}, {}, "another cluster than the one in .sequencer"),
-        ({"CLUSTER": OTHER}, {"addresses": ("flag:1",)}, "--connect and --cluster"),
-        ({"SECRET_FILE": "of-variable"}, {"identity": "desk"}, "--identity and --secret-file"),
-        ({"PROFILE": "staging"}, {}, "no profile staging. Profiles: prod"),
-        ({}, {"cluster": "main", **NODE}, "not a UUID"),
+        pytest.param({}, {"profile": "prod", **NODE}, "--profile", id="profile and node"),
+        pytest.param({}, {"profile": "prod", "cluster": OTHER}, PROD, id="profile and cluster"),
+        pytest.param({}, {"cluster": OTHER}, LOCAL, id="directory and cluster"),
+        pytest.param(
+            {"PROFILE": "prod", "DIR": "x"},
+            {},
+            "SEQUENCER_PROFILE.*SEQUENCER_DIR",
+            id="profile and directory",
+        ),
+        pytest.param(
+            {"ADMIN": "variable:2", "DIR": "x"},
+            {},
+            "SEQUENCER_ADMIN.*SEQUENCER_DIR",
+            id="admin and directory",
+        ),
+        pytest.param(
+            {"ADDRESSES": "variable:1", "CLUSTER": OTHER},
+            {},
+            r"\.sequencer",
+            id="addresses of another cluster",
+        ),
+        pytest.param(
+            {"CLUSTER": OTHER},
+            {"addresses": ("flag:1",)},
+            "--connect.*--cluster",
+            id="addresses without cluster",
+        ),
+        pytest.param(
+            {"SECRET_FILE": "of-variable"},
+            {"identity": "desk"},
+            "--identity.*--secret-file",
+            id="identity without secret",
+        ),
+        pytest.param({"PROFILE": "staging"}, {}, "staging.*prod", id="unknown profile"),
+        pytest.param({}, {"cluster": "main", **NODE}, "main", id="no uuid"),
     ],
 )
-def test_parts_of_two_clusters_are_refused(select, variables, flags, said):
-    with pytest.raises(ConfigError, match=said):
+def test_parts_of_two_clusters_are_refused(select, variables, flags, named):
+    with expect_error(ConfigError) as raised:
         select(variables, **flags)
+    assert re.search(named, str(raised.value))
 
 
 def test_a_directory_adds_its_admin_endpoints_only_to_its_own_cluster(select):
@@ -155,7 +183,7 @@ def test_a_mounted_secret_names_the_cluster_unless_something_else_does(
 def test_the_certificates_of_one_cluster_are_refused_beside_another(select):
     Path("cluster").write_text(PROD)
     Path("addresses").write_text("member:1")
-    with pytest.raises(ConfigError, match="selects another cluster"):
+    with expect_error(ConfigError):
         select({"TLS_DIR": "."})
 
 
@@ -175,5 +203,7 @@ def test_a_client_names_the_missing_variable(monkeypatch, kind, variables, missi
     Path(".sequencer/cluster.json").unlink()
     for name, value in variables.items():
         monkeypatch.setenv(f"SEQUENCER_{name}", value)
-    with pytest.raises(ConfigError, match=f"^The variable SEQUENCER_{missing} is not set"):
+    with pytest.raises(ConfigError) as raised:
         kind.from_environment()
+    assert raised.value.path == f"SEQUENCER_{missing}"
+    assert raised.value.path in str(raised.value)

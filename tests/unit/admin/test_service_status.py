@@ -13,6 +13,7 @@ from sequencer.node.service_view import ServiceView
 from sequencer.node.status import ConnectedReplica, ServiceStatus
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind, service_id
+from support.expected import expect
 from support.logs.builder import LogBuilder
 
 RETURNED = LogVersion(1, 2).number
@@ -99,28 +100,30 @@ def history(log, start=0, reports=NO_REPORTS):
 
 
 @pytest.mark.parametrize(
-    ("story", "words"),
+    ("story", "code"),
     [
         ("output", None),
         ("2 output", None),
-        ("2 output rollback output", "rewound already"),
+        ("2 output rollback output", "already_returned"),
         ("+2", None),
         ("+2 output 3 output", None),
         ("+2 output 2 output", None),
-        (f"+2 output +{RETURNED} output", "withdrawn version 2"),
+        (f"+2 output +{RETURNED} output", "already_returned"),
         (f"+2 output +{RETURNED} output {RETURNED} output", None),
-        ("2 rollback take-over output", "rewound already"),
-        ("+2 output", "continues the state"),
-        ("+2 progress", "continues the state"),
-        ("+2 output 3 cancel", "continues the state"),
-        (f"+2 output +{RETURNED} output +3 output", "continues the state"),
-        ("2 take-over output", "has taken over"),
-        ("+2 rollback take-over output", "already rewound"),
+        ("2 rollback take-over output", "already_returned"),
+        ("+2 output", "loses_state"),
+        ("+2 progress", "loses_state"),
+        ("+2 output 3 cancel", "loses_state"),
+        (f"+2 output +{RETURNED} output +3 output", "loses_state"),
+        ("2 take-over output", "may_lose_state"),
+        ("+2 rollback take-over output", "already_returned"),
     ],
 )
-def test_a_rewind_is_refused_only_if_it_would_lose_state(story, words):
+def test_a_rewind_is_refused_only_if_it_would_lose_state(story, code):
     found = find_rewind_harm(history(write(story)))
-    assert found is None if words is None else words in found.render()
+    assert (found and found.code) == code
+    if code == "already_returned":
+        expect(found.text, numbers=True)
 
 
 @pytest.mark.parametrize(
@@ -149,16 +152,19 @@ def test_the_replicas_decide_a_rewind_if_the_promotion_of_their_canary_was_force
     )
 
     def harm(story, *found, **evidence):
-        problem = find_rewind_harm(history(write(story), reports=Reports("till", list(found), **evidence)))
-        return problem and problem.render()
+        return find_rewind_harm(history(write(story), reports=Reports("till", list(found), **evidence)))
 
-    assert "continues the state" in harm("2 output", Found(report, "host:9464", 0.0))
+    assert harm("2 output", Found(report, "host:9464", 0.0)).code == "loses_state"
     assert harm("2 output 3 output", Found(report, "host:9464", 0.0)) is None
-    assert "cannot be asked. It is silent." in harm("2 output", unread=[Unread(2, "It is silent.")])
-    assert "cannot be asked. No leader." in harm("2 output", leader_error=FailedError("No leader."))
+    silent = harm("2 output", unread=[Unread(2, "It is silent.")])
+    assert silent.code == "may_lose_state" and "It is silent." in silent.text
+    leaderless = harm("2 output", leader_error=FailedError("No leader."))
+    assert leaderless.code == "may_lose_state" and "No leader." in leaderless.text
     assert harm("2 output", unread=[Unread(1, "It is silent.")]) is None
     connected = [ConnectedReplica(replica=4, is_active=True, version=2)]
-    assert "address of replica 4 is unknown" in harm("2 output", connected=connected)
+    unknown = harm("2 output", connected=connected)
+    assert unknown.code == "may_lose_state"
+    expect(unknown.text, numbers=True)
     assert harm("2 output", connected=connected, directories=["till-2-4"]) is None
     assert harm("2", unread=[Unread(2, "It is silent.")]) is None
 
@@ -167,4 +173,4 @@ def test_a_rewind_is_refused_if_the_promotion_was_trimmed():
     log = write("2 output")
     promotion, output = log.frames()[-2:]
     assert find_rewind_harm(history(log, start=promotion.at)) is None
-    assert "was trimmed" in find_rewind_harm(history(log, start=output.at)).render()
+    assert find_rewind_harm(history(log, start=output.at)).code == "may_lose_state"

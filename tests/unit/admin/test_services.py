@@ -1,9 +1,11 @@
 """Which services an administrator sees, and which one a change reaches. Real: the core, its endpoint and a replica."""
 
 import contextlib
+import json
 
 import pytest
 from msgspec.structs import replace
+from sequencer._problems import problem_of
 from sequencer.admin import Admin, ClusterStatus, NodeReport, judge_services
 from sequencer.cli.app import run
 from sequencer.cli.connection import ConnectionOptions
@@ -11,6 +13,7 @@ from sequencer.cli.status import headlines
 from sequencer.errors import FailedError, UnavailableError
 from sequencer.monitoring.doctor import Check, diagnose
 from sequencer.service import open_replica
+from support.expected import expect
 from support.machines.bank import SERVICE, Bank, Till
 
 
@@ -56,8 +59,13 @@ def test_the_id_of_another_service_is_refused(bank, admin):
         host.begin()
         program.run(host.turn)
         bank.cluster.run(3)
-        with pytest.raises(FailedError, match=f"belongs to service other, not to {name}"):
+        with pytest.raises(FailedError) as raised:
             admin.service(name, service_id=SERVICE + 1)
+        assert (problem_of(raised.value).code, problem_of(raised.value).facts["service"]) == (
+            "wrong_service_id",
+            name,
+        )
+        assert "other" in str(raised.value)
         assert admin.service("other", service_id=SERVICE + 1).status().name == "other"
         program.kill()
 
@@ -88,7 +96,9 @@ def test_no_command_calls_a_service_up_whose_replica_hangs(bank, admin, command)
         bank.cluster.run(3)
         program.run(lambda: None)
         bank.cluster.run(11)
-        assert "so they hang" in command("status")[1]
+        health = admin.service(SERVICE).health()
+        expect(health.why)
+        assert health.state == "down" and health.why in command("status")[1]
         assert service_findings(admin) == ["service_down"]
         program.kill()
 
@@ -106,8 +116,9 @@ def test_a_service_is_not_up_if_its_view_cannot_be_read(bank, admin):
 
 
 def test_a_lower_cluster_version_is_not_reported_as_finalized(command):
-    code, said = command("finalize", "--to-version", "2")
-    assert (code, "version 5 is finalized already" in said) == (1, True)
+    code, said = command("finalize", "--to-version", "2", "-o", "json")
+    problem = json.loads(said.splitlines()[0])["problem"]
+    assert (code, problem["code"], problem["facts"]) == (1, "already_finalized", {"version": 5})
     assert command("finalize", "--to-version", "5")[0] == 0
 
 
@@ -115,7 +126,7 @@ def test_the_status_names_more_silent_members_than_it_has_rows_for(admin):
     leader = admin.leader()
     members = tuple(replace(leader.members[0], id=number) for number in (1, 2, 3))
     cluster = ClusterStatus((NodeReport("a", replace(leader, members=members)), NodeReport("b", None)))
-    assert "These members have given no status: 2, 3." in headlines(cluster)
+    expect("\n".join(headlines(cluster)), numbers=True)
 
 
 def test_an_empty_name_selects_no_service(command):

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 import msgspec
 import pytest
-from sequencer._problems import Problem
+from sequencer._problems import Problem, problem_of
 from sequencer._records._bodies import promote_body, rollback_body
 from sequencer.admin import Admin, SwitchVoidError
 from sequencer.admin._verdict_switch import _awaits_round
@@ -21,6 +21,7 @@ from sequencer.errors import ConfigError, FailedError, RefusedError, RejectedErr
 from sequencer.state_machine import Context, StateMachine, handles, migrates
 from sequencer.types import FrameKind
 from sequencer.verdict import Terms
+from support.expected import expect, expect_error
 from support.machines.bank import SERVICE, Balance, Deposit, FragileTill, Till, WrongTill
 from support.stepped.desk import advised, open_desk
 from support.stepped.scheduler import ProgramFailedError
@@ -49,7 +50,8 @@ class SuperstitiousTill(Till, name="Till"):
 
     @migrates(from_version=1)
     def forward(self, before) -> None:
-        assert before.cents != 13
+        if before.cents == 13:
+            raise AssertionError("an unlucky balance")
 
 
 @pytest.fixture
@@ -58,54 +60,69 @@ def desk(tmp_path, monkeypatch, capsys):
         yield found
 
 
+def expect_output(text):
+    """Compare a text with the recorded one. Versions and counts matter; digests, positions and durations do not."""
+    expect(re.sub(r"\b[0-9a-f]{8,}\b|[\d.,]+ (µs|ms|s|B)\b|\d[\d.,:-]+\d", "#", text), numbers=True)
+
+
+def refusal(desk, line, expected=ExitCode.FAILED):
+    """Return the problem of a command that must refuse, and change nothing."""
+    before = desk.service.history()
+    printed = desk.run(f"{line} -o json", expected)
+    assert desk.service.history() == before
+    return msgspec.convert(json.JSONDecoder().raw_decode(printed)[0]["problem"], Problem)
+
+
 def promoted(desk, machine=Till, first=Till):
-    """Bring the service to version 2, with a balance of 3."""
+    """Bring the service to version 2, with a balance of 3. Return the output of the promotion."""
     desk.start(first, 1, 1)
     desk.deposit(1)
     desk.start(machine, 2, 2)
     desk.deposit(2)
-    assert "version 2 answers all messages" in desk.run("canary promote till")
+    said = desk.run("canary promote till")
+    assert desk.service.status().version == 2
+    return said
 
 
 def test_a_rollback_returns_to_the_version_that_was_continued_and_names_what_it_needs(desk):
-    promoted(desk, HoldingTill)
-    assert "is active already" in desk.refused("canary promote till")
-    assert re.search(r"till 2 up 2 version 1: 1", desk.run("status till"))
+    expect_output(promoted(desk, HoldingTill))
+    expect_output(desk.refused("canary promote till"))
+    expect_output(desk.run("status till"))
     desk.stop(1)
     assert desk.deposit(9) == 12
     said = desk.refused("canary rollback till")
-    assert "from version 2 to version 1" in said
+    expect_output(said)
     assert "canary start MODULE:CLASS --name till --version 1 --replica 3" in advised(said)[0]
     desk.start(Till, 1, 3)
-    assert "version 1 would lose Till.held" in desk.refused("canary rollback till")
-    assert "It has dropped Till.held" in desk.run("canary rollback till --may-lose")
-    assert "has returned to version 1 already" in desk.refused("canary rollback till")
-    assert "version 2 was withdrawn" in desk.refused("canary promote till")
+    for said in (desk.refused("canary rollback till"), desk.run("canary rollback till --may-lose")):
+        assert "Till.held" in said
+        expect_output(said)
+    expect_output(desk.refused("canary rollback till"))
+    expect_output(desk.refused("canary promote till"))
 
     desk.start(Till, 3, 4)
     assert desk.deposit(1) == 13
     status = desk.run("canary status till")
-    assert "would pause the service for about" in status
+    expect(status)
     desk.run(advised(status)[0])
-    assert "version 1 answers" in desk.run("canary rollback till")
+    expect_output(desk.run("canary rollback till"))
     assert desk.deposit(1) == 14
     assert [one[:2] for one in desk.switches()] == [(1, 2), (2, 1), (1, 3), (3, 1)]
-    assert re.search(r"rollback 3 1 transferred done", desk.run("history till"))
+    expect_output(desk.run("history till"))
 
 
-@pytest.mark.parametrize("way", ["and promote it", "Or return to version 1"])
+@pytest.mark.parametrize("way", ["promote", "rollback"])
 def test_the_status_of_a_halted_version_names_two_switches_that_answer_its_message(desk, way):
     promoted(desk, FragileTill)
     assert desk.deposit(13) == desk.deposit(4) == 3
     (health,) = json.loads(desk.run("status -o json"))
     assert (health["state"], health["version"]) == ("halted", 2)
-    assert "nothing to take over" in desk.run("take-over till", ExitCode.REFUSED)
-    if way == "and promote it":
-        assert (
-            "--version 3 --replica 3" in health["remedies"]["If the code is wrong, start a corrected version"]
-        )
+    assert refusal(desk, "take-over till", ExitCode.REFUSED).code == "nothing_to_take_over"
+    remedies = {one.split()[3]: one for one in health["remedies"].values()}
+    if way == "promote":
+        assert "--version 3 --replica 3" in remedies["start"]
         desk.start(Till, 3, 3)
-    desk.run(health["remedies"][way])
+    desk.run(remedies[way])
     assert desk.deposit(1) == 21
     assert desk.bank.balances() == [1, 3, 16, 20, 21]
 
@@ -119,18 +136,21 @@ def test_a_void_switch_is_no_success_and_corrected_code_keeps_its_number(desk):
     desk.programs[2].is_paused = True
     desk.bank.deposit(12)
     desk.admin.change("POST", f"/v1/services/{SERVICE}/switch", {"version": 2, "epoch": verdict.epoch})
-    assert re.search(r"till 1 switching none .* A promotion to version 2 is pending", desk.run("status"))
-    assert "has not converted the state" in desk.run("canary promote till --wait 1", ExitCode.UNAVAILABLE)
+    assert desk.service.health().state == "switching"
+    expect_output(desk.run("status"))
+    expect_output(desk.run("canary promote till --wait 1", ExitCode.UNAVAILABLE))
     assert "sequencer service cancel till" in desk.run("skip till 0", ExitCode.UNAVAILABLE)
-    with pytest.raises(SwitchVoidError, match="Version 1 goes on") as void:
+    with pytest.raises(SwitchVoidError) as void:
         desk.service.canary().promote(on_progress=lambda _: setattr(desk.programs[2], "is_paused", False))
     assert (void.value.epoch, void.value.reason) == (2, "failed")
-    assert re.search(r"till 1 up 1 .* did not happen, because the state could not be", desk.run("status"))
+    expect_output(str(void.value))
+    assert desk.service.health().state == "up"
+    expect_output(desk.run("status"))
     assert "AssertionError" in desk.refused(advised(str(void.value))[0])
     desk.stop(2)
     desk.start(Till, 2, 2)
     assert desk.deposit(1) == 14
-    assert "have the code" in desk.refused(f"canary promote till --code {verdict.code}0")
+    expect_output(desk.refused(f"canary promote till --code {verdict.code}0"))
     desk.run("canary promote till")
     assert desk.switches() == [(1, 2, "void"), (1, 2, "converted")]
     assert desk.deposit(1) == 15
@@ -144,17 +164,21 @@ def test_a_pending_switch_ends_by_a_command_or_at_its_deadline(desk, line):
     desk.programs[2].is_paused = True
     desk.admin.change("POST", f"/v1/services/{SERVICE}/switch", {"version": 2, "epoch": 1})
     if line is None:
-        assert "it was not finished in time" in desk.run("canary promote till", ExitCode.FAILED)
+        problem = json.JSONDecoder().raw_decode(desk.run("canary promote till -o json", ExitCode.FAILED))[0][
+            "problem"
+        ]
+        assert (problem["code"], problem["facts"]["reason"]) == ("switch_void", "deadline")
     else:
         desk.run(line)
-    assert "No switch of till is pending" in desk.refused("cancel till")
+    assert refusal(desk, "cancel till").code == "nothing_to_cancel"
     desk.run("cancel till --epoch 2")
     desk.programs[2].is_paused = False
     assert desk.deposit(1) == 2
     if line == "canary abort till":
         assert "--reinstate" in desk.refused("canary promote till")
     desk.run("canary promote till --reinstate")
-    assert "has happened already" in desk.run("cancel till --epoch 3", ExitCode.REFUSED)
+    facts = refusal(desk, "cancel till --epoch 3", ExitCode.REFUSED).facts
+    assert (facts["kind"], facts["outcome"]) == ("switch_decided", "converted")
     assert "canary rollback till" in desk.refused("canary abort till --version 2")
     assert desk.switches() == [(1, 2, "void"), (1, 2, "converted")]
 
@@ -172,12 +196,13 @@ def test_the_route_refuses_an_approval_of_other_code_or_another_epoch_and_judges
         ("switch", {"version": 2, "epoch": 1, "image": "é" * 1000}, "malformed"),
         ("skip", {"position": 0}, "not_halted"),
     ):
-        with pytest.raises(RefusedError) as refusal:
+        with pytest.raises(RefusedError) as raised:
             desk.admin.change("POST", f"{path}/{action}", body)
-        assert refusal.value.kind == kind
+        assert raised.value.kind == kind
     endpoint = desk.admin.leader_endpoint()
-    with pytest.raises(RefusedError, match="unknown parameter"):
+    with expect_error(RefusedError) as raised:
         endpoint.send("GET", f"{path}/verdict?min_mesages=5", None)
+    assert "min_mesages" in str(raised.value)
     assert desk.switches() == []
 
 
@@ -188,18 +213,19 @@ def test_commands_that_switch_by_a_frame_do_not_undo_a_transfer(desk):
     assert "canary rollback till" in desk.refused("rewind till")
     assert "canary rollback till --to-version 1" in desk.refused("force-promote till --version 1")
     assert "canary start MODULE:CLASS" in desk.refused("force-promote till --version 4")
-    assert "Omit --at" in desk.refused("canary promote till --at 99999999")
-    assert "get other answers" in desk.refused("canary promote till")
+    expect_output(desk.refused("canary promote till --at 99999999"))
+    expect_output(desk.refused("canary promote till"))
     desk.run("force-promote till --version 3")
     assert desk.deposit(1) == 6
     desk.stop(2)
-    assert "Start one first" in desk.refused("rewind till --discard-state")
+    assert refusal(desk, "rewind till --discard-state").code == "no_replica"
     desk.start(Till, 2, 2)
     desk.run("rewind till --discard-state")
     assert desk.deposit(1) == 6
-    said = desk.refused("rewind till --discard-state")
-    assert "rewound to version 2 already" in said
-    desk.run(advised(said)[0])
+    problem = refusal(desk, "rewind till --discard-state")
+    assert problem.code == "already_returned"
+    expect_output(problem.text)
+    desk.follow(problem.steps[0])
     assert desk.service.status().version == 3
 
 
@@ -214,7 +240,9 @@ def test_replicas_with_the_previous_code_switch_and_return_inside_their_process(
     at = f" --at {desk.cluster.log.end + 100_000} --wait 0" if is_planned else ""
     if not is_planned:
         desk.stop(1)
-    assert "would lose Till.held" in desk.refused(f"canary rollback till{at}")
+    said = desk.refused(f"canary rollback till{at}")
+    assert "Till.held" in said
+    expect_output(said)
     desk.run(f"canary rollback till --may-lose{at}")
     desk.cluster.end_segment()
     assert desk.deposit(1) == 11
@@ -223,7 +251,7 @@ def test_replicas_with_the_previous_code_switch_and_return_inside_their_process(
         (2, None, "in_process"),
         (1, 2, back),
     ]
-    assert "has returned to version 1 already" in desk.refused("canary rollback till")
+    expect_output(desk.refused("canary rollback till"))
 
 
 def test_a_version_that_recomputes_the_state_is_promoted_and_rewound(desk):
@@ -231,15 +259,17 @@ def test_a_version_that_recomputes_the_state_is_promoted_and_rewound(desk):
     desk.deposit(1)
     desk.start(Till, 2, 2, recomputes=True)
     said = desk.refused("canary promote till")
-    assert "1 messages get other answers" in said and "such as --max-differences 10." in said
-    assert "answered 1 compared messages differently" in desk.run("canary promote till --max-differences 1")
+    assert "--max-differences 10." in said
+    expect_output(said)
+    expect_output(desk.run("canary promote till --max-differences 1"))
     assert desk.deposit(1) == 2
     assert "canary start MODULE:CLASS --name till --version 1" in desk.refused("canary rollback till")
-    assert "switches to version 1" in desk.run("rewind till")
+    expect_output(desk.run("rewind till"))
     assert desk.deposit(1) == 6
     blind = Admin(replace(desk.cluster.connection, admin_endpoints=()), desk.cluster.environment)
-    with pytest.raises(FailedError, match="rewound already"):
+    with pytest.raises(FailedError) as raised:
         blind.service("till", service_id=SERVICE).rewind()
+    assert problem_of(raised.value).code == "already_returned"
     desk.run(advised(desk.refused("rewind till"))[0])
     assert desk.deposit(1) == 4
 
@@ -249,8 +279,9 @@ def test_a_standby_is_not_promoted_without_the_leaders_verdict(desk):
     desk.start(Till, 2, 2)
     desk.deposit(1)
     admin = Admin(replace(desk.cluster.connection, admin_endpoints=()), desk.cluster.environment)
-    with pytest.raises(FailedError, match="add one with --node"):
+    with expect_error(FailedError) as raised:
         admin.service("till", service_id=SERVICE).canary(states=[desk.bank.directory / "2"]).promote()
+    assert "--node" in str(raised.value)
     assert desk.switches() == []
 
 
@@ -259,11 +290,13 @@ def test_no_frame_discards_the_state_unless_its_sender_has_looked_for_standbys(d
     desk.deposit(1)
     desk.start(WrongTill, 2, 2)
     blind = Admin(replace(desk.cluster.connection, admin_endpoints=()), desk.cluster.environment)
-    with pytest.raises(RefusedError, match="name an admin endpoint with --node"):
+    with pytest.raises(RefusedError) as raised:
         blind.service("till", service_id=SERVICE).force_promote(2)
+    assert raised.value.kind == "unchecked_switch" and "--node" in str(raised.value)
     desk.stop(2)
-    assert "Start them" in desk.refused("force-promote till --version 2")
-    assert "Start them" in desk.run("force-promote till --version 2 --allow-unseen", ExitCode.REFUSED)
+    assert refusal(desk, "force-promote till --version 2").code == "replicas_unseen"
+    expect_output(desk.refused("force-promote till --version 2"))
+    expect_output(desk.run("force-promote till --version 2 --allow-unseen", ExitCode.REFUSED))
     desk.start(WrongTill, 2, 2)
     desk.run("force-promote till --version 2")
     # Releases up to 0.2.0 send these commands.
@@ -286,7 +319,7 @@ def test_a_rollback_to_other_code_than_the_version_had_needs_consent(desk):
         desk.run(f"canary promote till --version {version}")
     desk.stop(2)
     desk.start(WrongTill, 2, 4)
-    assert "now have other code" in desk.refused("canary rollback till")
+    expect_output(desk.refused("canary rollback till"))
     desk.stop(4)
     desk.start(Till, 2, 5)
     desk.run("canary rollback till")
@@ -316,7 +349,8 @@ def test_a_canary_whose_code_may_hang_is_not_ready(desk, monkeypatch):
     monkeypatch.setattr(LocalWorker, "send", lambda *_: None)
     desk.bank.deposit(1)
     desk.cluster.run(0.6)
-    assert "is still working on the inputs" in " ".join(desk.service.canary().status().unmet)
+    problems = desk.service.canary().status().verdict.problems
+    assert [one.code for one in problems if "overdue_at" in one.facts] == ["state_not_compared"]
 
 
 def test_the_verdict_says_in_a_field_that_only_a_comparison_of_the_state_is_missing(desk):
@@ -339,7 +373,7 @@ def test_the_wait_for_a_rehearsal_is_the_one_that_the_user_has_named(desk):
     desk.start(Till, 2, 2)
     desk.deposit(1)
     desk.programs[1].is_paused = True
-    assert "The rehearsal has not ended in 2 s" in desk.refused("canary promote till --wait 2")
+    expect(desk.refused("canary promote till --wait 2"), numbers=True)
 
 
 def test_standbys_are_not_left_to_compute_a_state_from_a_log_that_is_trimmed(desk):
@@ -350,11 +384,14 @@ def test_standbys_are_not_left_to_compute_a_state_from_a_log_that_is_trimmed(des
     desk.run("force-promote till --version 2")
     desk.cluster.trim(floor)
     desk.start(Till, 3, 3)
-    assert "trimmed and not archived" in desk.refused("force-promote till --version 3 --discard-state")
+    assert refusal(desk, "force-promote till --version 3 --discard-state").code == "log_is_gone"
     desk.run("force-promote till --version 3")
     assert desk.deposit(1) == 2
-    with pytest.raises(ProgramFailedError, match="without --recompute"):
+    with pytest.raises(ProgramFailedError) as raised:
         desk.start(Till, 4, 4, recomputes=True)
+    assert problem_of(raised.value.__cause__).code == "cannot_recompute" and "--recompute" in str(
+        raised.value
+    )
 
 
 def test_an_abort_without_a_version_does_not_withdraw_the_target_of_a_rollback(desk):
@@ -362,7 +399,7 @@ def test_an_abort_without_a_version_does_not_withdraw_the_target_of_a_rollback(d
     desk.service.canary().rollback(
         wait_s=0, on_progress=lambda _: setattr(desk.programs[1], "is_paused", True)
     )
-    assert "No new version" in desk.run("canary abort till", ExitCode.FAILED)
+    assert refusal(desk, "canary abort till").code == "no_replica"
     desk.programs[1].is_paused = False
     assert desk.deposit(1) == 4
     assert desk.switches()[-1] == (2, 1, "converted")
@@ -390,8 +427,7 @@ def test_a_refusal_has_its_code_and_its_steps_in_json(desk):
     position = desk.bank.deposit(13)
     desk.cluster.run_until(lambda: desk.service.health().state == "halted")
     desk.cluster.run(2)
-    printed = desk.refused(f"skip till {position} --timer 1 -o json")
-    problem = msgspec.convert(json.JSONDecoder().raw_decode(printed)[0]["problem"], Problem)
+    problem = refusal(desk, f"skip till {position} --timer 1")
     assert (problem.code, problem.facts["position"]) == ("skip_not_timer", position)
     desk.run(f"{problem.steps[0].words.removeprefix('service ')}")
     assert desk.deposit(1) == 1
@@ -441,7 +477,7 @@ def test_a_forced_promotion_tells_the_log_that_replicas_with_the_previous_code_c
 def test_only_consent_or_the_old_name_leaves_the_origin_of_the_state_to_unseen_replicas(desk, words):
     desk.start(Till, 1, 1)
     desk.deposit(1)
-    assert "it is unknown whether" in desk.refused("force-promote till --version 2")
+    assert refusal(desk, "force-promote till --version 2").code == "replicas_unseen"
     desk.run(f"{words} till --version 2 --wait 0")
     desk.start(WrongTill, 2, 2, previous={1: [Till]})
     assert desk.deposit(1) == 3
@@ -459,7 +495,8 @@ def test_a_replica_does_not_continue_a_state_that_the_promotion_has_discarded(de
     desk.start(Till, 2, 2, previous={1: [FragileTill]})
     desk.deposit(1)
     assert desk.bank.balances() == answered
-    assert "start it without `--previous`" in desk.service.health().why
+    assert "--previous" in desk.service.health().why
+    expect_output(desk.service.health().why)
     desk.stop(2)
     desk.start(Till, 2, 3, standby=False)
     assert desk.deposit(1) == cents + 3
@@ -470,7 +507,8 @@ def test_a_repeated_forced_promotion_is_refused_and_a_rewind_never_stays_with_th
     desk.deposit(1)
     desk.start(WrongTill, 2, 2)
     desk.run("force-promote till --version 2")
-    assert "Version 2 is active already" in desk.refused("force-promote till --version 2")
+    problem = refusal(desk, "force-promote till --version 2")
+    assert (problem.code, problem.facts["version"]) == ("already_active", 2)
     assert desk.deposit(1) == 3
     # The repair of a divergence begins such an epoch.
     desk.bank.promote(2)

@@ -29,6 +29,7 @@ from sequencer.object_store import ObjectStore
 from sequencer.replay import RecordedLog
 from sequencer.state_machine import message
 from sequencer.types import FrameKind, service_id
+from support.expected import expect
 from support.logs import files
 from support.logs.timed import CLUSTER, TimedLog, ns
 
@@ -53,6 +54,11 @@ def analyze(tmp_path):
 def printed(capsys, *words):
     assert run(["analyze", *words, "-ojson"]) == 0, capsys.readouterr().err
     return json.loads(capsys.readouterr().out)
+
+
+def notes_in(page, element):
+    """Return the explanations in one element of a report."""
+    return re.findall('<p class="dim">(.*?)</p>', re.search(f"(?s)<{element}>.*</{element}>", page)[0])
 
 
 def test_figures_equal_those_of_a_plain_computation(analyze):
@@ -145,7 +151,7 @@ def test_a_trim_behind_the_scan_costs_only_the_chains(tmp_path):
         RecordedLog(tmp_path), until=len(log.encode()), on_progress=lambda _: segment.unlink()
     )
     assert (found.total.outputs, found.chains) == (1, [])
-    assert found.notes[0].startswith("The chains end early")
+    expect(found.notes[0])
 
 
 def test_events_are_those_that_took_effect(analyze):
@@ -169,16 +175,17 @@ def test_events_are_those_that_took_effect(analyze):
     switch(10, SwitchKind.ROLLBACK, 1, Converted(request=8, epoch=7, version=1, start=8, digest=0))
     log.election(11)
     found = analyze(log)
-    assert [((one.time_ns - ns(0)) // 10**9, one.kind, one.text) for one in found.events] == [
-        (0, "election", "Node 1 leads term 1."),
-        (2, "upgrade", "Cluster version 3 is finalized."),
-        (6, "promotion", "ledger switches to version 2."),
-        (7, "rollback", "ledger returns to its previous version."),
-        (8, "void", "A switch of ledger is void (deadline), and its version stays."),
-        (9, "promotion", "ledger switches to version 4, in the image l:2."),
-        (10, "rollback", "ledger returns to version 1, in the image l:2."),
-        (11, "election", "Node 1 leads term 2."),
+    assert [((one.time_ns - ns(0)) // 10**9, one.kind) for one in found.events] == [
+        (0, "election"),
+        (2, "upgrade"),
+        (6, "promotion"),
+        (7, "rollback"),
+        (8, "void"),
+        (9, "promotion"),
+        (10, "rollback"),
+        (11, "election"),
     ]
+    expect("\n".join(one.text for one in found.events), numbers=True)
     assert found.event_counts == {"election": 2, "upgrade": 1, "promotion": 2, "rollback": 2, "void": 1}
     letters = re.findall(r">([A-Z]+)</text></g>", render_report(found))
     assert letters == ["E", "U", "P", "B", "V", "P", "B", "E"]
@@ -214,10 +221,11 @@ def test_a_restore_is_marked_once_and_is_neither_a_stall_nor_a_jump(tmp_path, ca
     # Without the store, only the default range may begin later.
     part = printed(capsys, "--log=.")
     assert part["start"] == start
-    assert part["notes"][0].startswith(f"The log before position {start} is left out.")
+    assert str(start) in part["notes"][0]
+    expect(part["notes"][0])
     for option in ("--from=0", f"--to={len(old)}"):
         assert run(["analyze", "--log=.", option]) != 0
-        assert "no store is named" in capsys.readouterr().err
+        expect(capsys.readouterr().err)
 
 
 def test_a_timer_behind_a_late_output_is_not_blamed_for_its_wait(analyze):
@@ -227,7 +235,8 @@ def test_a_timer_behind_a_late_output_is_not_blamed_for_its_wait(analyze):
     log.output(60.5, "clock", first)
     found = analyze(log)
     assert [one.slowest.position for one in found.chains] == [first.at]
-    assert "(50 s at book)" in render_report(found)
+    (summary,) = re.findall("<summary>(.*?)</summary>", render_report(found))
+    expect(re.sub("<.*?>", "", summary), numbers=True)
 
 
 def test_damage_is_an_error_whose_advice_works(tmp_path, capsys):
@@ -245,8 +254,9 @@ def test_damage_is_an_error_whose_advice_works(tmp_path, capsys):
 def test_an_empty_range_gives_an_empty_report(tmp_path, capsys):
     TimedLog().write(tmp_path)
     assert run(["analyze", "--log=.", "--to=0"]) == 0
-    assert "Read 0 frames" in capsys.readouterr().out
-    assert "without any frame" in (tmp_path / "report.html").read_text()
+    expect(capsys.readouterr().out)
+    expect(*notes_in((tmp_path / "report.html").read_text(), "header"), numbers=True)
+    assert printed(capsys, "--log=.", "--to=0")["frames"] == 0
     assert printed(capsys, "--log=.")["frames"] == 1
 
 
@@ -269,7 +279,7 @@ def test_only_a_report_is_replaced(tmp_path, capsys):
     (tmp_path / "index.html").write_text("<!doctype html>mine")
     for name in ("index.html", "log", "missing/report.html"):
         assert run(["analyze", name, "--log=."]) != 0
-        assert "Choose another" in capsys.readouterr().err
+        expect(capsys.readouterr().err)
     assert (tmp_path / "index.html").read_text() == "<!doctype html>mine"
     assert [run(["analyze", "--log=."]) for _ in range(2)] == [0, 0]
     assert sorted(one.name for one in tmp_path.iterdir()) == ["index.html", "log", "report.html"]
@@ -285,7 +295,7 @@ def test_payloads_can_be_left_out_and_names_do_not_control_the_terminal(tmp_path
         assert run(["analyze", "--log=.", f"--types={__name__}:Order", option]) == 0
         assert ("secret" in (tmp_path / "report.html").read_text()) == is_shown
         out = capsys.readouterr().out
-        assert "a\\u001b[2J\\nb sent nothing for at least 9 s" in out
+        expect("\n".join(one for one in out.splitlines() if "a\\u001b[2J\\nb" in one), numbers=True)
         assert "\x1b" not in out
 
 
@@ -302,12 +312,12 @@ def test_a_year_with_thousands_of_services_and_schemas_gives_a_bounded_report(an
             log.call(day * 86_400 + 1, name, day % 7 / 100)
     found = analyze(log, types=[Order])
     assert (len(found.services), len(found.schemas), len(found.events)) == (4096, 20, 100)
-    assert found.notes == ["Only 4,096 services are analyzed, which leaves out 104 outputs."]
+    expect(*found.notes, numbers=True)
     assert 128 <= len(found.timeline) <= 256
     page = render_report(found)
     assert len(page.encode()) < 1 << 20
-    assert "50 of 4,097 verdicts" in page
-    assert "the last 100 of 366 elections" in page
+    for total in ("4,097", "366"):
+        expect(*(one for one in notes_in(page, "main") if total in one), numbers=True)
 
 
 def test_the_last_timestamp_is_a_date(analyze):

@@ -9,6 +9,7 @@ from sequencer.analysis import analyze_log
 from sequencer.cli.app import run
 from sequencer.replay import RecordedLog
 from sequencer.types import FrameKind, service_id
+from support.expected import expect
 from support.logs.timed import TimedLog, ns
 
 
@@ -76,12 +77,9 @@ def test_a_stall_begins_with_the_input_and_not_with_the_silence(judge):
     serve(log, "other", range(200), 0.001)
     (verdict,) = judge(log)
     assert periods([verdict]) == [("stuck", "ledger", (100, 142), (150, 156))]
-    assert verdict.text == (
-        "ledger sent nothing for at least 42 s while an input or a timer waited, from 2026-01-01 00:01:40 to 00:02:22 "
-        "UTC. That is the worst of 2 such periods."
-    )
+    expect(verdict.text, numbers=True)
     assert verdict.periods[0].position == waiting.at
-    assert "busy with a backlog" in verdict.advice
+    expect(verdict.advice)
 
 
 def test_the_advised_trace_shows_both_ends_of_a_long_wait(judge, tmp_path, capsys):
@@ -140,7 +138,7 @@ def test_an_overloaded_service_has_a_growing_backlog_and_then_lags(judge):
     serve(log, "ledger", [100 + one / 10 for one in range(1000)], 0.11)
     lagging, growing = judge(log)
     assert periods([lagging]) == [("lagging", "ledger", (121, 210))]
-    assert lagging.text.endswith("00:02:00 to 00:03:30 UTC, and was at least 10.1 s behind at its worst.")
+    expect(lagging.text, numbers=True)
     assert (growing.kind, growing.is_critical) == ("growing_backlog", False)
     assert ns(100) <= growing.periods[0].from_ns < ns(101) < ns(195) < growing.periods[0].until_ns <= ns(200)
 
@@ -162,8 +160,7 @@ def test_a_wait_across_windows_is_not_stated_as_its_part(judge):
     verdicts = judge(log)
     assert [one.kind for one in verdicts] == ["stuck", "lagging"]
     for one in verdicts:
-        assert "at least" in one.text
-        assert one.text.endswith("the longest whole round trip of ledger was 8 min.")
+        expect(one.text, numbers=True)
 
 
 @pytest.mark.parametrize(
@@ -210,4 +207,4 @@ def test_an_input_before_the_range_waits_only_from_its_start(tmp_path):
     found = analyze_log(RecordedLog(log.write(tmp_path)), begin=ticks[50].at)
     assert periods(found.verdicts) == [("stuck", f"service {service_id('ledger')}", (50, 90))]
     assert (found.services[0].total.measured, found.chains) == (0, [])
-    assert found.notes == ["The round trips omit 1 output with a cause outside of the analyzed range."]
+    expect(*found.notes, numbers=True)

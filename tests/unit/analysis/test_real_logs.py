@@ -49,7 +49,7 @@ def check_against_frames(log, found):
         one.timestamp_ns - frames[one.cause].timestamp_ns for one in outputs if one.cause in frames
     )
     assert found.event_counts["election"] == sum(one.kind == FrameKind.NEW_TERM for one in frames.values())
-    assert "Slowest chains" in render_report(found)
+    assert render_report(found).count("<summary>") >= len(found.chains) > 0
 
 
 @pytest.mark.parametrize("release", ["0.1.0", "0.2.0"])
@@ -64,7 +64,7 @@ def test_the_disk_of_a_release(tmp_path, release, name):
         assert (counts, found.notes) == ([1, 1, int(release != "0.1.0")], [])
     else:
         assert found.start == log.start > 0
-        assert "is left out" in found.notes[0]
+        assert str(log.start) in found.notes[0]
 
 
 def test_the_store_of_a_release_across_its_restore(tmp_path):

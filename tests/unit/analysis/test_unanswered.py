@@ -1,11 +1,14 @@
 """The end of a log in an analysis. Logs with planned times go in, through the native scan. No node runs."""
 
+import re
+
 import pytest
 from sequencer._native import encode_record
 from sequencer._records._bodies import progress_body
 from sequencer.analysis import analyze_log, render_report
 from sequencer.replay import RecordedLog
 from sequencer.types import FrameKind, service_id
+from support.expected import expect
 from support.logs.timed import TimedLog, ns
 
 
@@ -35,10 +38,7 @@ def test_inputs_that_lack_their_usual_answer_are_named_without_a_verdict(analyze
     found = analyze(log)
     (missed,) = found.unanswered
     assert (found.verdicts, missed.schemas, missed.position) == ([], {"schema 1": 3}, oldest.at)
-    assert missed.text == (
-        "ledger has not answered 3 inputs (schema 1) since 2026-01-01 00:01:00 UTC, 40 s before the end. It had "
-        "answered each of the 20 such inputs before them. Its last output or progress was 39 s before the end."
-    )
+    expect(missed.text, numbers=True)
     page = render_report(found)
     assert missed.text in page
     assert "verdict fine" not in page
@@ -78,4 +78,4 @@ def test_a_log_without_outputs_is_not_called_fine(analyze):
     log.ticks(0, 100)
     page = render_report(analyze(log))
     assert "verdict fine" not in page
-    assert "tells nothing about the speed of a service" in page
+    expect(*re.findall('<div class="verdict"><p><b>.*?</b>(.*?)</p>', page))

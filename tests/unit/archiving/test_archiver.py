@@ -15,6 +15,7 @@ from sequencer.archiving._state_search import StateSearch
 from sequencer.archiving._write_gate import WriteGate
 from sequencer.backup import CoreStates, LogPoint, StoredCluster
 from sequencer.errors import UnavailableError
+from support.expected import expect
 from support.logs.stored import OLD, PARTS, StoredLog, damage
 from support.processes.dev_cluster import WAIT_S
 
@@ -157,16 +158,18 @@ def test_the_status_follows_the_store(tmp_path):
         check.check()
         return check.obstacle
 
-    assert ("not been checked" in check.obstacle, check.checked_at) == (True, None)
+    assert check.checked_at is None
+    expect(check.obstacle)
     assert obstacle() == ""
     assert check.checked_at is not None
     stored.path(2).unlink()
-    assert "No intact snapshot of service bank" in obstacle()
+    assert "bank" in obstacle()
+    expect(check.obstacle)
     stored.save_snapshot(4)
     assert obstacle() == ""
     assert StoredCluster([stored.store], OLD).state_at(LogPoint()).position == stored.log.end
     stored.path(PARTS - 1).unlink()
-    assert "gap" in obstacle()
+    expect(obstacle())
     (stored.directory / "clusters").rename(tmp_path / "away")
     (stored.directory / "clusters").touch()
     assert "Not a directory" in obstacle()

@@ -13,8 +13,9 @@ def test_a_closed_cluster_refuses_messages_and_its_store_gets_the_closing_frame(
     backup.post("/v1/backup/close")
     closed_at = backup.cluster.status().retention.closed_at
     assert last < closed_at
-    with pytest.raises((SequencerError, AssertionError), match="replaced"):
+    with pytest.raises(SequencerError) as raised:
         backup.cluster.requester.publish(b"too late")
+    assert raised.value.kind == "replaced"
     backup.post("/v1/backup/close")
     assert backup.cluster.status().retention.closed_at == closed_at
     backup.cluster.run_until(lambda: archiver.position > closed_at and not archiver.obstacle)

@@ -12,7 +12,10 @@ from sequencer.errors import SequencerError
 from sequencer.object_store import ObjectStore
 from support.stepped.backup import Backup
 
-ADVICE = "the nodes keep the log for earlier stores"
+
+def take_over_advice(caplog):
+    """Return the warnings that advise `--take-over`."""
+    return [one for one in caplog.records if "--take-over" in getattr(one, "facts", {}).get("next", "")]
 
 
 def start_of_restore(backup, store):
@@ -51,8 +54,9 @@ def copy_a_segment(backup, *stores, **options):
 def test_an_archiver_with_another_store_frees_nothing_however_often_it_runs(backup):
     for _ in range(2):
         floor = copy_a_segment(backup, "export")
-        with pytest.raises(SequencerError, match="the archive needs the log"):
+        with pytest.raises(SequencerError) as raised:
             backup.post("/v1/trim", floor=floor)
+        assert (raised.value.kind, raised.value.facts["holder"]) == ("trim_held", "archive")
     (archiver,) = backup.start("regular")
     wait_until_reported(backup, floor)
     backup.cluster.trim(floor)
@@ -61,11 +65,11 @@ def test_an_archiver_with_another_store_frees_nothing_however_often_it_runs(back
 
 def test_the_advice_moves_the_cluster_to_another_store(backup, caplog):
     copy_a_segment(backup, "new")
-    assert caplog.text.count(ADVICE) == 1
+    assert len(take_over_advice(caplog)) == 1
     caplog.clear()
     backup.cluster.trim(copy_a_segment(backup, "new", takes_over=True))
     backup.cluster.trim(copy_a_segment(backup, "new"))
-    assert ADVICE not in caplog.text
+    assert not take_over_advice(caplog)
 
 
 def test_a_store_that_was_added_beside_the_regular_one_can_go_on_alone(backup, caplog):
@@ -73,7 +77,7 @@ def test_a_store_that_was_added_beside_the_regular_one_can_go_on_alone(backup, c
     if backup.holds():
         backup.post("/v1/backup/release", store=backup.url("regular"))
     backup.cluster.trim(copy_a_segment(backup, "added"))
-    assert ADVICE not in caplog.text
+    assert not take_over_advice(caplog)
 
 
 def test_a_store_of_an_earlier_release_has_no_notes_and_is_a_regular_one(backup):

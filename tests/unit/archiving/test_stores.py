@@ -25,8 +25,10 @@ from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import LogFullError, NotAuthorizedError, SequencerError, StorageError, UnavailableError
 from sequencer.object_store import ObjectStore, new_key
+from sequencer.object_store._sealing import MissingKeyError
 from sequencer.types import FrameKind, Position
 from support.environment import outage
+from support.expected import expect, expect_error
 from support.logs.stored import damage
 from support.stepped.backup import Backup
 from support.stepped.requester import Requester
@@ -45,9 +47,12 @@ def test_an_archiver_with_another_store_does_not_free_what_the_first_store_lacks
     backup.start("export")
     floor = backup.cluster.end_segment()
     backup.wait_for_hold("export", floor)
-    with pytest.raises(SequencerError, match=f"the store {backup.url('regular')} holds the log"):
+    with pytest.raises(SequencerError) as raised:
         backup.post("/v1/trim", floor=floor)
-    assert backup.cluster.status().retention.holder.title == f"The store {backup.url('regular')}"
+    assert raised.value.kind == "trim_held" and backup.url("regular") in str(raised.value)
+    holder = backup.cluster.status().retention.holder
+    assert (holder.kind, holder.name) == ("archive", backup.url("regular"))
+    expect(holder.title)
     backup.program.kill()
     backup.start("regular")
     backup.wait_for_hold("regular", floor)
@@ -101,8 +106,9 @@ def test_the_advice_frees_a_disk_that_a_lost_store_has_filled(backup, monkeypatc
     floor = cluster.end_segment()
     cluster.node.set_free_bytes(0)
     cluster.run_until(lambda: cluster.status().disk.is_low)
-    with pytest.raises(LogFullError, match=f"the store {backup.url('lost')} holds the log"):
+    with pytest.raises(LogFullError) as raised:
         cluster.requester.publish(b"message")
+    assert backup.url("lost") in str(raised.value)
 
     code, said = release(backup.url("mistyped"))
     assert (code, backup.url("lost") in said, list(backup.holds())) == (
@@ -111,7 +117,8 @@ def test_the_advice_frees_a_disk_that_a_lost_store_has_filled(backup, monkeypatc
         ["lost"],
     )
     code, said = release(backup.url("lost"))
-    assert (code, "Service bank holds the log" in said, "backup archiver --store" in said) == (0, True, True)
+    assert (code, "bank" in said, "backup archiver --store" in said) == (0, True, True)
+    expect(said)
     backup.start("spare")
     backup.wait_for_hold("spare", floor)
     cluster.trim(floor)
@@ -176,8 +183,9 @@ def test_an_archiver_with_the_wrong_key_stores_nothing(backup, monkeypatch):
     before = sorted(backup.directory.rglob("*.frames"))
     monkeypatch.setenv("SEQUENCER_STORE_KEY", new_key())
     backup.start("one")
-    with pytest.raises(ProgramFailedError, match="is encrypted with the key"):
+    with pytest.raises(ProgramFailedError) as raised:
         backup.publish()
+    assert isinstance(raised.value.__cause__, MissingKeyError)
     assert sorted(backup.directory.rglob("*.frames")) == before
 
 
@@ -312,7 +320,7 @@ def test_a_store_without_the_lost_log_gives_its_copy_no_other_history(backup, ke
     cluster.run_until(lambda: all(backup.has_all(name, at) for name in ("one", "two")))
 
     assert backup.stored("one", copy) == lost
-    with pytest.raises(StorageError, match="has stored other frames there"):
+    with expect_error(StorageError):
         backup.stored("two", copy)
 
 
@@ -467,4 +475,4 @@ def test_the_archiver_merges_what_it_has_stored(backup):
 @pytest.mark.parametrize("window", ["6m", "30", "0d", "1.5d", "d"])
 def test_a_mistyped_recovery_window_is_refused(window, capsys):
     assert run(["backup", "archiver", "--recovery-window", window]) == ExitCode.CONFIGURATION
-    assert "is no recovery window" in "".join(capsys.readouterr())
+    expect("".join(capsys.readouterr()))

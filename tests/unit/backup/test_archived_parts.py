@@ -16,6 +16,7 @@ from sequencer.backup._part_reading import fetch_parts
 from sequencer.errors import CorruptionError, StorageError, UnavailableError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position, Term
+from support.expected import expect_error
 from support.fakes.memory_store import MemoryStore
 from support.logs.builder import LogBuilder
 
@@ -137,7 +138,7 @@ def test_a_damaged_part_is_read_from_another_store(tmp_path: Path) -> None:
     assert (read, log.is_open) == (data, False)
     flip(tmp_path / "two", two.parts()[1])
     assert log.open(at[5], Position(len(data)))
-    with pytest.raises(CorruptionError, match="its hash does not match"):
+    with expect_error(CorruptionError):
         log.read()
 
 

@@ -1,9 +1,12 @@
 """Restores, verification and drills of a service that has changed its version. The stores are directories."""
 
+import json
+import re
 from uuid import uuid4
 
 import pytest
 from sequencer._native import CoreState, encode_new_term
+from sequencer._problems import problem_of
 from sequencer._records._switch_records import Converted
 from sequencer.backup import BackupStores, CoreStates, LogArchive, LogPoint, StoredCluster, restore_cluster
 from sequencer.cli.app import run
@@ -11,6 +14,7 @@ from sequencer.errors import FailedError, StorageError
 from sequencer.object_store import ObjectStore, new_key
 from sequencer.replay import run_drill
 from sequencer.types import Position
+from support.expected import expect, expect_error
 from support.logs.stored import damage
 from support.logs.switched import BULKY, Switched
 
@@ -82,26 +86,28 @@ def test_a_lost_export_is_a_refusal_whose_advice_works(tmp_path, fault):
     with switched(tmp_path, BULKY) as till:
         till.deposit(5)
         till.archive()
+        # The quick check reads an export only once in a process, so later damage escapes it.
+        assert not stored(till).obstacle(state_at(till, till.cluster.log.end))
         (export,) = tmp_path.glob("store/**/exports/*")
         export.unlink() if fault == "missing" else damage(export)
         stores, (converted_at, _) = BackupStores(till.stores), base_of(till)
-        with pytest.raises(
-            StorageError, match=f"is {fault} in .* position from [0-9]+ to {converted_at}[.]$"
-        ):
+        with expect_error(StorageError) as raised:
             stored(till).state_at(LogPoint())
+        assert re.findall(r"\d+", str(raised.value))[-1] == str(converted_at)
         assert bool(stored(till).obstacle(state_at(till, till.cluster.log.end))) == (fault == "missing")
-        assert f"is {fault} in" in stores.verify().logs[0].error
+        expect(stores.verify().logs[0].error)
         assert stored(till).state_at(LogPoint(position=converted_at)).position == converted_at
         end = till.cluster.log.end
         till.snapshot()
         till.archive(end)
         assert stored(till).state_at(LogPoint()).position == till.cluster.log.end
-        assert "for a restore to an earlier point" in stores.verify().logs[0].error
+        expect(stores.verify().logs[0].error)
         if fault == "missing":
             before, behind = stored(till).window().ranges
             assert before.end == converted_at < end < behind.start
-            with pytest.raises(StorageError, match=f"between that and the point .* from {behind.start} to"):
+            with expect_error(StorageError) as raised:
                 stored(till).state_at(LogPoint(position=end))
+            assert str(behind.start) in re.findall(r"\d+", str(raised.value))
 
 
 def test_a_drill_begins_at_the_base_or_audits_all_epochs(tmp_path):
@@ -116,8 +122,9 @@ def test_a_drill_begins_at_the_base_or_audits_all_epochs(tmp_path):
         run_drill(stores, TWO, service="till", version=2, previous=[one], all_epochs=True).report.outputs == 3
     )
     assert not run_drill(stores, ["support.logs.switched:Three"], service="till", version=2).report.is_equal
-    with pytest.raises(FailedError, match="no longer active"):
+    with expect_error(FailedError) as raised:
         run_drill(stores, ["support.logs.switched:One"], service="till")
+    assert problem_of(raised.value).code == "not_compared"
 
 
 def test_a_replay_begins_at_a_stored_snapshot_if_the_start_of_the_log_is_gone(tmp_path, capsys):
@@ -130,7 +137,10 @@ def test_a_replay_begins_at_a_stored_snapshot_if_the_start_of_the_log_is_gone(tm
     replay = ["replay", "support.logs.switched:One", "--stored", f"--store={till.stores[0]}"]
     for options, outputs in (([], 2), ([f"--from={last}"], 1)):
         assert run([*replay, *options]) == 0, capsys.readouterr().err
-        said = " ".join(capsys.readouterr().out.split())
-        assert f"Replayed {outputs} messages" in said and "from a snapshot" in said
+        expect(capsys.readouterr().out)
+        assert run([*replay, *options, "-o", "json"]) == 0
+        assert json.loads(capsys.readouterr().out)["messages"] == outputs
     assert run([*replay, f"--from={start}"]) != 0
-    assert f"complete only from {start} on" in " ".join(capsys.readouterr().err.split())
+    said = capsys.readouterr().err
+    assert str(start) in re.findall(r"\d+", said)
+    expect(said)

@@ -2,9 +2,11 @@
 
 import json
 import random
+import re
 import shutil
 
 import pytest
+from sequencer._problems import problem_of
 from sequencer.archiving._restore_check import RestoreCheck
 from sequencer.backup import (
     BackupStores,
@@ -25,6 +27,7 @@ from sequencer.errors import StorageError
 from sequencer.object_store import new_key
 from sequencer.types import Position, Term
 from support.environment import immediate
+from support.expected import expect
 from support.fakes.faulty_store import FaultyStore
 from support.logs.aged import AgedArchive
 from support.logs.stored import OLD, StoredLog, damage
@@ -63,7 +66,8 @@ def test_each_service_has_a_window_of_its_own(aged):
     found = summarize(aged.archive)
     bank, late, risk = found.services
     assert [one.end for one in found.ranges] == [one.end for one in risk.window] == [parts[1].end]
-    assert "service risk" in found.obstacle
+    assert "risk" in found.obstacle
+    expect(found.obstacle)
     assert spans(bank.window)[1:] == [(parts[3].end, aged.position)]
     assert (bank.replay_from, bank.has_snapshot, risk.replay_from) == (parts[3].end, True, None)
     assert spans(late.window) == [(late.replay_from, aged.position)]
@@ -71,8 +75,12 @@ def test_each_service_has_a_window_of_its_own(aged):
     assert late.replay_since is not None
     for position in (parts[3].end, aged.position):
         StoredCluster([aged.store], OLD, is_ignored="risk".__eq__).state_at(LogPoint(position=position))
-    with pytest.raises(StorageError, match="service bank"):
+    with pytest.raises(StorageError) as raised:
         StoredCluster([aged.store], OLD, is_ignored="risk".__eq__).state_at(LogPoint(position=parts[2].end))
+    assert (problem_of(raised.value).code, problem_of(raised.value).facts["names"]) == (
+        "no_snapshot",
+        ["bank"],
+    )
 
 
 @pytest.mark.parametrize("harm", ["lost", "damaged"])
@@ -87,7 +95,8 @@ def test_a_survey_that_finds_an_obstacle_overrules_the_check_before_it(aged, har
     aged.clock.sleep(1)
     check._survey_and_choose_pause()
     obstacle, checked_at, _, survey = check.verdict
-    assert ("has a gap" if harm == "lost" else "verify --repair") in obstacle
+    assert ("verify --repair" in obstacle) == (harm == "damaged")
+    expect(obstacle)
     assert checked_at == survey.began_at
     assert all(one.end < aged.position for one in survey.window.ranges)
 
@@ -267,19 +276,20 @@ def test_the_commands_show_a_gap_and_repair_it_as_they_advise(tmp_path, monkeypa
         return code, " ".join((said.out + said.err).split())
 
     stored.path(2).unlink()
-    assert "has a gap between" in backup("status")[1]
-    assert "service bank: starts from its snapshot" in backup("status")[1]
+    expect(backup("status")[1])
     assert len(json.loads(backup("status", "-o", "json")[1])[0]["services"][0]["window"]) == 2
     damage(manifest)
     code, said = backup("verify")
-    assert (code, "try --repair" in said) == (ExitCode.FAILED, True)
+    assert (code, "--repair" in said) == (ExitCode.FAILED, True)
     code, said = backup("verify", "--repair", "--store", str(tmp_path / "two"))
-    assert (code, said.count("Stored again")) == (ExitCode.OK, 2), said
-    assert "The key is number 1 in SEQUENCER_STORE_KEY" in said
-    assert "has a gap" not in backup("status")[1]
+    assert code == ExitCode.OK, said
+    # Counts and the number of the key matter, but positions and the id of the key do not.
+    said = said.replace(str(tmp_path), "TMP").replace(OLD, "OLD")
+    expect(re.sub(r"\b([0-9a-f]{8,}|\d{2,})\b", "#", said), numbers=True)
+    assert json.loads(backup("status", "-o", "json")[1])[0]["stored"] == [[0, stored.log.end]]
     monkeypatch.setattr("sequencer.backup._encryption.LEASE_S", 0)
     monkeypatch.setenv("SEQUENCER_STORE_KEY", f"{(key := new_key())} {old}")
-    assert "needs no other key any more" in backup("encrypt")[1]
+    expect(backup("encrypt")[1])
     monkeypatch.setenv("SEQUENCER_STORE_KEY", key)
     assert backup("verify")[0] == backup("encrypt", "--off")[0] == ExitCode.OK
     monkeypatch.delenv("SEQUENCER_STORE_KEY")

@@ -1,6 +1,7 @@
 """Objects that a store lists but does not return. The stores are in memory; test_store_errors.py has the answers."""
 
 import random
+import re
 
 import pytest
 from sequencer._problems import problem_of
@@ -15,6 +16,7 @@ from sequencer.monitoring.doctor._probes import _probe_store
 from sequencer.object_store._bucket_errors import Answer, ColdObjectError, _cold
 from sequencer.types import FrameKind, service_id
 from support.environment import immediate
+from support.expected import expect
 from support.logs.aged import AgedArchive
 from support.logs.stored import NEW, OLD
 
@@ -182,7 +184,9 @@ def test_a_reader_that_needs_cold_log_is_a_warning_until_it_has_moved_on(tmp_pat
     aged.live(3, "bank")
     freeze(aged, aged.names("log")[:2])
     found = summarize(aged.archive)
-    assert not found.obstacle and f"cursor {cursor} " in found.warning == doctor(aged).lack.render()
+    assert not found.obstacle and found.warning == doctor(aged).lack.render()
+    assert str(cursor) in re.findall(r"\d+", found.warning)
+    expect(found.warning)
     restore_cluster([aged.store], cluster=NEW, is_drill=True)
     assert {"why": found.warning} in [getattr(one, "facts", None) for one in caplog.records]
     aged.report(aged.position)

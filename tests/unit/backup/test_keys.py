@@ -8,6 +8,7 @@ from contextlib import suppress
 from itertools import count
 
 import pytest
+from sequencer._problems import problem_of
 from sequencer.backup import LogPoint, StoredCluster, summarize, write_time
 from sequencer.backup._encryption import encrypt_store
 from sequencer.backup._keys import needed_keys
@@ -65,12 +66,13 @@ def test_a_store_refuses_plain_writers_once_a_writer_has_had_a_key(aged, tmp_pat
     before = dict(aged.memory.objects)
     for store in (plain, opened(aged.memory)):
         for write in (store.create, store.replace):
-            with pytest.raises(
-                ConfigError, match=f"takes no plain text. Give this process the key {id_of(ONE)}"
-            ):
+            with pytest.raises(ConfigError) as raised:
                 write("clusters/a/secret", b"text")
-        with pytest.raises(ConfigError, match="takes no plain text"):
+            assert problem_of(raised.value).code == "wrong_store_key" and id_of(ONE) in str(raised.value)
+            assert [one.words for one in problem_of(raised.value).steps] == ["backup encrypt --off"]
+        with pytest.raises(ConfigError) as raised:
             store.upload("clusters/a/secret", tmp_path / "snapshot")
+        assert [one.words for one in problem_of(raised.value).steps] == ["backup encrypt --off"]
     assert aged.memory.objects == before
 
 
@@ -136,8 +138,14 @@ def test_no_write_with_an_old_key_succeeds_and_stays_behind(aged, request_number
     memory.before_request = interrupt
     (write if write_s else command)()
     assert not written or opened(memory, TWO).read("clusters/0/late") == b"text"
-    with pytest.raises(ConfigError, match=f"was retired.*the key {id_of(TWO)} in the first place"):
+    with pytest.raises(ConfigError) as raised:
         writer.create("clusters/0/later", b"text")
+    (step,) = problem_of(raised.value).steps
+    assert (problem_of(raised.value).code, step.command, id_of(TWO) in step.purpose) == (
+        "wrong_store_key",
+        "",
+        True,
+    )
 
 
 def test_objects_that_cannot_be_read_stay_and_keep_their_keys_needed(aged):

@@ -21,6 +21,7 @@ from sequencer.backup import (
 from sequencer.errors import ConfigError, CorruptionError, StorageError
 from sequencer.replay import StoredLog
 from sequencer.types import Position, Term
+from support.expected import expect_error
 from support.fakes.memory_store import MemoryStore
 from support.logs.aged import HOUR_S, AgedArchive, shrink
 from support.logs.stored import NEW, OLD
@@ -84,7 +85,7 @@ def test_a_store_that_lists_in_another_order_is_refused(aged, monkeypatch):
     live(aged, 1)
     listing = aged.memory.list
     monkeypatch.setattr(aged.memory, "list", lambda *where: reversed(list(listing(*where))))
-    with pytest.raises(ConfigError, match="does not list objects in the order of their names"):
+    with expect_error(ConfigError):
         aged.archive.end()
 
 
@@ -164,7 +165,7 @@ def test_a_damaged_part_is_read_from_its_sources_and_is_an_error_without_them(ag
     aged.damage(f"clusters/{OLD}/log/{join(aged, parts[2:7]).name}")
     assert aged.read() == aged.log.data
     aged.archive.delete(parts[4:5])
-    with pytest.raises(CorruptionError, match="its hash does not match"):
+    with expect_error(CorruptionError):
         aged.read()
 
 
@@ -174,7 +175,7 @@ def test_a_gap_ends_a_reader_behind_the_last_part_before_it(aged):
     assert list(aged.archive.runs()) == [(0, parts[30].first), (parts[30].end, aged.position)]
     pieces = aged.archive.pieces(Position(0), aged.position)
     assert [next(pieces).end for _ in range(30)][-1] == parts[30].first
-    with pytest.raises(StorageError, match="no longer lists"):
+    with expect_error(StorageError):
         next(pieces)
 
 

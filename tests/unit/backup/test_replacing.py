@@ -4,11 +4,13 @@ The stores are directories. Time passes while the restore waits.
 """
 
 import dataclasses
+import re
 from pathlib import Path
 from uuid import uuid4
 
 import pytest
 from sequencer._native import CoreState
+from sequencer._problems import problem_of
 from sequencer.admin import Admin
 from sequencer.admin._log import LogAccess
 from sequencer.archiving import ArchiverProcess, ArchiverSettings
@@ -26,6 +28,7 @@ from sequencer.monitoring.doctor import Check, diagnose
 from sequencer.object_store import ObjectStore
 from sequencer.replay._lost_log import LostLog
 from support.environment import outage
+from support.expected import expect, expect_error
 from support.logs.stored import NEW
 from support.stepped.cluster import SteppedCluster
 
@@ -98,14 +101,17 @@ def test_a_replacement_to_an_earlier_point_closes_the_cluster_and_names_what_it_
     assert old.is_closed
     assert (origin.position, origin.ancestor_end > last) == (point, True)
     (loss,) = describe_losses(origin)
-    assert f"from position {point} to {origin.ancestor_end}" in loss
+    assert re.search(rf"\b{point}\D+{origin.ancestor_end}\b", loss)
+    expect(loss)
 
 
 def unfinished(old):
     """Try a replacement while no archiver runs, and return a message that was acknowledged after it."""
     old.program.kill()
-    with pytest.raises(TimedOutError, match=r"not finished.*--assume-dead.*backup activate"):
+    with pytest.raises(TimedOutError) as raised:
         old.restore(wait_s=3)
+    assert problem_of(raised.value).code == "restore_unfinished"
+    assert re.search("--assume-dead.*backup activate", str(raised.value))
     return old.publish()
 
 
@@ -122,7 +128,8 @@ def test_only_the_word_of_a_person_and_the_time_limit_together_replace_a_silent_
     origin, _ = old.restore(assume_dead=True, wait_s=10)
     assert 6 < clock.monotonic() - began_s < 8, "the first attempt counts"
     assert origin.position <= at
-    assert "has not closed" in describe_losses(origin)[0]
+    assert not origin.is_ancestor_closed
+    expect(describe_losses(origin)[0])
     old.archive()
     old.cluster.run_until(lambda: old.is_closed)
     assert old.activate().replacement == NEW
@@ -145,24 +152,26 @@ def test_a_replacement_that_fails_after_the_closing_says_so_and_the_cluster_open
         for one in lost | objects("core/*"):
             one.unlink()
 
-    said = r"has told cluster .* to refuse all messages.*gap.*backup activate"
-    with pytest.raises(StorageError, match=said):
+    with expect_error(StorageError) as raised:
         old.restore(wait_s=5, on_checked=store_more, on_waiting=lose_it, assume_dead=True)
+    assert "backup activate" in str(raised.value)
     for again in (NEW, str(uuid4())):
-        with pytest.raises(StorageError, match=said):
+        with expect_error(StorageError) as raised:
             old.restore(again)
+        assert "backup activate" in str(raised.value)
     assert old.is_closed
     old.activate()
     assert not old.is_closed
-    with pytest.raises(StorageError, match=r"^The stored log has a gap"):
+    with expect_error(StorageError) as raised:
         old.restore(str(uuid4()))
+    assert "backup activate" not in str(raised.value)
 
 
 def test_a_withdrawn_replacement_never_begins_and_closes_nothing(old):
     unfinished(old)
     assert old.activate().replacement is None
     old.archive()
-    with pytest.raises(ConfigError, match="was withdrawn"):
+    with expect_error(ConfigError):
         old.restore(assume_dead=True)
     old.cluster.run(5)
     at = old.publish()
@@ -170,7 +179,7 @@ def test_a_withdrawn_replacement_never_begins_and_closes_nothing(old):
 
 
 def test_a_withdrawal_ends_a_replacement_that_waits(old):
-    with pytest.raises(ConfigError, match="was withdrawn"):
+    with expect_error(ConfigError):
         old.restore(assume_dead=True, on_waiting=lambda _: old.activate())
 
 
@@ -377,7 +386,7 @@ def test_a_replacement_says_that_a_skipped_store_may_hide_an_activation(old):
     old.activate([one], skipped=[two])
     origin, _ = old.restore(str(uuid4()), urls=[two], skipped=[one])
     assert not old.is_closed
-    assert "may be open again" in " ".join(describe_losses(origin))
+    expect("\n".join(describe_losses(origin)))
 
 
 def test_a_record_that_returns_between_two_looks_closes_the_cluster_again(old):

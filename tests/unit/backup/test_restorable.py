@@ -1,5 +1,6 @@
 """Which points of a stored cluster can be restored, and which snapshots belong to whom. The stores are directories."""
 
+import re
 import tempfile
 from pathlib import Path
 from uuid import uuid4
@@ -8,6 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from sequencer._native import encode_body
+from sequencer._problems import problem_of
 from sequencer.backup import (
     CoreStates,
     LogPoint,
@@ -24,7 +26,9 @@ from sequencer.backup import (
 from sequencer.errors import ConfigError, CorruptionError, StorageError, UnavailableError
 from sequencer.gateway._settings import group_id
 from sequencer.object_store import ObjectStore, new_key
+from sequencer.object_store._sealing import MissingKeyError
 from sequencer.types import FrameKind, Position, Term, service_id
+from support.expected import expect, expect_error
 from support.logs.stored import DEAD, NEW, OLD, PARTS, StoredLog, damage
 
 REFUSALS = (ConfigError, CorruptionError, StorageError)
@@ -88,28 +92,29 @@ def test_a_point_is_restored_exactly_if_core_and_service_can_reach_it(
 
 
 @pytest.mark.parametrize(
-    ("missing", "at", "why"),
+    ("missing", "at"),
     [
-        (0, "latest", "gap at 0, up to"),
-        (3, "latest", "gap at .* can be restored to any time from"),
-        (None, "2020-01-01T00:00:00Z", "begins after that point. It can be restored"),
-        (None, "1969-01-01T00:00:00Z", "begins after that point"),
-        (None, "0", "begins after that point"),
-        (None, "2035-01-01T00:00:00Z", "ends before that time; `latest`"),
-        (None, "9999-12-31T23:59:59-12:00", "ends before that time"),
+        pytest.param(0, "latest", id="no start"),
+        pytest.param(3, "latest", id="gap"),
+        pytest.param(None, "2020-01-01T00:00:00Z", id="early"),
+        pytest.param(None, "1969-01-01T00:00:00Z", id="before 1970"),
+        pytest.param(None, "0", id="position 0"),
+        pytest.param(None, "2035-01-01T00:00:00Z", id="late"),
+        pytest.param(None, "9999-12-31T23:59:59-12:00", id="last year"),
     ],
 )
-def test_a_refused_replacement_changes_nothing(stored, missing, at, why):
+def test_a_refused_replacement_changes_nothing(stored, missing, at):
     if missing is not None:
         stored.path(missing).unlink()
     before = stored.files()
-    with pytest.raises(REFUSALS, match=why):
+    with expect_error(REFUSALS) as raised:
         restore_cluster([stored.store], cluster=NEW, point=LogPoint.parse(at), **DEAD)
+    assert missing is None or str(stored.at[missing]) in re.findall(r"\d+", str(raised.value))
     assert stored.files() == before
 
 
 def test_the_advice_for_a_date_works_and_nanoseconds_count():
-    with pytest.raises(ConfigError, match="write 2026-12-26T00:00:00Z"):
+    with pytest.raises(ConfigError, match="2026-12-26T00:00:00Z"):
         LogPoint.parse("2026-12-26")
     assert LogPoint.parse("2025-06-15T15:06:40.000000123Z").time_ns == 1_750_000_000_000_000_123
 
@@ -122,8 +127,13 @@ def test_state_that_would_be_lost_is_named_and_can_be_given_up(tmp_path, is_gate
     stored.save_state(4)
     # A snapshot of the other kind does not help.
     stored.save_snapshot(4, is_gateway=not is_gateway)
-    with pytest.raises(StorageError, match="gateway group bank" if is_gateway else "service bank"):
+    with pytest.raises(StorageError) as raised:
         restore_cluster([stored.store], cluster=NEW)
+    assert (problem_of(raised.value).code, problem_of(raised.value).facts["names"]) == (
+        "no_snapshot",
+        ["bank"],
+    )
+    assert ("service snapshot" in [one.command for one in problem_of(raised.value).steps]) != is_gateway
     assert restore_cluster([stored.store], cluster=NEW, ignored=["bank"]).origin.position == stored.log.end
     manifest = stored.save_snapshot(5, is_gateway=is_gateway)
     assert reached(stored, LogPoint()) == stored.log.end
@@ -144,8 +154,12 @@ def test_a_gateway_that_runs_needs_a_snapshot_or_the_whole_log(tmp_path, session
     assert reached(stored, LogPoint()) == stored.log.end
     stored.path(0).unlink()
     if "/" in session:
-        with pytest.raises(StorageError, match=r"gateway group bank .* restart a gateway"):
+        with expect_error(StorageError) as raised:
             restore_cluster([stored.store], cluster=NEW)
+        assert (problem_of(raised.value).code, problem_of(raised.value).facts["names"]) == (
+            "no_snapshot",
+            ["bank"],
+        )
         assert not summarize(stored.archive).ranges
         stored.save_snapshot(4, is_gateway=True)
     assert reached(stored, LogPoint()) == stored.log.end
@@ -155,7 +169,7 @@ def test_a_restore_needs_a_uuid_that_no_other_cluster_has(stored):
     restore_cluster([stored.store], cluster=NEW)
     before = stored.files()
     for cluster, source in ((OLD, OLD), (NEW, NEW), (NEW, str(uuid4()))):
-        with pytest.raises(ConfigError, match="new UUID"):
+        with expect_error(ConfigError):
             restore_cluster([stored.store], cluster=cluster, source=source, **DEAD)
     assert stored.files() == before
 
@@ -163,7 +177,7 @@ def test_a_restore_needs_a_uuid_that_no_other_cluster_has(stored):
 def test_an_empty_last_part_is_left_out_with_a_warning(stored, caplog):
     stored.path(PARTS - 1).write_bytes(b"")
     assert restore_cluster([stored.store], cluster=NEW).origin.position == stored.at[PARTS - 1]
-    assert "never written completely" in caplog.text
+    expect("\n".join(caplog.messages))
     stored.path(2).write_bytes(b"")
     assert reached(stored, LogPoint()) is None
 
@@ -178,8 +192,9 @@ def test_a_restore_of_a_restored_cluster_uses_nothing_behind_its_point(stored):
     found = restore_cluster([stored.store], cluster=third, source=NEW, point=LogPoint(position=stored.at[3]))
     assert found.origin.position == stored.at[3]
     assert [one.position for one in stored.snapshots(cluster=third).usable()] == [stored.at[2]]
-    with pytest.raises(ConfigError, match=f"nearest position before it is {stored.log.end}"):
+    with expect_error(ConfigError) as raised:
         StoredCluster([stored.store], NEW).state_at(LogPoint(position=Position(start - 8)))
+    assert str(stored.log.end) in re.findall(r"\d+", str(raised.value))
 
 
 def test_the_state_of_a_founder_that_came_second_is_never_used(stored):
@@ -205,7 +220,7 @@ def test_a_replacement_takes_over_from_one_that_did_not_finish(stored):
         assert replacement_of(stored.store, OLD) is not None
     restore_cluster([stored.store], cluster=third, **DEAD)
     for cluster in (first, second, NEW):
-        with pytest.raises(ConfigError, match=r"has taken its place|has already replaced"):
+        with expect_error(ConfigError):
             restore_cluster([stored.store], cluster=cluster, **DEAD)
 
 
@@ -231,7 +246,7 @@ def test_a_service_and_a_gateway_group_of_one_name_keep_their_snapshots_apart(st
         stored.save_snapshot(part, is_gateway=part > 2)
     assert [one.position for one in stored.snapshots().usable()] == [stored.at[2], stored.at[1]]
     assert not stored.snapshots().has(stored.at[3])
-    with pytest.raises(StorageError, match="both have a snapshot"):
+    with expect_error(StorageError):
         stored.save_snapshot(3)
     drilled = fetch_older_snapshot([stored.store], OLD, tmp_path / "a", service=service_id("bank"), version=1)
     assert drilled == stored.at[1]
@@ -258,8 +273,9 @@ def test_a_replacement_that_the_second_store_refuses_closes_nothing(stored, tmp_
     second = StoredLog(tmp_path / "second")
     restore_cluster([second.store], cluster=NEW, **DEAD)
     before = stored.files()
-    with pytest.raises(ConfigError, match=f"{NEW} has already replaced"):
+    with pytest.raises(ConfigError) as raised:
         restore_cluster([stored.store, second.store], cluster=str(uuid4()), **DEAD)
+    assert problem_of(raised.value).code == "not_replaceable" and NEW in str(raised.value)
     assert stored.files() == before
 
 
@@ -270,10 +286,12 @@ def test_a_service_needs_the_key_of_its_newest_snapshot(stored, monkeypatch):
         stored.store = ObjectStore(stored.url)
         stored.save_snapshot(4)
     stored.store = ObjectStore(stored.url)
-    with pytest.raises(ConfigError, match=r"service bank would not start.* is encrypted with the key"):
+    with expect_error(ConfigError) as raised:
         restore_cluster([stored.store], cluster=NEW)
-    with pytest.raises(ConfigError, match="is encrypted with the key"):
+    assert "bank" in str(raised.value)
+    with pytest.raises(ConfigError) as raised:
         StoredCluster([stored.store], OLD).obstacle(stored.state(PARTS))
+    assert isinstance(raised.value.__cause__, MissingKeyError)
     assert reached(stored, LogPoint(position=stored.at[3])) == stored.at[3]
     monkeypatch.setenv("SEQUENCER_STORE_KEY", new_key())
     stored.store = ObjectStore(stored.url)

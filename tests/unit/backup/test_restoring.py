@@ -1,10 +1,12 @@
 """The state with which a restored cluster begins. The stores are directories with a log of ten messages."""
 
+import re
 from collections import Counter
 from pathlib import Path
 
 import pytest
 from sequencer._native import CoreState, encode_new_term
+from sequencer._problems import problem_of
 from sequencer.backup import (
     ArchivedLog,
     CoreStates,
@@ -19,6 +21,7 @@ from sequencer.errors import ConfigError, StorageError
 from sequencer.object_store import ObjectStore
 from sequencer.replay import RecordedLog
 from sequencer.types import NodeId, Position, Term
+from support.expected import expect, expect_error
 from support.fakes.memory_store import MemoryStore
 from support.logs.builder import LogBuilder
 from support.logs.stored import DEAD
@@ -70,9 +73,9 @@ def test_a_log_is_restored_up_to_a_position_or_a_time(stored: Stored, has_state:
     ):
         found = restore_cluster([stored.store], cluster=f"{NEW[:-1]}{number}", point=point)
         assert found.origin.position == stored.at[7]
-    with pytest.raises(ConfigError, match="No frame begins at"):
+    with expect_error(ConfigError):
         restore_cluster([stored.store], cluster=NEW, point=LogPoint(position=Position(stored.at[7] + 8)))
-    with pytest.raises(ConfigError, match="The stored log ends at"):
+    with expect_error(ConfigError):
         restore_cluster([stored.store], cluster=NEW, point=LogPoint(position=Position(stored.log.end + 8)))
 
 
@@ -114,16 +117,18 @@ def test_a_damaged_state_is_replaced_by_an_older_one_and_more_log(stored: Stored
 
 def test_a_log_that_cannot_be_restored_is_refused_with_the_reason(tmp_path: Path) -> None:
     stored = Stored(tmp_path)
-    with pytest.raises(ConfigError, match="There is no log of a cluster in"):
+    with expect_error(ConfigError):
         restore_cluster([stored.store], cluster=NEW)
     stored.save(0, stored.at[2])
     stored.save(stored.at[4], stored.log.end)
-    with pytest.raises(StorageError, match=f"a gap at {stored.at[2]}"):
+    with expect_error(StorageError) as raised:
         restore_cluster([stored.store], cluster=NEW, point=LogPoint(position=stored.at[6]))
+    assert str(stored.at[2]) in re.findall(r"\d+", str(raised.value))
     other = LogArchive(stored.store, cluster=NEW[::-1])
     other.save(stored.log.data, Position(0), Term(0))
-    with pytest.raises(ConfigError, match=r"several clusters.* with --cluster"):
+    with expect_error(ConfigError) as raised:
         restore_cluster([stored.store], cluster=NEW)
+    assert "--cluster" in str(raised.value)
 
 
 def test_a_drill_needs_a_snapshot_if_the_log_does_not_begin_at_the_start(
@@ -138,18 +143,19 @@ def test_a_drill_needs_a_snapshot_if_the_log_does_not_begin_at_the_start(
     words = ("sequencer.service.echo:Echo", "--name", "echo", "--from", NEW, "--store", str(tmp_path))
     done = sequencer("backup", "drill", *words)
     assert done.returncode != 0
-    assert "no snapshot of version 1 of echo" in done.stderr
+    expect(re.sub(r"\d{3,}", "#", done.stderr.replace(NEW, "NEW")), numbers=True)
 
     monkeypatch.chdir(tmp_path)
     Path("pyproject.toml").write_text(
         f'[tool.sequencer.services.listed]\nentrypoints = ["{words[0]}"]\nversion = 2'
     )
-    assert "no snapshot of version 2 of listed" in sequencer("backup", "drill", "listed", *words[3:]).stderr
+    done = sequencer("backup", "drill", "listed", *words[3:])
+    expect(re.sub(r"\d{3,}", "#", done.stderr.replace(NEW, "NEW")), numbers=True)
 
 
 def test_a_restore_that_fails_does_not_end_the_old_cluster(stored: Stored) -> None:
     nowhere = LogPoint(position=Position(stored.at[7] + 8))
-    with pytest.raises(ConfigError, match="No frame begins at"):
+    with expect_error(ConfigError):
         restore_cluster([stored.store], cluster=NEW, point=nowhere, **DEAD)
     assert replacement_of(stored.store, OLD) is None
 
@@ -161,8 +167,9 @@ def test_a_cluster_is_replaced_by_one_other_cluster(stored: Stored) -> None:
     for _ in range(2):
         restore_cluster([stored.store], cluster=second, source=OLD, **DEAD)
         assert replacement_of(stored.store, OLD) == second
-    with pytest.raises(ConfigError, match=f"Cluster {second} has already replaced"):
+    with pytest.raises(ConfigError) as raised:
         restore_cluster([stored.store], cluster=f"{NEW[:-1]}1", source=OLD, **DEAD)
+    assert problem_of(raised.value).code == "not_replaceable" and second in str(raised.value)
     restore_cluster([stored.store], cluster=f"{NEW[:-1]}1", source=OLD)
     forget_replacement(stored.store, OLD)
     assert replacement_of(stored.store, OLD) is None
@@ -170,7 +177,7 @@ def test_a_cluster_is_replaced_by_one_other_cluster(stored: Stored) -> None:
 
 @pytest.mark.parametrize("text", ["yesterday", "-1", "2026-05-31T14:30:00"])
 def test_a_point_needs_a_position_or_a_time_with_its_zone(text: str) -> None:
-    with pytest.raises(ConfigError, match=r"no point of a log|no time zone"):
+    with expect_error(ConfigError):
         LogPoint.parse(text)
 
 

@@ -17,7 +17,9 @@ from sequencer.backup._verification import verify_log
 from sequencer.errors import ConfigError, NotAuthorizedError, StorageError
 from sequencer.gateway._settings import group_id
 from sequencer.object_store import Sealing
+from sequencer.object_store._sealing import MissingKeyError
 from sequencer.types import FrameKind
+from support.expected import expect_error
 from support.logs.aged import DAY_S, HOUR_S, AgedArchive
 from support.logs.stored import NEW, OLD
 
@@ -42,9 +44,7 @@ def test_points_are_given_up_a_day_before_their_objects_go(aged):
     before = set(aged.memory.objects)
     cut(aged)
     for point in old:
-        with pytest.raises(
-            ConfigError, match=r"older than the recovery window.* can be restored to any time from"
-        ):
+        with expect_error(ConfigError):
             restore_cluster([aged.store], cluster=NEW, point=point)
     aged.clock.sleep(DAY_S - 1)
     cut(aged)
@@ -107,7 +107,7 @@ def test_nothing_goes_while_the_needs_of_a_gateway_are_unknown(aged):
     aged.store = plain
     aged.forget_keys()
     aged.live(60, "bank")
-    with pytest.raises(ConfigError, match="is encrypted with the key"):
+    with pytest.raises(MissingKeyError):
         cut(aged)
     assert read_cut(aged.store, OLD) is None
 
@@ -116,7 +116,7 @@ def test_a_gap_before_the_newest_log_stops_retention(aged):
     aged.live(60, "bank")
     aged.archive.delete([aged.store_part()])
     aged.store_part()
-    with pytest.raises(StorageError, match="pins of readers are unknown"):
+    with expect_error(StorageError):
         cut(aged)
 
 
@@ -149,5 +149,6 @@ def test_a_refused_deletion_is_repeated(aged):
 
 @pytest.mark.parametrize("window_s", [0, -1, 3599, float("nan")])
 def test_a_window_below_an_hour_is_refused(aged, window_s):
-    with pytest.raises(ConfigError, match="an hour at least"):
+    with pytest.raises(ConfigError) as raised:
         Retention(aged.archive, window_s=window_s)
+    assert raised.value.path == "recovery_window"

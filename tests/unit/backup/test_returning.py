@@ -20,6 +20,7 @@ from sequencer.backup._replacement import forget_replacement, note_reopening
 from sequencer.backup._returning import catch_up
 from sequencer.errors import ConfigError, StorageError
 from sequencer.object_store import ObjectStore
+from support.expected import expect
 from support.logs.builder import LogBuilder
 from support.logs.stored import DEAD, NEW, OLD, StoredLog, damage
 
@@ -48,8 +49,9 @@ def test_a_repair_brings_the_store_up_to_date_once(sites):
     assert (
         StoredCluster([away.store], NEW).state_at(LogPoint()).position == read_origin(kept.store, NEW).start
     )
-    with pytest.raises(ConfigError, match=f"{NEW} has already replaced"):
+    with pytest.raises(ConfigError) as raised:
         restore_cluster([away.store], cluster=str(uuid4()), source=OLD, **DEAD)
+    assert problem_of(raised.value).code == "not_replaceable" and NEW in str(raised.value)
 
 
 def test_an_empty_store_gets_only_the_log_behind_the_snapshots_of_both_kinds(sites):
@@ -99,7 +101,7 @@ def test_a_store_with_another_history_gets_nothing(sites):
     other.message()
     away.archive.save(other.data, 0, 0)
     before = away.files()
-    assert "another history" in refusal(kept, away)
+    expect(refusal(kept, away))
     assert away.files() == before
 
 
@@ -115,7 +117,9 @@ def test_a_repair_reports_a_second_replacement_and_still_repairs_damage(sites):
 def test_a_second_replacement_is_reported(sites):
     kept, away = sites
     restore_cluster([away.store], cluster=(rival := str(uuid4())), source=OLD, **DEAD)
-    assert f"replaced twice: by {rival}" in refusal(kept, away)
+    said = refusal(kept, away)
+    assert rival in said
+    expect(said)
     assert replacement_of(away.store, OLD) == rival
 
 

@@ -19,6 +19,7 @@ from sequencer.node.config import Founder, NodeConfig
 from sequencer.node.native import is_initialised
 from sequencer.node.secondary import wait_as_founder
 from sequencer.object_store import ObjectStore
+from support.expected import expect, expect_error
 from support.logs.stored import DEAD, NEW, OLD, StoredLog, damage
 
 
@@ -73,7 +74,8 @@ def test_a_check_that_hangs_does_not_leave_the_store_ready(log, clock):
     obstacle = watch(log, clock)
     assert not obstacle()
     clock.hangs = True
-    assert not obstacle(30) and "last check ended" in obstacle(40)
+    assert not obstacle(30)
+    expect(obstacle(40))
 
 
 def test_damage_to_old_log_shows_within_an_hour(log, clock):
@@ -81,7 +83,8 @@ def test_damage_to_old_log_shows_within_an_hour(log, clock):
     log.save_state(5)
     assert not obstacle()
     damage(log.path(2))
-    assert "damaged" in obstacle(3600) and "damaged" in obstacle(10)
+    expect(obstacle(3600))
+    expect(obstacle(10))
 
 
 def test_a_secondary_of_a_cluster_that_another_one_has_replaced_names_that_one(log, clock):
@@ -167,16 +170,16 @@ def switch_over(log, **judged):
 
 def test_a_switchover_closes_nothing_if_the_stores_have_overtaken_the_reports(log):
     before = log.files()
-    with pytest.raises(FailedError, match="bank runs version 1, which no replica here has proved"):
+    with expect_error(FailedError, numbers=True):
         switch_over(log, version=2)
-    with pytest.raises(FailedError, match="bank no longer runs build 0b"):
+    with expect_error(FailedError, numbers=True):
         switch_over(log, build="0b")
     assert log.files() == before
 
     log.save_snapshot(6)
     log.path(5).unlink()
     before = log.files()
-    with pytest.raises(FailedError, match="went on at least to"):
+    with expect_error(FailedError):
         switch_over(log)
     assert log.files() == before
 
@@ -184,22 +187,22 @@ def test_a_switchover_closes_nothing_if_the_stores_have_overtaken_the_reports(lo
 def test_a_switchover_that_has_its_origin_can_be_repeated_and_names_a_version_that_is_lacking(log):
     origin = restore_cluster([log.store], cluster=NEW, source=OLD, **DEAD).origin
     assert switch_over(log, obstacles=("Only 1 of 3 members report.",)) == origin
-    with pytest.raises(FailedError, match="is the primary now, but a release has overtaken the check"):
+    with pytest.raises(FailedError) as raised:
         switch_over(log, version=2)
+    assert problem_of(raised.value).code == "taken_over_without_code"
 
 
 @pytest.mark.parametrize(
-    ("proof", "said"),
+    "proof",
     [
-        (
-            {"obstacle": "This replica has another build."},
-            "of its code. This replica has another build.",
-        ),
-        ({}, "is not known to have the primary's build"),
-        ({"build": "0b"}, "bank no longer runs build 0b"),
+        pytest.param({"obstacle": "This replica has another build."}, id="obstacle"),
+        pytest.param({}, id="unknown build"),
+        pytest.param({"build": "0b"}, id="other build"),
     ],
 )
-def test_a_failover_goes_on_and_warns_of_code_that_may_not_be_the_primarys(log, proof, said):
+def test_a_failover_goes_on_and_warns_of_code_that_may_not_be_the_primarys(log, proof):
     warnings = []
     assert replace_by(log, judge(**proof), is_planned=False, on_warning=warnings.append).cluster == OLD
-    assert [said in one for one in warnings] == [True]
+    (warning,) = warnings
+    assert all(value in warning for value in proof.values())
+    expect(warning)

@@ -10,12 +10,14 @@ from uuid import UUID
 
 import pytest
 from sequencer._native import CoreState
+from sequencer._problems import problem_of
 from sequencer.backup import CoreStates, LogArchive, Origin, StoredActivation, replacement_of, restore_cluster
 from sequencer.backup._origin import create_origin
 from sequencer.errors import ConfigError
 from sequencer.object_store import new_key
 from sequencer.types import Position, Term
 from support.environment import ManualClock
+from support.expected import expect_error
 from support.fakes.memory_store import MemoryStore
 from support.logs.builder import LogBuilder
 from support.logs.stored import DEAD, OLD
@@ -165,8 +167,9 @@ def test_origins_of_a_release_count_and_its_twins_are_not_activated():
     assert stores.restore().start > start + STEP
     StoredActivation(stores.both, one, start)
     restored_by_a_release(stores, twin)
-    with pytest.raises(ConfigError, match=f"shares its positions with cluster {twin}"):
+    with expect_error(ConfigError) as raised:
         StoredActivation(stores.both, one, start)
+    assert twin in str(raised.value)
     again = stores.name()
     StoredActivation(stores.both, again, stores.restore(again, one).start).prepare()
 
@@ -188,11 +191,11 @@ def test_a_drill_reserves_nothing_and_has_no_descendant_that_acts():
     drill = stores.name()
     start = stores.restore(drill, is_drill=True).start
     assert stores.restore().start == start
-    with pytest.raises(ConfigError, match="is a drill, which can never be activated"):
+    with expect_error(ConfigError):
         StoredActivation(stores.both, drill, start)
     before = stores.names()
     for options in ({}, DEAD):
-        with pytest.raises(ConfigError, match="is a drill"):
+        with expect_error(ConfigError):
             stores.restore(source=drill, **options)
     assert stores.names() == before
 
@@ -207,8 +210,9 @@ def test_an_activation_checks_the_store_that_the_restore_has_skipped():
     StoredActivation([a, b], first, start)
     assert stores.restore(second, skipped=["s3://a"]).start == start
     before = stores.names()
-    with pytest.raises(ConfigError, match=f"shares its positions with cluster {second}"):
+    with expect_error(ConfigError) as raised:
         StoredActivation([a, b], first, start)
+    assert second in str(raised.value)
     assert stores.names() == before
 
 
@@ -225,8 +229,9 @@ def test_a_copy_is_not_activated_once_its_ancestor_has_grown_into_its_positions(
     copy = stores.name()
     start = Position(stores.restore(copy).start)
     stores.grow(OLD, start + 8)
-    with pytest.raises(ConfigError, match=f"shares its positions with cluster {OLD}"):
+    with expect_error(ConfigError) as raised:
         StoredActivation(stores.both, copy, start)
+    assert OLD in str(raised.value)
 
 
 def test_a_store_that_was_left_behind_with_another_origin_does_not_decide():
@@ -251,8 +256,9 @@ def test_copies_leave_half_of_the_positions_to_replacements():
     copy = stores.name()
     stores.restore(copy)
     stores.grow(copy, 1 << 52)
-    with pytest.raises(ConfigError, match="Use --drill or --replace"):
+    with expect_error(ConfigError) as raised:
         stores.restore()
+    assert "--drill" in str(raised.value) and "--replace" in str(raised.value)
     assert stores.restore(is_drill=True).start == stores.restore(**DEAD).start
 
 
@@ -263,7 +269,8 @@ def test_a_store_that_forbids_deletion_lets_a_cluster_be_replaced_and_opened_aga
         cluster = stores.name()
         restore_cluster(stores.both, cluster=cluster, source=OLD, **DEAD)
         assert [replacement_of(store, OLD) for store in stores.both] == [cluster] * 2
-        with pytest.raises(ConfigError, match="has already replaced"):
+        with pytest.raises(ConfigError) as raised:
             stores.restore(**DEAD)
+        assert problem_of(raised.value).code == "not_replaceable"
         assert StoredActivation(stores.both, OLD, stores.log.end).prepare() == cluster
         assert [replacement_of(store, OLD) for store in stores.both] == [None] * 2

@@ -2,14 +2,11 @@
 
 import sys
 
-from life.mutations import Edit, Mutation, planted
+from life.planting import NOTES, planted
 from sequencer.canary import Trial, read_expectation
 from sequencer.state_machine import Kernel
 from support.machines.bank import SERVICE, Bank, Till, WrongTill
 
-SCAN = Edit(
-    "sequencer.canary._comparison:Comparison._unexpected", "", "decoding_of(self._decoding.machines, {})"
-)
 MESSAGES = 20
 
 
@@ -20,7 +17,7 @@ def calls(bank, start, versions):
     machines = [WrongTill, *(one for (one,) in previous.values())]
     trial = Trial(SERVICE, machines, [read_expectation("Balance=it is doubled")], clock=lambda: 0.0)
     # Only the planted fault reads this.
-    trial._decoding.machines = machines
+    NOTES["machines"] = machines
     count = 0
 
     def note(_frame, event, _argument):
@@ -48,6 +45,5 @@ def test_a_message_costs_the_same_with_thirty_previous_versions(tmp_path):
         bank.run(host)
     one = calls(bank, start, 1)
     assert calls(bank, start, 30) <= 1.1 * one
-    # The fault that this guards against: all classes are scanned for each message.
-    with planted("scan", {"scan": Mutation(0, "", (SCAN,))}):
+    with planted("each-message-scans-all-classes"):
         assert calls(bank, start, 30) > 1.1 * calls(bank, start, 1)

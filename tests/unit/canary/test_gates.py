@@ -16,6 +16,7 @@ from sequencer.environment import Response, Transport
 from sequencer.errors import ConfigError
 from sequencer.service._trial._outside_gates import OutsideGates
 from support.environment import ManualClock, immediate
+from support.expected import expect
 
 CANARY = {"service": "accounts", "version": 2}
 UP = {"metric": {"__name__": "up", "job": "self"}, "value": [1798004530.690, "1"]}
@@ -76,35 +77,36 @@ def url() -> Iterator[str]:
 def test_a_server_allows_a_promotion_or_says_why_not(url: str) -> None:
     gate = read_outside_gate(f"calendar={url}/changes")
     assert ask_outside(gate, CANARY) == ""
-    assert ask_outside(gate, CANARY | {"version": 3}) == "no changes before Monday (status 403)"
+    why = ask_outside(gate, CANARY | {"version": 3})
+    assert "no changes before Monday" in why and "and more" not in why
+    expect(why, numbers=True)
 
 
-@pytest.mark.parametrize(
-    ("expression", "answer"),
-    [
-        ("up == 0", ""),
-        ("up", "1 for {__name__=up, job=self}"),
-        ("3", "the expression returns a scalar; write a comparison, as in an alert"),
-    ],
-)
-def test_an_expression_that_returns_series_prevents_it(url: str, expression: str, answer: str) -> None:
-    assert ask_outside(read_outside_gate(f"errors={url} {expression}"), CANARY) == answer
+def test_an_expression_that_returns_series_prevents_it(url: str) -> None:
+    def ask(expression: str) -> str:
+        return ask_outside(read_outside_gate(f"errors={url} {expression}"), CANARY)
+
+    assert ask("up == 0") == ""
+    expect(ask("up"), numbers=True)
+    expect(ask("3"))
 
 
 def test_without_a_valid_answer_nothing_is_promoted(url: str) -> None:
-    assert ask_outside(OutsideGate(name="a", url=url, query="up["), CANARY) == f"{BAD} (status 400)"
+    why = ask_outside(OutsideGate(name="a", url=url, query="up["), CANARY)
+    assert BAD in why and "400" in why
     silent = http.server.HTTPServer(("127.0.0.1", 0), Server)
     port = silent.server_port
     silent.server_close()
-    assert "does not answer" in ask_outside(OutsideGate(name="a", url=f"http://127.0.0.1:{port}"), CANARY)
+    expect(ask_outside(OutsideGate(name="a", url=f"http://127.0.0.1:{port}"), CANARY))
 
 
 @pytest.mark.parametrize(
     "text", ["", "calendar", "=http://a", "calendar=ftp://a", "calendar=http://", "a=b c"]
 )
 def test_other_forms_are_refused(text: str) -> None:
-    with pytest.raises(ConfigError, match="Write NAME=URL"):
+    with pytest.raises(ConfigError) as raised:
         read_outside_gate(text)
+    assert raised.value.path == "gate" and "NAME=URL" in str(raised.value)
 
 
 class Servers(Transport):
@@ -128,15 +130,15 @@ def test_everything_is_closed_until_it_was_asked_and_rounds_have_a_pause() -> No
     for _ in range(5):
         gates.turn(CANARY)
         clock.sleep(1)
-    assert (gates.closed, servers.asked) == ({"two": "closed (status 403)"}, 2)
+    assert (list(gates.closed), servers.asked) == (["two"], 2)
+    expect(gates.closed["two"], numbers=True)
     gates.turn(CANARY)
     assert servers.asked == 4
 
 
 @pytest.mark.parametrize("path", RAW)
 def test_a_redirect_or_a_broken_answer_closes_the_gate(url: str, path: str) -> None:
-    why = "redirects to /page" if path == "/login" else "broken answer"
-    assert why in ask_outside(OutsideGate(name="a", url=url + path), CANARY)
+    expect(ask_outside(OutsideGate(name="a", url=url + path), CANARY))
 
 
 def test_an_open_gate_closes_after_an_exception_and_when_its_answer_is_old() -> None:
@@ -146,13 +148,11 @@ def test_an_open_gate_closes_after_an_exception_and_when_its_answer_is_old() -> 
         [OutsideGate(name="a", url=url) for url in ("one", "two")], immediate(clock, servers)
     )
     both = {"one": 200, "two": 200}
-    for servers.statuses, closed in (
-        (both, {}),
-        ({"two": 200}, {"a": "it could not be asked: KeyError('one')"}),
-        (both, {}),
-    ):
+    for servers.statuses, closed in ((both, []), ({"two": 200}, ["a"]), (both, [])):
         clock.sleep(5)
         gates.turn(CANARY)
-        assert gates.closed == closed
+        assert list(gates.closed) == closed
+        assert all("KeyError('one')" in why for why in gates.closed.values())
     clock.sleep(31)
-    assert gates.closed == {"a": "its last answer is more than 30 s old"}
+    assert list(gates.closed) == ["a"]
+    expect(gates.closed["a"], numbers=True)

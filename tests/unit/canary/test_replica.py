@@ -8,11 +8,13 @@ import contextlib
 import json
 
 import pytest
-from sequencer.canary import CanaryState, Gates, read_expectation, unmet
+from sequencer.canary import CanaryState, Gates, read_expectation
+from sequencer.canary._report import find_unmet
 from sequencer.service._trial._canary_page import canary_page
 from sequencer.state_machine import Context, handles
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind
+from support.expected import expect
 from support.machines.bank import Bank, Deposit, FragileTill, Till, WrongTill
 
 
@@ -79,29 +81,32 @@ def stage(tmp_path):
 
 
 def reasons(host):
-    return "; ".join(unmet(host.canary.report, Gates()))
+    """Return the facts of each unmet condition, by its code."""
+    return {one.code: one.facts for one in find_unmet(host.canary.report, Gates())}
 
 
 def test_a_copy_that_differs_from_the_log_saves_no_snapshot(stage):
     stage.answer(500)
     with stage.canary(Till, {1: [WrongTill]}) as host:
-        assert "the copy is wrong" in reasons(host)
+        assert "copy_differs" in reasons(host)
+        expect(host.canary.report.control)
     with stage.canary(Till, {1: [Till]}) as host:
         stage.answer(1, beside=host)
         # The round ends with the queries of the active version.
         stage.answer(beside=host)
-        assert (reasons(host), host.kernel.machine(Till).cents) == ("", 501)
+        assert (reasons(host), host.kernel.machine(Till).cents) == ({}, 501)
 
 
 def test_only_an_equal_digest_since_the_start_allows_a_promotion(stage):
     stage.answer(500)
     with stage.canary(Till, {1: [Miscounting]}) as host:
         assert stage.log.frames(kind=FrameKind.SNAPSHOT_MARKER)
-        assert "not compared with a digest" in reasons(host)
+        assert "digest_awaited" in reasons(host)
     # No output shows the wrong state in its snapshot.
     with stage.canary(Miscounting, {1: [Miscounting]}) as host:
         stage.answer(1, beside=host)
-        assert "differs from the log in the state" in reasons(host)
+        assert "copy_differs" in reasons(host)
+        expect(host.canary.report.control)
 
 
 def test_a_difference_outlives_restarts_until_it_is_declared_or_the_code_changes(stage):
@@ -111,7 +116,7 @@ def test_a_difference_outlives_restarts_until_it_is_declared_or_the_code_changes
             stage.answer(77, beside=host)
         for unrelated in ([], ["Receipt=new"]):
             with stage.canary(Rounding, previous, *unrelated) as host:
-                assert "1 messages get other answers" in reasons(host)
+                assert reasons(host)["answers_differ"] == {"differing": 1}
         with stage.canary(machine, previous, *expected) as host:
             assert (host.canary.report.state, host.canary.report.differing) == (CanaryState.COMPARING, 0)
 
@@ -120,12 +125,12 @@ def test_a_version_that_recomputes_counts_the_same_after_a_restart_and_a_skip(st
     stage.answer(1, 77, 2, 3)
     for _ in range(2):
         with stage.canary(Rounding, {}) as host:
-            assert "3 messages get other answers" in reasons(host)
+            assert reasons(host)["answers_differ"] == {"differing": 3}
     stage.skip(stage.deposit(13))
     stage.answer(4, machine=FragileTill)
     with stage.canary(FragileTill, {}) as host:
         stage.run(host, seconds=1.2)
-        assert (reasons(host), host.canary.report.compared >= 5) == ("", True)
+        assert (reasons(host), host.canary.report.compared >= 5) == ({}, True)
 
 
 def test_only_the_active_epoch_is_compared(stage):
@@ -170,7 +175,7 @@ def test_the_page_refuses_without_a_recent_report_or_trial(stage, monkeypatch):
         return json.loads(canary_page(host.canary, "rollback=true"))["rollback"]
 
     with stage.canary(Till, {1: [Till]}) as host:
-        assert "not tried" in rollback()["unmet"][0]
+        expect(rollback()["unmet"][0])
         while host.canary.report.way_back is None:
             host.turn()
         stage.cluster.jump(0.01)
@@ -178,5 +183,6 @@ def test_the_page_refuses_without_a_recent_report_or_trial(stage, monkeypatch):
         assert found.pop("asked_at") > host.canary.report.way_back.copied_at
         assert found == {"to": 1, "epoch": 2, "unmet": [], "lost": []}
         host.canary.reported_at -= 60
-        assert rollback()["unmet"] == ["its report is more than 5 s old"]
-        assert "its report is more than 5 s old" in json.loads(canary_page(host.canary, ""))["unmet"]
+        (stale,) = rollback()["unmet"]
+        expect(stale, numbers=True)
+        assert stale in json.loads(canary_page(host.canary, ""))["unmet"]

@@ -6,6 +6,7 @@ halted version. Checked: what the reports and the log say, and how many rounds t
 
 import contextlib
 import json
+import re
 import shutil
 
 import msgspec
@@ -20,12 +21,13 @@ from sequencer._records._switch_records import (
 )
 from sequencer._wordings import STATE_NOT_COMPARED
 from sequencer.canary import CanaryState, Gates, read_expectation, unmet
-from sequencer.canary._report import shortened, unequal_conversions
+from sequencer.canary._report import find_unmet, shortened, unequal_conversions
 from sequencer.canary.report_file import REPORT
 from sequencer.service import echo, native, open_replica
 from sequencer.service._trial._canary_objections import UNACCEPTABLE
 from sequencer.service._trial._canary_page import canary_page
 from sequencer.types import FrameKind
+from support.expected import expect
 from support.machines.bank import SERVICE, Bank, Deposit
 from support.machines.books import (
     FATAL,
@@ -120,6 +122,16 @@ def reasons(host, **gates):
     return "; ".join(unmet(host.canary.report, Gates(**gates)))
 
 
+def facts(host):
+    """Return the facts of each unmet condition, by its code."""
+    return {one.code: one.facts for one in find_unmet(host.canary.report, Gates())}
+
+
+def is_ready(caplog):
+    """Return whether a replica has logged that it is ready."""
+    return any(getattr(one, "facts", {}).get("event") == "ready" for one in caplog.records)
+
+
 def test_a_good_version_passes_on_a_quiet_service_and_then_costs_nothing(running):
     first, second = running.canary(Books), running.canary(Books, number=3)
     assert reasons(first, min_messages=0) == ""
@@ -164,9 +176,10 @@ def test_a_message_counts_only_once_the_state_behind_it_was_compared(running):
 
 
 def test_a_migration_that_changes_a_value_is_a_difference_and_a_loss(running):
-    found = reasons(running.canary(Doubling))
-    assert "Books.fees differs from that of the active version directly after the conversion" in found
-    assert "a return to the previous version would lose Books.fees" in found
+    host = running.canary(Doubling)
+    assert facts(host)["state_differs"]["name"] == "Books.fees"
+    assert facts(host)["no_way_back"] == {"lost": ["Books.fees"]}
+    expect(host.canary.report.mismatches[0])
 
 
 def test_after_an_expected_difference_only_outputs_and_invariants_count(running):
@@ -176,7 +189,8 @@ def test_after_an_expected_difference_only_outputs_and_invariants_count(running)
     assert "Books.has_fees" in reasons(bad)
     running.pay(5)
     (objection,) = running.records(Objection)
-    assert (objection.count, objection.text) == (UNACCEPTABLE, "it violates the invariant Books.has_fees")
+    assert (objection.count, "Books.has_fees" in objection.text) == (UNACCEPTABLE, True)
+    expect(objection.text, numbers=True)
 
 
 def test_an_invariant_that_the_active_version_violates_blocks_only_while_it_lasts(running):
@@ -196,14 +210,15 @@ def test_the_log_keeps_the_findings_without_data_of_users(running):
     (found,) = running.records(Objection)
     assert (found.version, found.epoch, found.count, found.cause) == (2, 1, 1, cause)
     assert found.code == again.identity.code != running.canary(Dearer, "Balance", number=3).identity.code
-    assert found.text == "messages of type Deposit get other answers than in the log"
+    assert "Deposit" in found.text and "4711" not in found.text
+    expect(found.text, numbers=True)
 
 
 def test_replicas_that_convert_differently_report_different_digests_for_one_round(running):
     hosts = running.canary(Erratic), running.canary(Erratic, number=3)
     one, other = (host.canary.report.rounds[-1] for host in hosts)
     assert (one.request == other.request, one.digest == other.digest) == (True, False)
-    assert "differently" in next(unequal_conversions([host.canary.report for host in hosts])).text
+    assert next(unequal_conversions([host.canary.report for host in hosts])).code == "conversions_differ"
     assert not list(unequal_conversions([hosts[0].canary.report] * 2))
 
 
@@ -272,7 +287,9 @@ def test_behind_a_halt_a_message_that_the_code_cannot_read_blocks_until_it_is_sk
     newer = stage.publish(msgspec.msgpack.encode(Deposit(5)), 401, version=2)
     host = stage.canary(Books, active=Fragile)
     stage.pay()
-    assert f"message at position {newer} has version 2 of schema 401" in host.canary.report.rounds[-1].problem
+    problem = host.canary.report.rounds[-1].problem
+    assert {str(newer), "2", "401"} <= set(re.findall(r"\d+", problem))
+    expect(problem)
     exports = len(stage.records(Exported))
     stage.skip(newer)
     stage.pay(7, seconds=7)
@@ -297,7 +314,7 @@ def test_a_standby_does_not_look_ready_to_an_earlier_release(running):
     host = running.canary(Books)
     running.pay(7)
     assert (reasons(host), (host.settings.state / REPORT).exists()) == ("", False)
-    assert "gets its state by a transfer" in json.loads(canary_page(host.canary, ""))["unmet"][0]
+    expect(json.loads(canary_page(host.canary, ""))["unmet"][0])
 
 
 @only_standby
@@ -336,7 +353,7 @@ def test_in_a_cluster_without_records_observers_share_snapshot_markers(tmp_path)
         stage.start(Books, 1, 1)
         good, bad = stage.canary(Books), stage.canary(WrongSign, number=3)
         stage.pay(7, seconds=4)
-        assert (reasons(good), "Books.fees differs" in reasons(bad)) == ("", True)
+        assert (reasons(good), facts(bad)["state_differs"]["name"]) == ("", "Books.fees")
         assert good.canary.report.rounds[-1].request == bad.canary.report.rounds[-1].request
         markers = len(stage.log.frames(kind=FrameKind.SNAPSHOT_MARKER))
         stage.pay(seconds=8)
@@ -347,9 +364,9 @@ def test_a_pending_timer_without_a_method_is_a_loss_or_an_obstacle_if_a_frame_ma
     running.pay(REMINDED, seconds=0.1)
     report = running.canary(Forgetting).canary.report
     if report.is_standby:
-        assert report.rounds[-1].lost == ["pending timers Books.remind"]
+        expect(*report.rounds[-1].lost)
     else:
-        assert "timer 'remind'" in report.rounds[-1].problem
+        expect(report.rounds[-1].problem)
 
 
 @only_standby
@@ -360,13 +377,13 @@ def test_a_large_state_is_rehearsed_through_a_store_that_both_versions_need(stag
     with_store, without = stage.start(Books, 2, 2, stores, standby=True), stage.canary(Books, number=3)
     stage.pay(7)
     assert {one.place.value for one in stage.records(Exported)} == {"store"}
-    assert (reasons(with_store), "(--store)" in reasons(without)) == ("", True)
+    assert (reasons(with_store), "--store" in reasons(without)) == ("", True)
 
 
 def test_a_canary_calls_itself_ready_only_once_the_next_message_is_compared(running, caplog):
     caplog.set_level("INFO")
     host = running.canary(Dearer, seconds=0)
-    running.cluster.run_until(lambda: "ready: another version" in caplog.text)
+    running.cluster.run_until(lambda: is_ready(caplog))
     assert host.canary.trial.has_begun
     running.pay(7)
     assert host.canary.report.differing == 1
@@ -377,4 +394,4 @@ def test_a_canary_gets_ready_although_the_active_version_is_down(running, caplog
     caplog.set_level("INFO")
     running.kill(1)
     running.canary(Books)
-    running.cluster.run_until(lambda: "ready: another version" in caplog.text, 6)
+    running.cluster.run_until(lambda: is_ready(caplog), 6)

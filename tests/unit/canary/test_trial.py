@@ -6,7 +6,6 @@ conditions keep a version from its promotion.
 """
 
 import cProfile
-import re
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -24,11 +23,13 @@ from sequencer.canary import (
     read_expectation,
     unmet,
 )
+from sequencer.canary._report import find_unmet
 from sequencer.canary.decoding import Decoding
 from sequencer.errors import ConfigError
 from sequencer.replay import What
 from sequencer.state_machine import Context, Kernel, StateMachine, handles, message, migrates
 from sequencer.types import Position
+from support.expected import expect
 from support.machines.bank import SERVICE, Balance, Bank, Deposit, Till, WrongTill
 
 
@@ -180,10 +181,10 @@ def test_code_that_fails_is_a_difference_and_the_trial_goes_on_behind_it(tmp_pat
 
 def test_a_message_that_an_exception_refuses_is_a_difference_that_names_the_exception(tmp_path: Path) -> None:
     trial, _ = run(answered(tmp_path), Refusing)
-    detail = "Crashing.deposit has raised ZeroDivisionError, so the message is refused."
-    assert [(one.what, one.computed, one.detail) for one in trial.differences] == [
-        (What.STOP, None, detail)
-    ] * 2
+    assert [(one.what, one.computed) for one in trial.differences] == [(What.STOP, None)] * 2
+    (detail,) = {one.detail for one in trial.differences}
+    assert "Crashing.deposit" in detail and "ZeroDivisionError" in detail
+    expect(detail)
 
 
 def test_a_new_exception_differs_without_any_output_and_an_old_one_does_not(tmp_path: Path) -> None:
@@ -199,7 +200,7 @@ def test_a_new_exception_differs_without_any_output_and_an_old_one_does_not(tmp_
                 raise LookupError
 
     trial, _ = run(answered(tmp_path / "mute", Mute), Failing, copy=Mute)
-    assert "has raised LookupError" in trial.differences[0].detail
+    assert "LookupError" in trial.differences[0].detail
     trial, _ = run(answered(tmp_path / "failing", Failing), Failing, copy=Failing)
     assert counts(trial)[0] > 0 and not trial.differences
 
@@ -219,8 +220,9 @@ def test_declared_differences_are_counted_apart(tmp_path: Path) -> None:
     assert counts(trial)[1] == 0
     assert counts(trial)[2] >= 2, "and perhaps their consequences"
     for wrong in ("Balance", "=why", "Balance= "):
-        with pytest.raises(ConfigError, match="not an expected difference"):
+        with pytest.raises(ConfigError) as raised:
             read_expectation(wrong)
+        assert raised.value.path == "expected"
 
 
 @message(schema=404)
@@ -342,28 +344,63 @@ GOOD = CanaryReport(
 
 
 @pytest.mark.parametrize(
-    ("changed", "gates", "reason"),
+    ("changed", "gates", "code", "facts"),
     [
-        ({"state": CanaryState.ACTIVE}, {}, "active already"),
-        ({"state": CanaryState.FAILED, "problem": "it cannot"}, {}, "it cannot"),
-        ({"control": "the copy differs"}, {}, "the copy differs"),
-        ({"awaits_digest": True}, {}, "not compared with a digest of version 1"),
-        ({"lag_bytes": 2 << 20}, {}, "lags 2097152 bytes"),
-        ({}, {"min_messages": 501}, "compared 500 of 501 messages$"),
-        ({}, {"min_per_type": 501}, "of type Deposit"),
-        ({}, {"min_seconds": 61.0}, "for 60 of 61 s"),
-        ({"newer": [NewerSchema(schema_id=1, name="A", version=2)]}, {}, "emits A in schema version 2"),
-        ({"outside": {"calendar": "not today"}}, {}, "calendar: not today"),
-        ({}, {"max_p99_ratio": 1.2}, "needs 20 µs"),
-        ({"starts": 4}, {"max_starts": 3}, "started 4 times"),
-        ({"rehearsal": None}, {}, "not rehearsed"),
-        ({"rehearsal": Rehearsal(seconds=0.0, lost=["Till.cents"])}, {}, r"would lose Till\.cents"),
-        ({"rehearsal": Rehearsal(seconds=0.0, way_back="no timer")}, {}, "no way back: no timer"),
+        pytest.param({"state": CanaryState.ACTIVE}, {}, "not_comparing", {"state": "active"}, id="active"),
+        pytest.param(
+            {"state": CanaryState.FAILED, "problem": "it cannot"},
+            {},
+            "not_comparing",
+            {"state": "failed"},
+            id="failed",
+        ),
+        pytest.param({"control": "the copy differs"}, {}, "copy_differs", {}, id="control"),
+        pytest.param({"awaits_digest": True}, {}, "digest_awaited", {"continues": 1}, id="digest"),
+        pytest.param({"lag_bytes": 2 << 20}, {}, "canary_lags", {"lag_bytes": 2 << 20}, id="lag"),
+        pytest.param({}, {"min_messages": 501}, "too_few_compared", {"compared": 500}, id="messages"),
+        pytest.param(
+            {}, {"min_per_type": 501}, "too_few_compared", {"compared": 500, "message": "Deposit"}, id="type"
+        ),
+        pytest.param({}, {"min_seconds": 61.0}, "too_few_compared", {"seconds": 60}, id="seconds"),
+        pytest.param(
+            {"newer": [NewerSchema(schema_id=1, name="A", version=2)]},
+            {},
+            "newer_output",
+            {"schema": 1},
+            id="newer",
+        ),
+        pytest.param(
+            {"outside": {"calendar": "not today"}},
+            {},
+            "outside_condition",
+            {"name": "calendar"},
+            id="outside",
+        ),
+        pytest.param(
+            {}, {"max_p99_ratio": 1.2}, "canary_slow", {"p99_us": 20, "active_p99_us": 15}, id="slow"
+        ),
+        pytest.param({"starts": 4}, {"max_starts": 3}, "canary_restarted", {"starts": 4}, id="starts"),
+        pytest.param({"rehearsal": None}, {}, "not_rehearsed", {}, id="no rehearsal"),
+        pytest.param(
+            {"rehearsal": Rehearsal(seconds=0.0, lost=["Till.cents"])},
+            {},
+            "no_way_back",
+            {"lost": ["Till.cents"]},
+            id="loss",
+        ),
+        pytest.param(
+            {"rehearsal": Rehearsal(seconds=0.0, way_back="no timer")},
+            {},
+            "no_way_back",
+            {},
+            id="no way back",
+        ),
     ],
 )
 def test_each_condition_keeps_a_version_from_its_promotion(
-    changed: dict[str, object], gates: dict[str, int], reason: str
+    changed: dict[str, object], gates: dict[str, int], code: str, facts: dict[str, object]
 ) -> None:
     assert list(unmet(GOOD, Gates())) == []
-    (found,) = unmet(msgspec.structs.replace(GOOD, **changed), msgspec.structs.replace(Gates(), **gates))
-    assert re.search(reason, found)
+    (found,) = find_unmet(msgspec.structs.replace(GOOD, **changed), msgspec.structs.replace(Gates(), **gates))
+    assert (found.code, found.facts) == (code, facts)
+    expect(found.text, numbers=True)

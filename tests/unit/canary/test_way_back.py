@@ -21,6 +21,7 @@ from sequencer.state_machine import (
     on_timer,
 )
 from sequencer.state_machine.versions import LogVersion
+from support.expected import expect, expect_error
 from support.machines.bank import SERVICE, Bank, Deposit
 
 LARGE, HELD, REMINDED, RENOTED = 1000, 2000, 3000, 4000
@@ -109,24 +110,24 @@ def promoted(tmp_path, new, deposits, old=First, before=(5,)) -> Kernel:
 
 
 @pytest.mark.parametrize(
-    ("cents", "obstacle"),
+    ("cents", "name"),
     [
-        (LARGE, "First.books: its value does not fit"),
-        (REMINDED, "no method for the pending timers Books.remind"),
-        (RENOTED, "timer 'note' has a payload of another type"),
+        pytest.param(LARGE, "First.books", id="large value"),
+        pytest.param(REMINDED, "Books.remind", id="no method"),
+        pytest.param(RENOTED, "'note'", id="other payload"),
     ],
 )
-def test_what_the_previous_version_cannot_take_is_an_obstacle(tmp_path, cents, obstacle):
+def test_what_the_previous_version_cannot_take_is_an_obstacle(tmp_path, cents, name):
     (found,), _ = try_state(promoted(tmp_path, [Second], [7, cents]), [First], 1)
-    assert obstacle in found
+    assert name in found
+    expect(found)
 
 
 def test_what_it_would_drop_is_named(tmp_path):
     assert try_state(promoted(tmp_path, [Second], [HELD]), [First], 1) == ([], ["Books.held"])
-    assert try_state(promoted(tmp_path, [Second, Auditor], [7]), [First], 1) == (
-        [],
-        ["pending timers Auditor.audit"],
-    )
+    obstacles, (lost,) = try_state(promoted(tmp_path, [Second, Auditor], [7]), [First], 1)
+    assert (obstacles, "Auditor.audit" in lost) == ([], True)
+    expect(lost)
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -178,8 +179,9 @@ def test_a_migration_may_assign_the_initial_value_or_fill_in_place_but_not_forge
     assert vars(promoted(tmp_path, [Filled], [1], Text).machine(Filled)) == {"total": 0, "items": [5]}
     assert "__setattr__" not in vars(Filled)
     assert promoted(tmp_path, [Untouched], [1], Text, before=()).machine(Untouched).items == []
-    with pytest.raises(HandoverError, match=r"Untouched\.items: .* no migration assigns it"):
+    with expect_error(HandoverError) as raised:
         promoted(tmp_path, [Untouched], [1], Text)
+    assert "Untouched.items" in str(raised.value)
 
 
 @message(schema=401, version=2)
@@ -201,6 +203,9 @@ class Wider(StateMachine):
 
 def test_only_messages_that_the_log_admits_count():
     assert try_messages([Wider], [First], 1, {401: 1}) == ([], [])
-    assert try_messages([Wider], [First], 1, {401: 1, 403: 1}) == ([], ["future messages of type Freeze"])
+    obstacles, (lost,) = try_messages([Wider], [First], 1, {401: 1, 403: 1})
+    assert (obstacles, "Freeze" in lost) == ([], True)
+    expect(lost)
     (found,), _ = try_messages([Wider], [First], 1, {401: 2})
-    assert "admits NewDeposit in schema version 2, but version 1 reads it only up to 1" in found
+    assert "NewDeposit" in found
+    expect(found, numbers=True)

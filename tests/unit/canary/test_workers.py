@@ -16,6 +16,7 @@ from sequencer.canary.differences import What
 from sequencer.service import open_replica
 from sequencer.service._trial._canary_workers import WorkerProcesses
 from sequencer.state_machine import Context, Kernel, handles, migrates
+from support.expected import expect
 from support.machines.bank import SERVICE, Bank, Deposit, Till
 
 
@@ -155,7 +156,7 @@ def test_code_that_hangs_is_a_problem(start):
     run.now_s += 1
     assert run.trial.overdue_at is not None and not run.trial.problem
     run.now_s += 10
-    assert "has not returned" in run.trial.problem
+    expect(run.trial.problem)
 
 
 @pytest.mark.parametrize(("number", "found"), [(signal.SIGUSR1, [What.STOP]), (signal.SIGKILL, [])])
@@ -173,7 +174,8 @@ def test_rounds_that_are_always_killed_are_a_problem(start):
         assert not run.trial.problem
         run.deposit()
         run.until(lambda count=count: len(run.trial.rounds) == count)
-    assert "lack of memory" in run.trial.problem and not run.trial.differences
+    assert not run.trial.differences
+    expect(run.trial.problem)
 
 
 def test_a_worker_frees_its_memory_at_a_low_priority():

@@ -3,6 +3,7 @@
 Input: slices of a modelled service, in the order of the real plan. No cluster runs.
 """
 
+import re
 from xml.etree import ElementTree
 
 import pytest
@@ -13,6 +14,7 @@ from sequencer.capacity._findings import find_all
 from sequencer.capacity._plan import plan_steps, try_out
 from sequencer.errors import ConfigError
 from sequencer.node.config import Durability
+from support.expected import expect, expect_error
 
 COUNTS = [2**power for power in range(11)]
 CORES = Cores(replica=0.5, node=0.3, generator=0.2, sweep=1.2, host=1.2)
@@ -54,20 +56,24 @@ def swept(rate, cores=CORES, **changed):
     return result, {one.kind: one.text for one in find_all(result)}
 
 
+def texts_in(picture):
+    return ElementTree.fromstring(picture).itertext()  # noqa: S314
+
+
 def test_a_plateau_has_parameters_and_no_peak():
     result, found = swept(plateau)
     assert list(found) == ["law", "no_peak", "handlers", "no_limit", "capacity"]
-    assert "λ = 3,000 (3,000 to 3,000) messages/s, contention α = 0.0200" in found["law"]
-    assert found["capacity"].startswith(
-        "worker took up to 143,000 messages/s, with 1,024 in flight. 512 in flight"
-    )
-    assert found["no_limit"].endswith("used 50% of a core. More messages in flight may raise the rate.")
+    # The interval of β is only the error of rounding.
+    expect(found["law"].partition("β")[0], numbers=True)
+    expect(found["capacity"], numbers=True)
+    expect(found["no_limit"], numbers=True)
     assert (result.points[0].p50_us, result.points[0].p99_us) == (1000, 9000)
 
 
 def test_a_falling_rate_has_a_peak():
     _, found = swept(lambda n, _: 3000 * n / (1 + 1e-4 * n * (n - 1)))
-    assert "peaks at 100 (" in found["peak"]
+    assert re.findall(r"[\d.]+", found["peak"])[0] == "100"
+    expect(found["peak"])
 
 
 def test_a_growing_state_is_reported_and_does_not_bend_the_curve():
@@ -77,15 +83,16 @@ def test_a_growing_state_is_reported_and_does_not_bend_the_curve():
 
 
 @pytest.mark.parametrize(
-    ("rate", "why"),
+    "rate",
     [
-        (lambda n, _: 100 * n**1.3, "faster than linearly"),
-        (lambda n, _: 3000 * min(n, 32), "knee at 32 in flight"),
+        pytest.param(lambda n, _: 100 * n**1.3, id="too steep"),
+        pytest.param(lambda n, _: 3000 * min(n, 32), id="knee"),
     ],
 )
-def test_a_bad_fit_has_a_reason_and_no_parameters(rate, why):
+def test_a_bad_fit_has_a_reason_and_no_parameters(rate):
     result, found = swept(rate)
-    assert why in found["bad_fit"] and not found.keys() & {"law", "peak", "no_peak"}
+    assert not found.keys() & {"law", "peak", "no_peak"}
+    expect(found["bad_fit"], numbers=True)
     assert "α" not in draw_curve(result)
 
 
@@ -108,15 +115,15 @@ def test_the_limit_is_named(used, kind):
 def test_a_range_that_ends_early_and_a_fast_handler_are_qualified():
     fast = HandlerCost(name="Sink.take", count=9, mean_us=3.3, share=1)
     result, found = swept(plateau, window=2048, handlers=(fast,))
-    assert found["short_range"].startswith("The steps end at 1,024 in flight, below the window of 2,048")
-    assert "far lower under full load" in found["handlers"]
+    expect(found["short_range"], numbers=True)
+    expect(found["handlers"], numbers=True)
     assert "short_range" not in {one.kind for one in find_all(replace(result, window=2047))}
 
 
 def test_a_busy_host_explains_a_bad_fit_and_is_in_the_picture():
     result, found = swept(lambda n, _: plateau(n) * (3 if n == 8 else 1), replace(CORES, sweep=0.2, host=2))
-    assert "other programs may be the reason" in found["bad_fit"]
-    assert "other programs used 90%" in draw_curve(result)
+    expect(found["bad_fit"])
+    expect(*(one for one in texts_in(draw_curve(result)) if "90%" in one), numbers=True)
 
 
 def test_doubts_about_the_messages_are_stated():
@@ -125,8 +132,8 @@ def test_doubts_about_the_messages_are_stated():
 
 def test_the_picture_has_the_handlers_as_text():
     result, found = swept(plateau, handlers=(HandlerCost(name="<b>.bid", count=9, mean_us=49e3, share=1),))
-    assert found["handlers"].startswith("<b>.bid costs most: 49 ms")
-    assert "<b>.bid, 49 ms each" in ElementTree.fromstring(draw_curve(result)).itertext()  # noqa: S314
+    expect(found["handlers"], numbers=True)
+    expect(*(one for one in texts_in(draw_curve(result)) if one.startswith("<b>.bid,")), numbers=True)
 
 
 @pytest.mark.parametrize(
@@ -159,5 +166,5 @@ def test_a_round_never_needs_more_messages_than_there_are(available, widest):
 
 
 def test_too_few_messages_are_refused():
-    with pytest.raises(ConfigError, match="at least 105 messages, but there are only 104"):
+    with expect_error(ConfigError, numbers=True):
         plan_steps({n: plateau(n) for n in COUNTS}, 0.5, 104)

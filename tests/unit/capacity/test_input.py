@@ -3,18 +3,21 @@
 Input: files, a recorded log and generator functions in a project.
 """
 
+import json
 import sys
 import tempfile
 from pathlib import Path
 
 import msgspec
 import pytest
+from sequencer._problems import Problem
 from sequencer.capacity import Recording
 from sequencer.capacity._messages import Messages
 from sequencer.cli.app import run
 from sequencer.replay import RecordedLog
 from sequencer.state_machine import Context, StateMachine, handles, message
 from sequencer.testing import MemoryLog
+from support.expected import expect
 from support.logs.files import LogWriter
 from support.machines.swept import Done, Job, Note, Worker
 
@@ -32,6 +35,13 @@ class Dispatcher(StateMachine):
     @handles(Order)
     def order(self, order: Order, ctx: Context) -> None:
         ctx.emit(Note())
+
+
+def refusal(capsys, *words):
+    """Run `sequencer bench`, which must fail, and return its problem."""
+    assert run(["bench", *words, "-o", "json"]) != 0
+    (line,) = (one for one in capsys.readouterr().err.splitlines() if one.startswith("{"))
+    return msgspec.convert(json.loads(line)["problem"], Problem)
 
 
 @pytest.fixture
@@ -86,49 +96,43 @@ def test_an_endless_source_is_read_only_as_far_as_needed_and_within_a_limit(monk
 
 
 @pytest.mark.parametrize(
-    ("words", "text"),
+    "words",
     [
-        (f"{WORKER} {JOBS}", "need --sweep"),
-        (f"--sweep {WORKER}", "needs one source of messages"),
-        (f"--sweep {WORKER} {JOBS} --stored", "needs one source of messages"),
-        (f"--sweep {JOBS}", "Name a service of pyproject.toml (a, b)"),
-        (f"--sweep c {JOBS}", "Name a service of pyproject.toml (a, b)"),
-        (f"--sweep a {JOBS} --rate 5", "--rate cannot be used with --sweep"),
-        (f"--sweep a {JOBS} --existing", "loads no running cluster"),
-        (f"--sweep a {JOBS} --dir elsewhere", "only select a recording"),
-        (f"--sweep a {JOBS} --profile production", "only select a recording"),
-        (f"--sweep a {JOBS} --from 8", "only select a recording"),
-        (f"--sweep a {JOBS} --window 8", "`window` from 16"),
-        (f"--sweep a {JOBS} --rounds 0", "`rounds` from 1"),
-        (f"--sweep a {JOBS} --plot curve.png", "ends in .svg"),
-        (f"--sweep a {JOBS} --plot missing/curve.svg", "directory that exists"),
-        ("--sweep a --messages few", "--messages and --type"),
-        (f"--sweep a --messages few {TYPE}", "there are only 2. Supply more"),
-        (f"--sweep a --messages empty {TYPE} --repeat", "no message to send"),
-        (f"--sweep a --messages missing {TYPE}", "missing cannot be used"),
-        (f"--sweep a --messages wrong {TYPE}", "in line 2 of wrong, the fields do not match Job"),
-        (f"--sweep a --messages wide {TYPE}", "The file wide is UTF-16"),
-        ("--sweep a --log node", "there are only 3"),
-        ("--sweep sequencer.service.native:Echo --log node", "no message for this service"),
-        ("--sweep a --generate sweep_loads", "names no function"),
-        ("--sweep a --generate sweep_loads:needs", "names no function without arguments"),
-        ("--sweep a --generate sweep_loads:one", "returns a Job"),
-        ("--sweep a --generate sweep_loads:texts", "Message 2 is a str"),
-        (
-            "--sweep a --generate sweep_loads:answers",
-            "Message 1 has the type Done, but the service handles only Job, Note",
-        ),
+        pytest.param(f"{WORKER} {JOBS}", id="no sweep"),
+        pytest.param(f"--sweep {WORKER}", id="no source"),
+        pytest.param(f"--sweep {WORKER} {JOBS} --stored", id="two sources"),
+        pytest.param(f"--sweep {JOBS}", id="no service"),
+        pytest.param(f"--sweep c {JOBS}", id="unknown service"),
+        pytest.param(f"--sweep a {JOBS} --rate 5", id="rate"),
+        pytest.param(f"--sweep a {JOBS} --existing", id="existing"),
+        pytest.param(f"--sweep a {JOBS} --dir elsewhere", id="directory"),
+        pytest.param(f"--sweep a {JOBS} --profile production", id="profile"),
+        pytest.param(f"--sweep a {JOBS} --from 8", id="from"),
+        pytest.param(f"--sweep a {JOBS} --window 8", id="window"),
+        pytest.param(f"--sweep a {JOBS} --rounds 0", id="rounds"),
+        pytest.param(f"--sweep a {JOBS} --plot curve.png", id="png"),
+        pytest.param(f"--sweep a {JOBS} --plot missing/curve.svg", id="no directory for the plot"),
+        pytest.param("--sweep a --messages few", id="no type"),
+        pytest.param(f"--sweep a --messages few {TYPE}", id="few messages"),
+        pytest.param(f"--sweep a --messages empty {TYPE} --repeat", id="empty file"),
+        pytest.param(f"--sweep a --messages missing {TYPE}", id="missing file"),
+        pytest.param(f"--sweep a --messages wrong {TYPE}", id="wrong field"),
+        pytest.param(f"--sweep a --messages wide {TYPE}", id="utf-16"),
+        pytest.param("--sweep a --log node", id="short log"),
+        pytest.param("--sweep sequencer.service.native:Echo --log node", id="log of another service"),
+        pytest.param("--sweep a --generate sweep_loads", id="no function"),
+        pytest.param("--sweep a --generate sweep_loads:needs", id="function with arguments"),
+        pytest.param("--sweep a --generate sweep_loads:one", id="no generator"),
+        pytest.param("--sweep a --generate sweep_loads:texts", id="no message"),
+        pytest.param("--sweep a --generate sweep_loads:answers", id="unhandled message"),
     ],
 )
-def test_a_mistake_is_named(positions, capsys, words, text):
-    assert run(["bench", *words.split()]) != 0
-    assert text in " ".join(capsys.readouterr().err.replace("│", "").split())
+def test_a_mistake_is_named(positions, capsys, words):
+    expect(refusal(capsys, *words.split()).render(), numbers=True)
 
 
 def test_a_missing_scipy_and_a_tunnel_are_named(positions, capsys, monkeypatch):
     monkeypatch.setenv("SEQUENCER_TUNNEL", "tunnel.socket")
-    assert run(["bench", "--sweep", "a", *JOBS.split()]) != 0
-    assert "inside `kubectl sequencer`" in capsys.readouterr().err
+    assert refusal(capsys, "--sweep", "a", *JOBS.split()).code == "sweep_in_tunnel"
     monkeypatch.setitem(sys.modules, "scipy", None)
-    assert run(["bench", "--sweep", "a", *JOBS.split()]) != 0
-    assert "pip install scipy" in capsys.readouterr().err
+    assert "pip install scipy" in refusal(capsys, "--sweep", "a", *JOBS.split()).render()

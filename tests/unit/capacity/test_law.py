@@ -11,6 +11,7 @@ import msgspec
 import pytest
 from sequencer.capacity import SweepResult, _law, fit_scalability
 from sequencer.errors import ConfigError
+from support.expected import expect_error
 
 COUNTS = [2**power for power in range(11)]
 RECORDED = sorted((Path(__file__).parents[2] / "data" / "capacity").glob("*.json"))
@@ -73,22 +74,22 @@ def test_recorded_sweeps_predict_each_omitted_point(path):
 
 
 @pytest.mark.parametrize(
-    ("changed", "text"),
+    "changed",
     [
-        ({1: [0.0]}, "positive"),
-        ({1: [math.nan]}, "positive"),
-        ({1: [math.inf]}, "positive"),
-        ({0: [1.0]}, "positive"),
-        ({1: [1.0, 2.0]}, "one rate for each round"),
+        pytest.param({1: [0.0]}, id="zero"),
+        pytest.param({1: [math.nan]}, id="nan"),
+        pytest.param({1: [math.inf]}, id="infinite"),
+        pytest.param({0: [1.0]}, id="none in flight"),
+        pytest.param({1: [1.0, 2.0]}, id="extra round"),
     ],
 )
-def test_wrong_rates_are_refused(changed, text):
-    with pytest.raises(ConfigError, match=text):
+def test_wrong_rates_are_refused(changed):
+    with expect_error(ConfigError):
         fit_scalability({n: [1.0] for n in COUNTS} | changed)
 
 
 def test_four_points_are_too_few():
-    with pytest.raises(ConfigError, match="at least 5"):
+    with expect_error(ConfigError, numbers=True):
         fit_scalability({n: [1.0] for n in COUNTS[:4]})
 
 

@@ -11,6 +11,7 @@ from sequencer.catalogue.values import Catalogue, Owner, Part, Use
 from sequencer.state_machine import StateMachine, answers, handles, message, schema_of, upcast
 from sequencer.state_machine.message_types import MessageTypes
 from sequencer.types import service_id
+from support.expected import expect
 
 BANK = service_id("bank")
 N, TEXT, NOTE = ("n", int), ("n", str), ("note", str, "")
@@ -85,7 +86,7 @@ def test_an_input_that_loses_its_sender_is_a_note():
     catalogue = Catalogue(DEPLOYED, {1: Owner(1, None), 2: Owner(1, BANK)}, {BANK: "bank"}, 4)
     (removed,) = check([DEPLOYED[1]], catalogue, is_project=True).findings
     assert (removed.who, removed.is_break) == ("reader report", False)
-    assert "the project does not list service bank" in removed.text
+    expect(removed.text)
     assert check([DEPLOYED[1]], catalogue).findings == []
     assert findings([part("bank", reads=[IN])]) == [("note", "reader report", "")]
     assert findings([part("bank", reads=[IN]), part("report")]) == []
@@ -148,9 +149,10 @@ def test_the_listing_of_a_release_is_still_read():
 def test_a_release_is_advised_only_after_the_step_that_allows_it():
     catalogue, shop = Catalogue(DEPLOYED, {2: Owner(1, BANK)}, {BANK: "bank"}, 4), part("shop", emits=[OUT])
     (renamed,) = check([shop], catalogue).findings
-    assert "delete service bank, or deploy it without this output; then run" in renamed.advice
+    expect(renamed.advice)
     (shared,) = check([DEPLOYED[0], shop], catalogue).findings
-    assert "so does service bank" in shared.text and "release" not in shared.advice
+    assert "schema release" in renamed.advice and "schema release" not in shared.advice
+    expect(f"{shared.text} {shared.advice}")
     unowned = check([DEPLOYED[0], shop], Catalogue(DEPLOYED)).findings
     assert [one.who for one in unowned if one.is_break] == ["service bank", "service shop"]
 

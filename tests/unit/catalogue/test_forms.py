@@ -14,6 +14,7 @@ from sequencer.catalogue.classes import build_class, json_schema
 from sequencer.catalogue.compatibility import differences
 from sequencer.catalogue.forms import describe, read_form
 from sequencer.state_machine.json_values import json_fields
+from support.expected import expect
 
 T = TypeVar("T")
 Side = enum.Enum("Side", {"BUY": "buy", "SELL": "sell"})
@@ -131,12 +132,11 @@ def nested(*fields):
 
 
 X, Y = ("x", int), ("y", int)
-RENAMED = "is not written, and `M.x` is not read: a renamed field would lose its value"
 ARRAY = {"array_like": True}
 
 
 @pytest.mark.parametrize(
-    ("written", "read", "expected"),
+    ("written", "read", "field"),
     [
         (form(X), form(X, (*Y, 0)), None),
         (form(X, Y), form(Y), None),
@@ -152,68 +152,45 @@ ARRAY = {"array_like": True}
         (form(("x", Side)), form(("x", str)), None),
         (form(("x", Card)), form(("x", Card | Cash)), None),
         (form(("x", list[int])), form(("x", tuple[int, ...])), None),
-        (form(X), form(X, Y), "M.y is required, but not written"),
-        (form(X), form((*Y, 0)), f"M.y {RENAMED}"),
-        (form(X), form(("y", int | None, None)), f"M.y {RENAMED}"),
-        (form(X), form(("note", str, ""), (*Y, 0)), f"M.note {RENAMED}"),
-        (form(X, nested()), form(nested((*X, 0))), f"M.inner.x {RENAMED}"),
-        (
+        pytest.param(form(X), form(X, Y), "M.y", id="new required"),
+        pytest.param(form(X), form((*Y, 0)), "M.y", id="renamed"),
+        pytest.param(form(X), form(("y", int | None, None)), "M.y", id="renamed to optional"),
+        pytest.param(form(X), form(("note", str, ""), (*Y, 0)), "M.note", id="renamed beside new"),
+        pytest.param(form(X, nested()), form(nested((*X, 0))), "M.inner.x", id="moved inwards"),
+        pytest.param(
             form(("x", Literal[0])),
             form(("x", Literal[0] | Annotated[int, msgspec.Meta(ge=1)])),
-            "M.x may be 0, which int (ge=1) | Literal[0] does not allow",
+            "M.x",
+            id="literal or range",
         ),
-        (form((*X, 0)), form((*X, 1)), "M.x has another default than 0"),
-        (form(X, **ARRAY), form(Y, **ARRAY), "M.y has the place in the array where `x` is written"),
-        (
+        pytest.param(form((*X, 0)), form((*X, 1)), "M.x", id="other default"),
+        pytest.param(form(X, **ARRAY), form(Y, **ARRAY), "M.y", id="renamed in array"),
+        pytest.param(
             form(X, Y),
             form((*X, msgspec.field(name="y")), (*Y, msgspec.field(name="x"))),
-            "M is written as 'x' for x, but read as y",
+            "M",
+            id="swapped names",
         ),
-        (
-            form(X),
-            form(("x", float | Decimal)),
-            "M.x is written as int, but read as float, which rounds numbers beyond 2**53",
-        ),
-        (form(X, Y, **ARRAY), form(Y, X, **ARRAY), "M.y has the place in the array where `x` is written"),
-        (form(X), form(X, **ARRAY), "M is written as a map, but read as an array"),
-        (
-            form(X, Y),
-            form(X, forbid_unknown_fields=True),
-            "M.y is written, but the class forbids such a field",
-        ),
-        (form((*X, 0), omit_defaults=True), form(X), "M.x is required, but not always written"),
-        (
-            form((*X, 0), omit_defaults=True),
-            form((*X, 1)),
-            "M.x has another default than 0",
-        ),
-        (form(("x", int | UnsetType, UNSET)), form(X), "M.x is required, but not always written"),
-        (form(("x", int | None)), form(X), "M.x is written as None, but read as int"),
-        (form(("x", Decimal)), form(("x", float)), "M.x is written as Decimal, but read as float"),
-        (
-            form(("x", Side)),
-            form(("x", Literal["buy"])),
-            "M.x may be 'sell', which Literal['buy'] does not allow",
-        ),
-        (
-            form(("x", Card | Cash)),
-            form(("x", Card)),
-            "M.x is written with the tag type='Cash', but read with the tag type='Card'",
-        ),
-        (
-            form(X),
-            form(("x", Annotated[int, msgspec.Meta(ge=0)])),
-            "M.x is written as int, but read as int (ge=0)",
-        ),
-        (
-            form(("x", list[Box[int]])),
-            form(("x", list[Box[str]])),
-            "M.x[].item is written as int, but read as str",
-        ),
+        pytest.param(form(X), form(("x", float | Decimal)), "M.x", id="int to float"),
+        pytest.param(form(X, Y, **ARRAY), form(Y, X, **ARRAY), "M.y", id="swapped in array"),
+        pytest.param(form(X), form(X, **ARRAY), "M", id="map to array"),
+        pytest.param(form(X, Y), form(X, forbid_unknown_fields=True), "M.y", id="forbidden"),
+        pytest.param(form((*X, 0), omit_defaults=True), form(X), "M.x", id="omitted default"),
+        pytest.param(form((*X, 0), omit_defaults=True), form((*X, 1)), "M.x", id="other omitted default"),
+        pytest.param(form(("x", int | UnsetType, UNSET)), form(X), "M.x", id="unset"),
+        pytest.param(form(("x", int | None)), form(X), "M.x", id="none"),
+        pytest.param(form(("x", Decimal)), form(("x", float)), "M.x", id="decimal to float"),
+        pytest.param(form(("x", Side)), form(("x", Literal["buy"])), "M.x", id="fewer members"),
+        pytest.param(form(("x", Card | Cash)), form(("x", Card)), "M.x", id="fewer tags"),
+        pytest.param(form(X), form(("x", Annotated[int, msgspec.Meta(ge=0)])), "M.x", id="narrower range"),
+        pytest.param(form(("x", list[Box[int]])), form(("x", list[Box[str]])), "M.x[].item", id="generic"),
     ],
 )
-def test_a_change_is_compatible_or_names_its_field(written, read, expected):
-    assert next((f"{one.field} {one.text}" for one in differences(written, read)), None) == expected
+def test_a_change_is_compatible_or_names_its_field(written, read, field):
+    found = differences(written, read)
+    assert (found[0].field if found else None) == field
+    if found:
+        expect(found[0].text, numbers=True)
 
 
 def tagged(name, tag):
@@ -224,23 +201,30 @@ SIZE, ENTRY = enum.IntEnum("Size", "SMALL LARGE"), tagged("Credit", "c") | tagge
 
 
 @pytest.mark.parametrize(
-    ("written", "read", "says"),
+    ("written", "read", "differs"),
     [
-        (SIZE, enum.IntEnum("Size", "LARGE SMALL"), "1 for SMALL, but read as LARGE"),
-        (list[SIZE], list[enum.IntEnum("Size", "TINY SMALL LARGE") | None], "1 for SMALL, but read as TINY"),
-        (SIZE, enum.IntEnum("Size", "SMALL BIG HUGE"), None),
-        (Side, enum.Enum("Side", {"BUY": "sell", "SELL": "buy"}), "'buy' for BUY, but read as SELL"),
-        (ENTRY, tagged("Credit", "d") | tagged("Debit", "c"), "'c' for Credit, but read as Debit"),
-        (
-            ENTRY,
-            msgspec.defstruct("Credit", [], tag="c", tag_field="kind"),
-            "Credit or Debit, but read without their tag",
+        pytest.param(SIZE, enum.IntEnum("Size", "LARGE SMALL"), True, id="swapped numbers"),
+        pytest.param(
+            list[SIZE], list[enum.IntEnum("Size", "TINY SMALL LARGE") | None], True, id="shifted numbers"
         ),
-        (ENTRY, tagged("Entry", False), "Credit or Debit, but read without their tag"),
-        (ENTRY, tagged("Credit", "c") | tagged("Charge", "d") | tagged("Fee", "f"), None),
+        pytest.param(SIZE, enum.IntEnum("Size", "SMALL BIG HUGE"), False, id="renamed member"),
+        pytest.param(Side, enum.Enum("Side", {"BUY": "sell", "SELL": "buy"}), True, id="swapped texts"),
+        pytest.param(ENTRY, tagged("Credit", "d") | tagged("Debit", "c"), True, id="swapped tags"),
+        pytest.param(
+            ENTRY, msgspec.defstruct("Credit", [], tag="c", tag_field="kind"), True, id="other tag field"
+        ),
+        pytest.param(ENTRY, tagged("Entry", False), True, id="no tag"),
+        pytest.param(
+            ENTRY,
+            tagged("Credit", "c") | tagged("Charge", "d") | tagged("Fee", "f"),
+            False,
+            id="renamed class",
+        ),
     ],
 )
-def test_a_value_that_is_decoded_with_another_meaning_is_a_silent_difference(written, read, says):
+def test_a_value_that_is_decoded_with_another_meaning_is_a_silent_difference(written, read, differs):
     found = differences(*(describe(msgspec.defstruct("M", [("x", one)])) for one in (written, read)))
     assert all(one.is_silent for one in found)
-    assert found[0].text.endswith(says) if says else not found
+    assert bool(found) == differs
+    if found:
+        expect(found[0].text, numbers=True)

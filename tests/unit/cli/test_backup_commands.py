@@ -10,7 +10,7 @@ from uuid import uuid4
 
 import pytest
 from sequencer.admin import Profile, Profiles
-from sequencer.backup import SnapshotFacts
+from sequencer.backup import SnapshotFacts, replacement_of
 from sequencer.cli.app import run
 from sequencer.cli.backup import restore as backup_restore
 from sequencer.cli.exits import ExitCode
@@ -18,6 +18,8 @@ from sequencer.errors import ConfigError, NotAuthorizedError, StorageError
 from sequencer.local import setup as local_setup
 from sequencer.local.setup import ClusterSettings, free_ports, prepare
 from sequencer.object_store import ObjectStore, new_key
+from sequencer.types import service_id
+from support.expected import expect
 from support.logs.stored import NEW, OLD, PARTS, StoredLog, damage
 from support.processes.dev_cluster import sequencer
 
@@ -43,6 +45,15 @@ def backup(tmp_path, capsys, monkeypatch):
     return call
 
 
+def problem_in(said):
+    """Return the problem that a command has printed with `-o json`."""
+    return next(json.loads(line)["problem"] for line in said.splitlines() if line.startswith("{"))
+
+
+def numbers_in(text):
+    return [int(one) for one in re.findall(r"\b\d+\b", text)]
+
+
 def restore(backup, into, *options):
     return backup("restore", "--into", into, "--nodes", 1, *options)
 
@@ -66,20 +77,23 @@ def test_a_store_that_is_missing_or_empty_passes_no_check(backup, tmp_path, word
 
 
 @pytest.mark.parametrize(
-    "harm", [damage, lambda path: path.unlink(), lambda path: shutil.rmtree(path.parent)]
+    "harm",
+    [damage, lambda path: path.unlink(), lambda path: shutil.rmtree(path.parent)],
+    ids=["damaged", "missing", "no log"],
 )
 def test_all_checks_fail_if_the_log_cannot_be_restored(backup, stored, harm):
     stored.save_snapshot(4)
     stored.save_snapshot(5)
     code, said = backup("verify")
-    assert (code, said.splitlines()[-1]) == (ExitCode.OK, "Intact snapshots: 2. Restorable logs: 1.")
+    assert code == ExitCode.OK
+    expect(said.splitlines()[-1], numbers=True)
     harm(stored.path(0))
     assert backup("verify")[0] == backup("ranges", "--verify")[0] == ExitCode.FAILED
     code, said = backup("drill", "sequencer.service.echo:Echo", "--service", "bank")
     assert code != ExitCode.OK
-    assert re.search("gap at 0|is damaged|no log", said)
-    assert "can be restored" not in backup("status")[1]
-    assert "The log was not checked" in backup("verify", "bank")[1]
+    expect(said)
+    expect(backup("status")[1])
+    expect(backup("verify", "bank")[1])
 
 
 def test_verify_finds_a_damaged_part_that_no_restore_of_the_end_needs(backup, stored):
@@ -96,7 +110,8 @@ def test_an_audit_of_a_log_without_its_start_does_not_blame_the_snapshots(backup
     stored.path(0).unlink()
     code, said = backup("drill", "sequencer.service.echo:Echo", "--service", "bank", "--all-epochs")
     assert code != ExitCode.OK
-    assert "--all-epochs needs it from 0 on. Omit that option" in said
+    assert "--all-epochs" in said and 0 in numbers_in(said)
+    expect(said)
 
 
 def test_a_warning_of_verify_names_its_object(stored):
@@ -104,7 +119,7 @@ def test_a_warning_of_verify_names_its_object(stored):
     (data,) = stored.directory.rglob("*.data")
     data.unlink()
     done = sequencer("backup", "verify", "--store", stored.url)
-    assert re.search(rf"a stored snapshot is skipped \(why: .*{data.name}", done.stderr)
+    assert re.search(rf"\(why: .*{data.name}", done.stderr)
 
 
 def test_a_cluster_is_named_by_a_uuid_in_any_spelling(backup, stored):
@@ -128,7 +143,9 @@ def test_variables_that_name_a_running_cluster_hide_none_of_the_stored_ones(
 def test_status_shows_a_gap_like_the_two_commands_that_it_replaces(backup, stored):
     stored.path(2).unlink()
     runs = [[0, stored.at[2]], [stored.at[3], stored.at[-1]]]
-    assert f"stored log: 0 to {stored.at[2]}, {stored.at[3]} to {stored.at[-1]}" in backup("status")[1]
+    said = backup("status")[1]
+    assert re.search(r"\D+".join(str(at) for one in runs for at in one), said)
+    expect(said)
     assert json.loads(backup("status", "-o", "json")[1])[0]["stored"] == runs
     assert [[one["from"], one["to"]] for one in json.loads(backup("ranges", "-o", "json")[1])] == runs
     assert backup("show", OLD) == backup("status")
@@ -140,7 +157,7 @@ def test_verify_needs_the_key_of_old_log(backup, tmp_path, monkeypatch):
     monkeypatch.setenv("SEQUENCER_STORE_KEY", new_key())
     code, said = backup("verify")
     assert code == ExitCode.FAILED
-    assert "is encrypted with the key" in said
+    expect(said)
 
 
 def test_a_snapshot_with_a_damaged_manifest_is_deleted_as_verify_advises(backup, stored):
@@ -148,7 +165,9 @@ def test_a_snapshot_with_a_damaged_manifest_is_deleted_as_verify_advises(backup,
         damage(stored.save_snapshot(part))
     code, said = backup("verify")
     assert code == ExitCode.FAILED
-    position, service = re.search(r"snapshot at (\d+) of service (\d+)", said).groups()
+    position, service = stored.at[4], service_id("bank")
+    assert {position, service} <= set(numbers_in(said))
+    expect(said)
     assert backup("delete", service, position)[0] == backup("delete", "bank", stored.at[3])[0] == ExitCode.OK
     assert backup("verify")[0] == ExitCode.OK
     assert not list(stored.directory.rglob("*.data"))
@@ -157,9 +176,7 @@ def test_a_snapshot_with_a_damaged_manifest_is_deleted_as_verify_advises(backup,
 def test_the_points_that_status_and_a_refusal_print_are_restored_exactly(backup, stored):
     damage(stored.path(4))
     for number, said in enumerate((restore(backup, "no")[1], backup("status")[1])):
-        first, last, start, end = re.search(
-            r"from (\S+) to (\S+), or position from (\d+) to (\d+)", said
-        ).groups()
+        first, last, start, end = re.search(r"(\d{4}-\S+\d)\D+(\d{4}-\S+\d)\D+(\d+)\D+(\d+)", said).groups()
         assert int(end) == stored.at[4]
         for at, position in ((first, start), (last, end), (start, start), (end, end)):
             code, done = restore(backup, f"{number}-{at}", "--at", at, "-o", "json")
@@ -176,27 +193,30 @@ def test_a_replacement_that_failed_at_its_last_step_is_repeated(backup, stored, 
     with monkeypatch.context() as patch:
         patch.setattr(local_setup, "write_cluster", fail)
         assert restore(backup, "new", *REPLACE)[0] == ExitCode.FAILED
-    code, said = restore(backup, "other", *REPLACE)
-    assert (code, "restore a copy instead" in said) == (ExitCode.CONFIGURATION, True)
+    code, said = restore(backup, "other", *REPLACE, "-o", "json")
+    assert (code, problem_in(said)["code"]) == (ExitCode.CONFIGURATION, "not_replaceable")
+    assert problem_in(said)["steps"][-1]["command"] == "backup activate"
     code, said = restore(backup, "new", *REPLACE, "-o", "json")
     assert code == ExitCode.OK
     assert json.loads(said)["cluster"] in next(stored.directory.rglob("replaced.json")).read_text()
 
 
 def test_the_replacement_of_a_silent_cluster_ends_as_unfinished_and_its_advice_works(backup, stored):
-    code, said = restore(backup, "new", "--replace", "--wait", 0)
-    assert (code, "repeat the command with --assume-dead" in said) == (ExitCode.UNAVAILABLE, True)
+    code, said = restore(backup, "new", "--replace", "--wait", 0, "-o", "json")
+    assert (code, problem_in(said)["code"]) == (ExitCode.UNAVAILABLE, "restore_unfinished")
+    assert "--assume-dead" in said
     code, said = restore(backup, "new", *REPLACE, "--at", stored.at[4])
     assert code == ExitCode.OK
-    assert f"from position {stored.at[4]} to {stored.log.end}" in said
-    assert "has not closed" in said
+    assert re.search(rf"\b{stored.at[4]}\D+{stored.log.end}\b", said)
+    expect(said)
 
 
 def test_a_skipped_store_need_not_exist(backup, stored, tmp_path):
     lost = ("--store", tmp_path / "lost")
     assert restore(backup, "new", *lost)[0] == ExitCode.CONFIGURATION
     code, said = restore(backup, "new", *lost, "--skip-store", tmp_path / "lost")
-    assert (code, "lost has was not restored" in said) == (ExitCode.OK, True)
+    assert code == ExitCode.OK
+    expect(said)
 
 
 def test_a_restore_says_that_it_must_write_to_the_store(backup, stored, monkeypatch):
@@ -206,7 +226,8 @@ def test_a_restore_says_that_it_must_write_to_the_store(backup, stored, monkeypa
 
     monkeypatch.setattr(ObjectStore, "create", refuse)
     code, said = restore(backup, "new")
-    assert (code, "A restore must write" in said) == (ExitCode.FAILED, True)
+    assert code == ExitCode.FAILED
+    expect(said)
 
 
 @pytest.mark.parametrize("name", ["", "node-1.toml", "node-1.log", "node-1/notes"])
@@ -241,7 +262,8 @@ def test_fetch_overwrites_nothing_leaves_no_half_log_and_names_a_gap(backup, sto
     assert backup("fetch", "--into", "log")[0] == ExitCode.FAILED
     stored.path(2).unlink()
     code, said = backup("fetch", "--into", "log")
-    assert (code, "is left out" in said) == (ExitCode.OK, True)
+    assert code == ExitCode.OK
+    expect(said)
 
 
 def test_deleting_a_damaged_snapshot_keeps_its_intact_copy(backup, stored, tmp_path):
@@ -250,20 +272,22 @@ def test_deleting_a_damaged_snapshot_keeps_its_intact_copy(backup, stored, tmp_p
     damage(next(manifest.with_suffix("").iterdir()))
     both = ("--store", tmp_path / "second")
     code, said = backup("delete", "bank", stored.at[4], *both)
-    assert (code, "repeat the command" in said) == (ExitCode.OK, True)
-    assert backup("verify", *both)[1].endswith("Intact snapshots: 1. Restorable logs: 2.\n")
+    assert code == ExitCode.OK
+    expect(said)
+    expect(backup("verify", *both)[1].splitlines()[-1], numbers=True)
     assert backup("delete", "bank", stored.at[4], *both)[0] == ExitCode.OK
     assert not list(tmp_path.rglob("*.data"))
 
 
 def test_a_snapshot_behind_the_stored_log_shows_that_its_end_is_missing(backup, stored, caplog):
     stored.save_snapshot(PARTS)
-    assert "went on" not in backup("verify")[1]
+    expect(backup("verify")[1])
     stored.path(PARTS - 1).unlink()
-    warning = f"went on at least to {stored.log.end}"
-    assert warning in backup("verify")[1]
+    said = backup("verify")[1]
+    expect(said)
     assert restore(backup, "new")[0] == ExitCode.OK
-    assert warning in caplog.records[-1].facts["why"]
+    warning = caplog.records[-1].facts["why"]
+    assert stored.log.end in numbers_in(warning) and warning in said
 
 
 def test_a_restored_cluster_finds_its_store_from_any_directory(backup, stored, tmp_path, monkeypatch):
@@ -316,13 +340,14 @@ def test_a_profile_selects_its_own_cluster_in_a_store(backup, stored, tmp_path, 
         code, said = backup(*words, "--profile", "other")
         assert code != ExitCode.OK, words
         assert NEW in said
-    assert "No snapshots of cluster" in backup("list", "--profile", "other")[1]
+    expect(backup("list", "--profile", "other")[1])
     code, said = backup("delete", "bank", stored.at[4], "--node", f"127.0.0.1:{free_ports(1)[0]}")
     assert (code, "--cluster" in said) == (ExitCode.UNAVAILABLE, True)
     assert sorted(stored.directory.rglob("*")) == before
     for words in (["--profile", "own"], ["--profile", "other", "--cluster", OLD]):
         assert backup("verify", *words)[0] == backup("status", *words)[0] == ExitCode.OK
-    assert f"It replaces {OLD}" in restore(backup, "new", "--profile", "own", *REPLACE)[1]
+    assert OLD in restore(backup, "new", "--profile", "own", *REPLACE)[1]
+    assert replacement_of(stored.store, OLD) is not None
 
 
 def test_a_directory_selects_its_own_cluster_and_not_its_ancestor(backup, stored):
@@ -331,7 +356,8 @@ def test_a_directory_selects_its_own_cluster_and_not_its_ancestor(backup, stored
     assert backup(*drill, "--dir", "copy") == backup(*drill, "--cluster", copy) != backup(*drill)
     assert copy in backup("fetch", "--into", "own", "--dir", "copy")[1]
     assert OLD in backup("fetch", "--into", "old", "--dir", "copy", "--cluster", OLD)[1]
-    assert f"It replaces {copy}" in restore(backup, "new", "--dir", "copy", *REPLACE)[1]
+    assert copy in restore(backup, "new", "--dir", "copy", *REPLACE)[1]
+    assert [replacement_of(stored.store, one) is not None for one in (copy, OLD)] == [True, False]
 
 
 def test_a_snapshot_of_another_cluster_in_the_same_store_is_not_deleted(backup, stored, tmp_path):

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from sequencer._native import Frame, decode_frames, encode_frame, encode_record
+from sequencer._problems import problem_of
 from sequencer.admin._connection import read_secret
 from sequencer.admin._selection import split_addresses
 from sequencer.cli.app import run
@@ -20,6 +21,7 @@ from sequencer.cli.publish import PublishReport
 from sequencer.errors import FailedError
 from sequencer.monitoring.frame_filter import FrameFilter, Kind
 from sequencer.types import FrameKind, Position, Term
+from support.expected import expect, expect_error
 
 CLUSTER = "5f0c2a4e-6f0e-4c58-8d5e-3f1f2f9f1a01"
 
@@ -123,8 +125,12 @@ def test_lines_are_read_as_editors_save_them(tmp_path: Path) -> None:
     # A byte order mark counts only at the start of the file.
     assert read_file(path, b"a\n\xef\xbb\xbfb\rc\n") == [b"a", b"\xef\xbb\xbfb\rc"]
     for text in ("one\ntwo\n", "one"):
-        with pytest.raises(FailedError, match="UTF-16; save it as UTF-8"):
+        with pytest.raises(FailedError) as raised:
             read_file(path, text.encode("utf-16"))
+        assert (problem_of(raised.value).code, problem_of(raised.value).facts) == (
+            "invalid_input",
+            {"encoding": "UTF-16"},
+        )
 
 
 def test_lines_that_are_not_utf_8_are_published_and_counted(capsys: pytest.CaptureFixture[str]) -> None:
@@ -132,7 +138,7 @@ def test_lines_that_are_not_utf_8_are_published_and_counted(capsys: pytest.Captu
     batches = [["één".encode(), b"two"], [b"Z\xfcrich", b"four", b"\xff"]]
     assert list(report.watch_encoding(batches)) == batches
     report.finished()
-    assert "Not UTF-8: 2 messages, the first one in line 3." in capsys.readouterr().err
+    expect(capsys.readouterr().err, numbers=True)
 
 
 def test_a_file_is_read_by_large_pieces(tmp_path: Path) -> None:
@@ -155,23 +161,24 @@ def test_a_secret_is_read_as_nodes_read_it(tmp_path: Path) -> None:
     path.write_bytes(b"  0123456789abcdef \n")
     assert read_secret(path) == b"0123456789abcdef"
     path.write_bytes(b" \n")
-    with pytest.raises(FailedError, match="empty"):
+    with expect_error(FailedError):
         read_secret(path)
-    with pytest.raises(FailedError, match="cannot be read"):
+    with expect_error(FailedError):
         read_secret(tmp_path / "none")
 
 
 @pytest.mark.parametrize(
     "options",
     [
-        ["--connect", "127.0.0.1:1"],
-        ["--connect", "127.0.0.1:1", "--cluster", CLUSTER, "--identity", "app"],
+        pytest.param(["--connect", "127.0.0.1:1"], id="no cluster"),
+        pytest.param(["--connect", "127.0.0.1:1", "--cluster", CLUSTER, "--identity", "app"], id="no secret"),
     ],
 )
 def test_options_that_need_each_other(options: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     for command in (["publish", "x"], ["subscribe"]):
-        assert run([*command, *options]) == ExitCode.USAGE
-        assert "must be used together" in capsys.readouterr().err
+        assert run([*command, *options, "-o", "json"]) == ExitCode.USAGE
+        (line,) = (one for one in capsys.readouterr().err.splitlines() if one.startswith("{"))
+        expect(json.loads(line)["problem"]["text"])
 
 
 def test_other_wrong_options(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

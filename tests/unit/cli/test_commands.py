@@ -14,9 +14,10 @@ from pathlib import Path
 import pytest
 import uvicorn
 from sequencer._native import SteppedNode
+from sequencer._problems import problem_of
 from sequencer.admin import Admin, Connection
 from sequencer.cli.app import run
-from sequencer.cli.exits import ExitCode, exit_code
+from sequencer.cli.exits import EPILOG, ExitCode, exit_code
 from sequencer.errors import FailedError, NotAuthorizedError
 from sequencer.local import LocalCluster, LocalNode
 from sequencer.local.cluster import write_cluster
@@ -26,6 +27,7 @@ from sequencer.node.health_log import Watch
 from sequencer.node.metrics import NodeCollector, make_registry
 from sequencer.node.process import bind_admin
 from sequencer.types import FrameKind
+from support.expected import expect
 from support.fakes.node import CLUSTER, DATA, FakeNode, status_tree
 from support.stepped.cluster import SteppedCluster
 
@@ -86,23 +88,28 @@ def nobody() -> str:
         return f"127.0.0.1:{unused.getsockname()[1]}"
 
 
+def failure(capsys, *words):
+    """Run a command that must fail, and return its problem."""
+    assert run([*words, "-o", "json"]) == ExitCode.FAILED
+    return json.loads(capsys.readouterr().err.splitlines()[0])["problem"]
+
+
 def test_status_shows_a_row_for_each_node(
     admin: str, nobody: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert run(["status", "--node", admin, "--node", nobody]) == ExitCode.OK
-    lines = capsys.readouterr().out.splitlines()
-    assert lines[0] == f"Node 1 is the leader of cluster {CLUSTER} in term 3."
-    assert lines.pop(1) == "These members have given no status: 2, 3."
-    assert lines[1] == "The cluster is insecure: clients need no credentials."
-    assert lines[2].split()[:3] == ["node", "role", "term"]
-    assert lines[3].split()[:5] == ["1", "leader", "3", "1", "4096"]
-    assert lines[4].split() == ["?", "no", "response", f"http://{nobody}"]
+    out = capsys.readouterr().out
+    *_, header, row, silent = (lines := out.splitlines())[:6]
+    assert CLUSTER in lines[0]
+    assert header.split()[:3] == ["node", "role", "term"]
+    assert row.split()[:5] == ["1", "leader", "3", "1", "4096"]
+    assert (silent.split()[0], silent.split()[-1]) == ("?", f"http://{nobody}")
+    expect("\n".join([*lines[:3], silent.replace(nobody, "NOBODY")]), numbers=True)
 
 
 def test_status_names_the_members_that_it_cannot_ask(admin, capsys):
     assert run(["status", "--node", admin]) == ExitCode.OK
-    missing = [line.split()[1] for line in capsys.readouterr().out.splitlines() if "is not shown" in line]
-    assert missing == ["2", "3"]
+    expect(capsys.readouterr().out.replace(admin, "ADMIN"), numbers=True)
 
 
 def test_status_names_who_holds_the_log(
@@ -113,9 +120,7 @@ def test_status_names_who_holds_the_log(
         retention={"floor": 0, "holder": holder}, disk={"free_bytes": 9, "is_low": False, "is_filling": True}
     )
     assert run(["status", "--node", admin]) == ExitCode.OK
-    lines = capsys.readouterr().out.splitlines()
-    assert "Service books holds the log from position 64 on: 3.0 MiB." in lines
-    assert any(line.startswith("The log will fill the disk of node 1: ") for line in lines)
+    expect(capsys.readouterr().out.replace(admin, "ADMIN"), numbers=True)
 
 
 def test_status_for_programs(admin: str, nobody: str, capsys: pytest.CaptureFixture[str]) -> None:
@@ -129,7 +134,7 @@ def test_status_for_programs(admin: str, nobody: str, capsys: pytest.CaptureFixt
 
 def test_status_of_nobody_is_unavailable(nobody: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["status", "--node", nobody]) == ExitCode.UNAVAILABLE
-    assert capsys.readouterr().err.startswith("No node responds: ")
+    expect(capsys.readouterr().err)
 
 
 def test_the_cluster_is_found_by_its_directory(
@@ -148,7 +153,7 @@ def test_a_directory_without_a_cluster_says_what_to_do(
     assert "sequencer dev --dir" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("options", [[], ["--take-lease"]])
+@pytest.mark.parametrize("options", [[], ["--take-lease"]], ids=["plain", "lease"])
 def test_changes_take_effect_with_and_without_a_lease(
     options: list[str], leader: str, cluster: SteppedCluster, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -157,7 +162,8 @@ def test_changes_take_effect_with_and_without_a_lease(
     assert [(one.id, str(one.data)) for one in cluster.status().members[1:]] == [(4, DATA[0])]
     assert run(["member", "promote", "4", *options, "--node", leader]) == ExitCode.REFUSED
     refusal = capsys.readouterr().err
-    assert refusal.startswith("Node 4 does not answer the leader") and "(not_caught_up)" in refusal
+    assert "(not_caught_up)" in refusal
+    expect(refusal, numbers=True)
     floor = cluster.end_segment()
     fillers = len(cluster.log.frames(kind=FrameKind.MESSAGE))
     for arguments in (["member", "remove", "4"], ["trim", str(floor)]):
@@ -186,11 +192,13 @@ def test_a_repeated_change_says_what_the_cluster_has(
     assert run(["member", "add", "4", "--data", DATA[0], "--node", leader]) == ExitCode.OK
     capsys.readouterr()
     assert run(["trim", "64", "--node", leader]) == ExitCode.OK
-    assert (
-        capsys.readouterr().out == f"The trim floor is at position {floor} already, so nothing has changed.\n"
-    )
+    out = capsys.readouterr().out
+    assert str(floor) in out
+    expect(out)
     assert run(["member", "add", "4", "--node", leader]) == ExitCode.REFUSED
-    assert f'is a learner already, with `data = "{DATA[0]}"`' in capsys.readouterr().err
+    err = capsys.readouterr().err
+    assert f'`data = "{DATA[0]}"`' in err
+    expect(err)
 
 
 @pytest.mark.parametrize(("successor", "code"), [(None, ExitCode.UNAVAILABLE), (2, ExitCode.REFUSED)])
@@ -207,8 +215,8 @@ def test_no_transfer_goes_to_a_node_without_disk_space(
 ) -> None:
     with served(other := FakeNode()) as second:
         other.tree = status_tree(node=2, role="follower", leader=1, disk={"free_bytes": 9, "is_low": True})
-        assert run(["leader", "transfer", "2", "--node", admin, "--node", second]) == ExitCode.FAILED
-    assert "would refuse all messages" in capsys.readouterr().err
+        problem = failure(capsys, "leader", "transfer", "2", "--node", admin, "--node", second)
+        assert (problem["code"], problem["facts"]) == ("cannot_lead", {"member": 2})
     assert node.commands == []
 
 
@@ -221,8 +229,9 @@ def test_a_transfer_without_a_target_avoids_full_disks(admin, node, full, chosen
             disk = {"free_bytes": 9, "is_low": number in full}
             other.tree = status_tree(node=number, role="follower", leader=1, disk=disk)
         # The scripted leader never hands over.
-        with pytest.raises(FailedError, match="No new leader" if chosen else "has reached its reserve"):
+        with pytest.raises(FailedError) as raised:
             Admin(Connection(admin_endpoints=(admin, second, third))).transfer_leadership(wait_s=0)
+        assert problem_of(raised.value).code == ("leader_unchanged" if chosen else "cannot_lead")
     assert [command["to"] for command in node.commands] == ([chosen] if chosen else [])
 
 
@@ -232,8 +241,8 @@ def test_a_missing_permission_is_a_refusal_on_the_log_too():
 
 def test_a_follower_says_who_leads(admin: str, node: FakeNode, capsys: pytest.CaptureFixture[str]) -> None:
     node.tree = status_tree(role="follower", node=2, leader=1, admits=False)
-    assert run(["trim", "64", "--node", admin]) == ExitCode.FAILED
-    assert "Node 1 is the leader" in capsys.readouterr().err
+    problem = failure(capsys, "trim", "64", "--node", admin)
+    assert (problem["code"], problem["facts"]) == ("member_unreached", {"member": 1})
 
 
 def test_a_transfer_waits_for_the_new_leader(
@@ -251,20 +260,20 @@ def test_a_transfer_waits_for_the_new_leader(
 
         node.command = Obeying().command  # type: ignore[method-assign]  # only this test's node obeys
         assert run(["leader", "transfer", "--to", "2", "--node", admin, "--node", second]) == ExitCode.OK
-    assert capsys.readouterr().out == "Node 2 is the leader in term 4. The previous leader was node 1.\n"
+    expect(capsys.readouterr().out, numbers=True)
 
 
 def test_a_transfer_to_the_leader_changes_nothing(
     admin: str, node: FakeNode, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert run(["leader", "transfer", "--to", "1", "--node", admin]) == ExitCode.OK
-    assert capsys.readouterr().out == "Node 1 is already the leader.\n"
+    expect(capsys.readouterr().out, numbers=True)
     assert node.commands == []
 
 
 def test_a_transfer_needs_another_voter(leader: str, capsys: pytest.CaptureFixture[str]) -> None:
-    assert run(["leader", "transfer", "--node", leader]) == ExitCode.FAILED
-    assert "is the only voter" in capsys.readouterr().err
+    problem = failure(capsys, "leader", "transfer", "--node", leader)
+    assert (problem["code"], problem["facts"]) == ("cannot_lead", {})
 
 
 def test_a_token_is_sent(node: FakeNode, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -272,7 +281,7 @@ def test_a_token_is_sent(node: FakeNode, tmp_path: Path, capsys: pytest.CaptureF
     token.write_text(f"{TOKEN}\n", encoding="ascii")
     with served(node, TOKEN) as place:
         assert run(["status", "--node", place]) == ExitCode.REFUSED
-        assert "The token is missing or wrong" in capsys.readouterr().err
+        expect(capsys.readouterr().err)
         assert run(["status", "--node", place, "--token-file", str(token)]) == ExitCode.OK
 
 
@@ -290,7 +299,7 @@ def test_wrong_usage(arguments: list[str], capsys: pytest.CaptureFixture[str]) -
 )
 def test_help_names_the_exit_codes(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     assert run([*arguments, "--help"]) == ExitCode.OK
-    assert "Exit codes" in capsys.readouterr().out
+    assert EPILOG in " ".join(capsys.readouterr().out.split())
 
 
 def test_a_wrong_configuration_has_its_own_exit_code(

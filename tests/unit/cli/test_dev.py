@@ -11,6 +11,7 @@ from pathlib import Path
 from uuid import UUID
 
 import pytest
+from sequencer._problems import problem_of
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import ConfigError, FailedError
@@ -21,6 +22,7 @@ from sequencer.local.processes import describe_end
 from sequencer.local.setup import ClusterSettings, free_ports, plan, prepare
 from sequencer.node.config import Durability, Idle
 from sequencer.node.config_file import config_to_toml, parse_config
+from support.expected import expect, expect_error
 from support.fakes.node import CLUSTER, DATA, encode_counters
 
 PORTS = [7400, 7401, 7402, 7403, 7404, 7405]
@@ -70,7 +72,7 @@ def test_what_it_cannot_change_is_refused(settings: ClusterSettings, option: str
     with pytest.raises(ConfigError) as caught:
         prepare(tmp_path, settings)
     assert caught.value.path == option
-    assert "another --dir" in str(caught.value)
+    assert "--dir" in str(caught.value)
 
 
 def test_the_idle_strategy_may_change(tmp_path: Path) -> None:
@@ -102,7 +104,7 @@ def test_a_free_port_goes_to_nobody_else_before_its_server_listens() -> None:
 
 def test_ends_are_described() -> None:
     assert describe_end(-9) == "SIGKILL"
-    assert describe_end(1) == "status 1"
+    expect(describe_end(1), numbers=True)
 
 
 def test_stat_shows_all_nodes_of_a_cluster(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -118,7 +120,8 @@ def test_stat_shows_all_nodes_of_a_cluster(tmp_path: Path, capsys: pytest.Captur
     assert [one["is_running"] for one in found] == [False, False]
     assert run(["stat", str(tmp_path)]) == ExitCode.OK
     lines = capsys.readouterr().out.splitlines()
-    assert lines[0].startswith(f"node-1: process {2**22 + 1} has exited")
+    assert lines[0].startswith("node-1: ") and str(2**22 + 1) in lines[0]
+    expect(lines[0])
     assert lines[-1].split() == ["turns", "7", "14"]
 
 
@@ -139,8 +142,9 @@ def test_stat_says_what_it_needs(
 
 
 def test_an_example_is_found_in_a_checkout(tmp_path: Path) -> None:
-    with pytest.raises(FailedError, match="Clone the repository"):
+    with expect_error(FailedError) as raised:
         find_example("exchange", below=tmp_path / "examples")
+    assert problem_of(raised.value).code == "example_unavailable"
     package = tmp_path / "examples" / "exchange" / "exchange"
     package.mkdir(parents=True)
     (package / "run.py").touch()
@@ -148,21 +152,28 @@ def test_an_example_is_found_in_a_checkout(tmp_path: Path) -> None:
     assert default_module(package.parent) == "run"
     (package / "serve.py").touch()
     assert default_module(package.parent) == "serve"
-    with pytest.raises(FailedError, match=r"no example 'other' .* Available examples: exchange"):
+    with pytest.raises(FailedError) as raised:
         find_example("other", below=tmp_path / "examples")
+    assert (problem_of(raised.value).code, problem_of(raised.value).facts) == (
+        "example_unavailable",
+        {"example": "other"},
+    )
+    assert "exchange" in str(raised.value)
     # By default, the examples of this repository are found.
     assert default_module(find_example("exchange")) == "serve"
 
 
-@pytest.mark.parametrize("options", [("--nodes", "3"), ("--no-restart",), ("--durability", "memory")])
+@pytest.mark.parametrize(
+    "options", [("--nodes", "3"), ("--no-restart",), ("--durability", "memory")], ids=" ".join
+)
 def test_an_example_lays_out_its_own_cluster(
     options: tuple[str, ...], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert run(["dev", "--example", "exchange", *options]) == ExitCode.USAGE
-    assert "their own cluster" in capsys.readouterr().err
+    assert run(["dev", "--example", "exchange", *options, "-o", "json"]) == ExitCode.USAGE
+    expect(json.loads(capsys.readouterr().err.splitlines()[0])["problem"]["text"])
 
 
 @pytest.mark.parametrize("module", ["nothing", "../run", "ws.load"])
 def test_an_example_has_the_modules_that_it_has(module: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["dev", "--example", f"exchange:{module}"]) == ExitCode.FAILED
-    assert "has no module" in capsys.readouterr().err
+    expect(capsys.readouterr().err)

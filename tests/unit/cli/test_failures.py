@@ -16,6 +16,7 @@ from sequencer.cli.service.options import ServiceOptions
 from sequencer.errors import ConfigError, FailedError, RefusedError, SequencerError, UnavailableError
 from sequencer.kubernetes._calls import ForbiddenError
 from sequencer.local import write_project
+from support.expected import expect_error
 
 STEP = Step("To see why", "service status", ("risk",))
 DOWN = Problem("service_down", "It is down.", {"service": "risk"}, (STEP,))
@@ -88,17 +89,15 @@ def test_a_success_and_text_output_have_no_problem(fail):
 def test_only_the_sentence_has_the_flags_of_the_connection(fail):
     _, (printed,), said = fail(DOWN.error(FailedError), {}, words=("-o", "json", "--dir", "here"))
     assert printed["problem"]["steps"][0]["arguments"] == ["risk"]
-    assert said == ["It is down. To see why, run `sequencer service status risk --dir here`."]
+    assert said == [DOWN.render(lambda _: "`sequencer service status risk --dir here`")]
 
 
 def test_a_step_keeps_the_id_of_its_service():
     error = Problem("switch_unfinished", "No.", {}, (Step("Or", "service cancel", ("risk",)),)).error(
         FailedError
     )
-    assert (
-        ServiceOptions(service_id=7).with_advice(error)
-        == "No. Or, run `sequencer service cancel risk --service-id 7`."
-    )
+    advised = problem_of(error).render(lambda _: "`sequencer service cancel risk --service-id 7`")
+    assert ServiceOptions(service_id=7).with_advice(error) == advised
 
 
 def test_an_error_has_the_problem_of_its_cause_only_if_it_quotes_it():
@@ -152,10 +151,8 @@ def test_a_project_that_exists_is_offered_to_run(tmp_path):
     assert (problem.code, problem.steps[-1].command) == ("already_exists", "dev")
 
 
-@pytest.mark.parametrize(
-    ("name", "why"),
-    [("pay", "file pay.py"), ("transfer", "class Transfer"), ("json", "Python"), ("1st", "a letter")],
-)
-def test_the_refusal_of_a_name_for_a_project_says_why(tmp_path, name, why):
-    with pytest.raises(FailedError, match=why):
+@pytest.mark.parametrize("name", ["pay", "transfer", "json", "1st"])
+def test_the_refusal_of_a_name_for_a_project_says_why(tmp_path, name):
+    with expect_error(FailedError) as raised:
         write_project(tmp_path / name)
+    assert problem_of(raised.value).facts == {"name": name}

@@ -15,6 +15,7 @@ from sequencer.cli.app import run, run_app
 from sequencer.cli.exits import ExitCode
 from sequencer.cli.input_lines import join_objects, read_lines
 from sequencer.cli.option_groups import Commands
+from support.expected import expect
 
 ROOT = Path(__file__).parents[3]
 
@@ -26,32 +27,44 @@ def test_version_is_that_of_the_package(capsys):
 
 
 @pytest.mark.parametrize(
-    ("arguments", "code", "said"),
+    ("arguments", "named"),
     [
-        (["subscribe", "--from", str(2**64)], ExitCode.USAGE, "'--from'"),
-        (["trace", str(2**64)], ExitCode.USAGE, "'position'"),
-        (["service", "run", "m:S", "--client-schema", "-1"], ExitCode.USAGE, "'--client-schema'"),
-        (
+        (["subscribe", "--from", str(2**64)], "'--from'"),
+        (["trace", str(2**64)], "'position'"),
+        (["service", "run", "m:S", "--client-schema", "-1"], "'--client-schema'"),
+    ],
+)
+def test_a_number_out_of_range_is_wrong_usage(arguments, named, tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    assert run(arguments) == ExitCode.USAGE
+    assert named in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code"),
+    [
+        pytest.param(
             ["publish", "x", "--connect", "127.0.0.1:1", "--cluster", "a\udcff"],
             ExitCode.CONFIGURATION,
-            "is not a UUID",
+            id="byte in a cluster",
         ),
-        (
+        pytest.param(
             ["publish", "x", "--connect", "a\udcff:1", "--cluster", 32 * "1"],
             ExitCode.USAGE,
-            "Byte 0xff behind 'a' is not UTF-8",
+            id="byte in an address",
         ),
-        (["stat", 300 * "x"], ExitCode.FAILED, "cannot be used: File name too long"),
-        (["stat", "x\x1b[2J"], ExitCode.FAILED, r"x\u001b[2J contains neither"),
-        (["new", "loop"], ExitCode.FAILED, "loop cannot be written"),
+        pytest.param(["stat", 300 * "x"], ExitCode.FAILED, id="long name"),
+        pytest.param(["stat", "x\x1b[2J"], ExitCode.FAILED, id="escape"),
+        pytest.param(["new", "loop"], ExitCode.FAILED, id="loop"),
     ],
-    ids=lambda value: value[0] if isinstance(value, list) else "",
 )
-def test_a_bad_argument_gets_a_sentence(arguments, code, said, tmp_path, monkeypatch, capsys):
+def test_a_bad_argument_gets_a_sentence(arguments, code, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     Path("loop").symlink_to("loop")
     assert run(arguments) == code
-    assert said in " ".join(capsys.readouterr().err.replace("│", " ").split())
+    said = capsys.readouterr().err
+    assert "\x1b" not in said
+    expect(said.replace(300 * "x", "NAME"), numbers=True)
 
 
 def test_a_command_gets_only_times_that_timers_can_take():
@@ -70,7 +83,7 @@ def test_a_deleted_working_directory_is_named(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     tmp_path.rmdir()
     assert run(["new", "shop"]) == ExitCode.FAILED
-    assert "current directory was deleted" in capsys.readouterr().err
+    expect(capsys.readouterr().err)
 
 
 def test_a_catalogue_that_is_too_large_gets_a_sentence(tmp_path, capsys):

@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import re
 import sys
 from decimal import Decimal
 from typing import Annotated, Literal
@@ -9,10 +10,12 @@ from typing import Annotated, Literal
 import msgspec
 import pytest
 import typer
+from sequencer._problems import problem_of
 from sequencer.cli.input_lines import join_objects
 from sequencer.cli.json_messages import parse_message
 from sequencer.errors import FailedError
 from sequencer.state_machine.json_values import json_fields
+from support.expected import expect
 
 
 class Leg(msgspec.Struct, frozen=True, omit_defaults=True, tag="leg"):
@@ -34,36 +37,40 @@ def test_fields_are_read_at_every_depth():
     assert str(order.price) == "0.10"
 
 
-@pytest.mark.parametrize(
-    ("text", "said"),
-    [
-        (
-            '{"legs": [{"symbol": "X", "limt": 500}]}',
-            "`legs[0]` has no field 'limt' (it has type, symbol, limit)",
-        ),
-        ('{"by_day": {"7": {"symbol": "X", "limt": 5}}}', "`by_day.7` has no field 'limt'"),
-        ('{"lgs": []}', "no field 'lgs' (it has legs,"),
-        ('{"legs": [{"symbol": "X", "limit": 1, "limit": 2}]}', "'limit' is given more than once"),
-        ('{"count": 18446744073709551616}', "serialize int"),
-        ('{"count": ' + 5000 * "9" + "}", "too many digits"),
-        ('{"legs":' + 5000 * "[" + 5000 * "]" + "}", "more than 100 levels"),
-        ('[{"count": 1}]', "jq -c '.[]'"),
-        ('{"price": NaN}', "NaN is not a number in JSON"),
-        ("7", "is no object"),
-        ('{"count":\xa01}', r"column 10, which is '\xa0'"),
-        ("{\u201ccount\u201d: 1}", r"column 2, which is '\u201c'"),
-        # From Python 3.13 on, the parser points at the comma, and not at the bracket behind it.
-        ('{\n  "count": 1,\n}', "line 2, column 13" if sys.version_info >= (3, 13) else "line 3, column 1"),
-        ('{"count": 1} {"count": 2}', "a line of its own"),
-        ('{"count": 1', "ends before its object is closed"),
-        (b'{"legs": [{"symbol": "Z\xfcrich"}]}', "byte 0xfc, which is not UTF-8"),
-    ],
-    ids=lambda value: value[:30],
-)
-def test_a_refusal_names_the_mistake(text, said):
+def refusal(text):
     with pytest.raises(typer.BadParameter) as raised:
         parse_message(Order, text)
-    assert said in raised.value.message
+    return raised.value.message
+
+
+MISTAKES = {
+    "field in a list": '{"legs": [{"symbol": "X", "limt": 500}]}',
+    "field in a dict": '{"by_day": {"7": {"symbol": "X", "limt": 5}}}',
+    "field": '{"lgs": []}',
+    "repeated field": '{"legs": [{"symbol": "X", "limit": 1, "limit": 2}]}',
+    "digits": '{"count": ' + 5000 * "9" + "}",
+    "depth": '{"legs":' + 5000 * "[" + 5000 * "]" + "}",
+    "list": '[{"count": 1}]',
+    "nan": '{"price": NaN}',
+    "number": "7",
+    "no-break space": '{"count":\xa01}',
+    "curly quotes": "{\u201ccount\u201d: 1}",
+    "two objects": '{"count": 1} {"count": 2}',
+    "no end": '{"count": 1',
+    "latin-1": b'{"legs": [{"symbol": "Z\xfcrich"}]}',
+}
+
+
+@pytest.mark.parametrize("mistake", MISTAKES)
+def test_a_refusal_names_the_mistake(mistake):
+    expect(refusal(MISTAKES[mistake]), numbers=True)
+
+
+def test_a_refusal_passes_on_the_complaint_of_the_encoder_and_the_place_of_the_parser():
+    assert "serialize int" in refusal('{"count": 18446744073709551616}')
+    # From Python 3.13 on, the parser points at the comma, and not at the bracket behind it.
+    place = r"\b2\D+13\b" if sys.version_info >= (3, 13) else r"\b3\D+1\b"
+    assert re.search(place, refusal('{\n  "count": 1,\n}'))
 
 
 class Sample(msgspec.Struct, frozen=True):
@@ -98,7 +105,7 @@ def test_floats_that_are_not_finite_are_read_as_they_are_printed():
     ],
 )
 def test_no_other_text_is_read_as_a_number(given):
-    with pytest.raises(typer.BadParameter, match="do not match Series"):
+    with pytest.raises(typer.BadParameter, match="Series"):
         parse_message(Series, json.dumps(given))
 
 
@@ -116,5 +123,6 @@ def test_an_object_without_its_end_is_not_awaited_for_ever():
         (1, b'{"count": 1'),
         (2, b'{"count": 2}'),
     ]
-    with pytest.raises(FailedError, match="in line 1 of standard input is longer"):
+    with pytest.raises(FailedError) as raised:
         list(join_objects(itertools.repeat([b"[" + 100_000 * b" "], 1000)))
+    assert (problem_of(raised.value).code, problem_of(raised.value).facts) == ("invalid_input", {"line": 1})

@@ -5,6 +5,7 @@ no node runs.
 """
 
 import json
+import re
 from pathlib import Path
 from typing import Any
 from uuid import UUID
@@ -12,6 +13,7 @@ from uuid import UUID
 import pytest
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
+from support.expected import expect
 from support.logs.files import CLUSTER, LogWriter
 
 PAYLOAD = b"x" * 200
@@ -52,8 +54,8 @@ def test_a_whole_log_verifies(written: LogWriter, capsys: pytest.CaptureFixture[
     assert (found["frames"], found["segments"]) == (MESSAGES + 2, len(written.segments))
     assert run(["log", "verify", str(written.directory)]) == ExitCode.OK
     out = capsys.readouterr().out
-    assert "one node's disk" in out
-    assert f"{MESSAGES + 2} frames" in out
+    assert str(MESSAGES + 2) in re.findall(r"\d+", out)
+    expect(out)
 
 
 def test_only_what_follows_a_position_is_verified(
@@ -74,7 +76,7 @@ def test_a_flipped_bit_is_found(written: LogWriter, capsys: pytest.CaptureFixtur
     code, found = verified(written, capsys)
     assert (code, found["health"]) == (ExitCode.FAILED, "damaged")
     assert base <= found["end"] <= base + 300
-    assert "checksum" in found["reason"]
+    expect(found["reason"])
 
 
 def test_bytes_that_nobody_was_told_of_are_no_damage(
@@ -103,7 +105,7 @@ def test_a_missing_segment_is_damage(written: LogWriter, capsys: pytest.CaptureF
     written.path(missing).unlink()
     code, found = verified(written, capsys)
     assert (code, found["health"], found["end"]) == (ExitCode.FAILED, "damaged", missing)
-    assert "missing" in found["reason"]
+    expect(found["reason"])
 
 
 def test_a_header_that_does_not_follow_is_damage(
@@ -114,7 +116,7 @@ def test_a_header_that_does_not_follow_is_damage(
     written.write()
     code, found = verified(written, capsys)
     assert (code, found["health"], found["end"]) == (ExitCode.FAILED, "damaged", last)
-    assert "header" in found["reason"]
+    expect(found["reason"])
 
 
 def test_a_trimmed_log_begins_where_it_says(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -126,7 +128,9 @@ def test_a_trimmed_log_begins_where_it_says(tmp_path: Path, capsys: pytest.Captu
     assert [frame["text"] for frame in frames] == [str(number) for number in range(10)]
     assert frames[0]["position"] == 8000
     assert run(["log", "dump", str(tmp_path), "--from", "80"]) == ExitCode.FAILED
-    assert "begins at 8000" in capsys.readouterr().err
+    err = capsys.readouterr().err
+    assert "8000" in err
+    expect(err)
 
 
 def test_the_tail_reaches_back_over_segments(written: LogWriter, capsys: pytest.CaptureFixture[str]) -> None:
@@ -145,7 +149,7 @@ def test_the_tail_of_a_damaged_log_is_not_passed_off_as_whole(
 ) -> None:
     written.flip(max(written.segments) + 300)
     assert run(["log", "tail", str(written.directory.parent), "--count", "1"]) == ExitCode.FAILED
-    assert "damaged" in capsys.readouterr().err
+    expect(capsys.readouterr().err)
 
 
 def test_a_dump_begins_and_ends_where_it_is_told(
@@ -163,10 +167,11 @@ def test_a_position_that_is_no_frame_is_refused(
     written: LogWriter, capsys: pytest.CaptureFixture[str]
 ) -> None:
     node = str(written.directory.parent)
-    assert run(["log", "dump", node, "--from", "80"]) == ExitCode.FAILED
-    assert "inside the frame from 72 to" in capsys.readouterr().err
-    assert run(["log", "dump", node, "--from", str(written.end + 8)]) == ExitCode.FAILED
-    assert f"ends at {written.end}" in capsys.readouterr().err
+    for position, code, value in ((80, "no_frame", 72), (written.end + 8, "beyond_log", written.end)):
+        assert run(["log", "dump", node, "--from", str(position), "-o", "json"]) == ExitCode.FAILED
+        problem = json.loads(capsys.readouterr().err.splitlines()[0])["problem"]
+        assert (problem["code"], problem["facts"]["position"]) == (code, position)
+        assert str(value) in re.findall(r"\d+", problem["text"])
 
 
 def test_a_dump_of_a_damaged_log_prints_what_is_before_the_damage(
@@ -177,7 +182,7 @@ def test_a_dump_of_a_damaged_log_prints_what_is_before_the_damage(
     assert run(["log", "dump", str(written.directory.parent), "-o", "json"]) == ExitCode.FAILED
     captured = capsys.readouterr()
     assert json.loads(captured.out.splitlines()[-1])["end"] in range(third, third + 300)
-    assert "damaged" in captured.err
+    expect(json.loads(captured.err.splitlines()[0])["problem"]["text"])
 
 
 @pytest.mark.parametrize("command", ["tail", "dump", "verify"])

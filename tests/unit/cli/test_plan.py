@@ -12,12 +12,14 @@ from pathlib import Path
 import msgspec
 import pytest
 import yaml
+from sequencer._problems import Problem
 from sequencer._project import require_project
 from sequencer.catalogue.listing import to_listing
 from sequencer.catalogue.values import Catalogue, Owner, Use
 from sequencer.cli.app import run
 from sequencer.local.declarations import project_parts
 from sequencer.types import service_id
+from support.expected import expect
 from support.logs.switched import Switched
 
 SHOP = """
@@ -178,7 +180,12 @@ def test_the_revert_of_a_new_member_passes_the_plan_but_a_removed_member_does_no
     ]
     project.change_catalogue(parts=(msgspec.structs.replace(now, entries=(*now.entries, *past)), post))
     plan = project.plan()
-    assert plan["ok"] and "needs the code of their time" in str(plan["notes"])
+    assert plan["ok"]
+    expect(
+        "\n".join(
+            one.render() for one in msgspec.convert(plan["notes"], list[Problem]) if one.code == "message"
+        )
+    )
     assert project.run("schema", "check", "--against", "catalogue.json")[0] == 1
 
 
@@ -306,7 +313,7 @@ def test_the_variable_for_the_stores_names_a_backup_too(project, store, monkeypa
     [
         (["--against", "missing.json"], 1, "schema list -o json"),
         (["--against", "one.json"], 1, "schema list -o json"),
-        (["--against", "catalogue.json", "--stored"], 2, "two catalogues"),
+        (["--against", "catalogue.json", "--stored"], 2, "--stored"),
         (["--against", "catalogue.json", "--deployed", "missing"], 3, "pyproject.toml"),
         (["--against", "catalogue.json", "--accept", "Piad"], 1, "Paid"),
     ],

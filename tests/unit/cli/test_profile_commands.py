@@ -7,12 +7,15 @@ import subprocess
 import sys
 from pathlib import Path
 
+import msgspec
 import pytest
+from sequencer._problems import Problem
 from sequencer.admin import Admin, Profile, Profiles
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.cli.service.options import ReplicaOptions
 from sequencer.errors import FailedError
+from support.expected import expect
 from support.processes.dev_cluster import WAIT_S
 
 SAVE = ["profile", "save", "prod", "--offline", "--node", "prod:7401"]
@@ -44,24 +47,25 @@ def test_a_profile_does_not_need_the_directory_in_which_it_was_saved(tmp_path, m
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    "arguments",
     [
-        (SAVE, "Add --overwrite"),
-        ([*SAVE, "--overwrite", "--identity", "desk"], "must be used together"),
-        ([*SAVE, "--overwrite", "--store", "s3://key:secret@bucket"], "contains credentials"),
-        (["profile", "save", "prod", "--overwrite"], "cluster.json does not exist"),
-        (["profile", "save", "../prod", "--offline", "--node", "a:1"], "not the name of a profile"),
-        (["profile", "use", "staging"], "There is no profile staging"),
-        (["profile", "delete", "staging"], "There is no profile staging"),
-        (["status", "--profile", ""], "the value is empty"),
-        (["status", "--cluster", ""], "the value is empty"),
-        (["status", "--node", ""], "the value is empty"),
+        pytest.param(SAVE, id="exists"),
+        pytest.param([*SAVE, "--overwrite", "--identity", "desk"], id="no secret"),
+        pytest.param([*SAVE, "--overwrite", "--store", "s3://key:secret@bucket"], id="credentials"),
+        pytest.param(["profile", "save", "prod", "--overwrite"], id="no cluster"),
+        pytest.param(["profile", "save", "../prod", "--offline", "--node", "a:1"], id="path as name"),
+        pytest.param(["profile", "use", "staging"], id="use unknown"),
+        pytest.param(["profile", "delete", "staging"], id="delete unknown"),
+        pytest.param(["status", "--profile", ""], id="empty profile"),
+        pytest.param(["status", "--cluster", ""], id="empty cluster"),
+        pytest.param(["status", "--node", ""], id="empty node"),
     ],
 )
-def test_a_refused_command_changes_nothing(arguments, said, capsys):
+def test_a_refused_command_changes_nothing(arguments, capsys):
     assert run(SAVE) == ExitCode.OK
-    assert run(arguments) != ExitCode.OK
-    assert said in capsys.readouterr().err
+    assert run([*arguments, "-o", "json"]) != ExitCode.OK
+    (line,) = (one for one in capsys.readouterr().err.splitlines() if one.startswith("{"))
+    expect(msgspec.convert(json.loads(line)["problem"], Problem).render())
     assert (Profiles().names(), Profiles().default()) == (["prod"], None)
     assert Profiles().read("prod") == Profile(admin_endpoints=("prod:7401",))
 
@@ -114,7 +118,7 @@ def test_a_script_is_told_that_the_default_does_not_apply(capsys, monkeypatch):
     monkeypatch.setattr("sequencer.cli.connection._is_typed", lambda: False)
     assert run(SAVE) == run(["profile", "use", "prod"]) == ExitCode.OK
     assert run(["status"]) == ExitCode.FAILED
-    assert "select it with --profile prod" in " ".join(capsys.readouterr().err.split())
+    assert "--profile prod" in " ".join(capsys.readouterr().err.split())
 
 
 @pytest.mark.parametrize(

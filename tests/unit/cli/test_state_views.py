@@ -65,7 +65,7 @@ def test_each_row_is_found_by_the_text_of_its_key():
             assert look(kernel, ["Store", table.key, row.key], "", 0).text == row.text
             assert row.key in [one.key for one in look(kernel, ["Store", table.key], row.key, 0).parts[:2]]
     assert [one.text for one in look(kernel, ["Store", "pairs"], str(UUID(int=3)), 0).parts] == ["-3", "3"]
-    with pytest.raises(FailedError, match="has no Store / texts / 10"):
+    with pytest.raises(FailedError, match="Store / texts / 10"):
         look(kernel, ["Store", "texts", "10"], "", 0)
 
 

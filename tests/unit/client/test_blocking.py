@@ -20,6 +20,7 @@ from sequencer.client.blocking._portal import Portal
 from sequencer.client.blocking._subscription import READ_AHEAD_BYTES, Handoff
 from sequencer.errors import ConfigError, RejectedError, SessionClosedError, UnavailableError
 from sequencer.types import Position, Term
+from support.expected import expect, expect_error
 
 WAIT_S = 20.0
 CLUSTER = "5f0c2a4e-6f0e-4c58-8d5e-3f1f2f9f1a01"
@@ -125,7 +126,7 @@ def test_whoever_waits_at_the_end_is_told(portal: Portal) -> None:
 
 
 def test_a_callback_must_not_wait_for_its_own_thread(portal: Portal) -> None:
-    with pytest.raises(RejectedError, match="Callbacks"):
+    with expect_error(RejectedError):
         portal.call(lambda: portal.run(answer(7)))
 
 
@@ -239,10 +240,12 @@ def test_a_client_that_is_forgotten_ends_its_thread() -> None:
 
 def test_nobody_answers_within_the_time(client: Client) -> None:
     began_s = time.monotonic()
-    with pytest.raises(UnavailableError, match="cannot be reached"):
+    with expect_error(UnavailableError):
         client.connect(timeout_s=0.2)
-    with pytest.raises(UnavailableError, match="could not be opened"):
+    with pytest.raises(UnavailableError) as raised:
         client.open_session("orders", timeout_s=0.2)
+    # The reasons behind the colon depend on how far the attempts have come.
+    expect(str(raised.value).partition(":")[0])
     assert time.monotonic() - began_s < WAIT_S
 
 

@@ -13,6 +13,7 @@ from sequencer.client import Positions
 from sequencer.client._pending_acks import Flow, Pending
 from sequencer.errors import SequencerError, SkippedError
 from sequencer.types import Position
+from support.expected import expect
 
 T = TypeVar("T")
 
@@ -99,4 +100,4 @@ def test_positions_are_a_sequence() -> None:
     assert list(positions) == [8, 2**64 - 8, 16]
     assert (positions[0], positions[-1], len(positions)) == (8, 16, 3)
     assert list(positions[1:]) == [2**64 - 8, 16]
-    assert repr(positions[:1]) == "Positions(1 from 8 to 8)"
+    expect(repr(positions[:1]), numbers=True)

@@ -20,6 +20,7 @@ from sequencer.errors import (
     TooLargeError,
     UnavailableError,
 )
+from support.expected import expect, expect_error
 
 
 @pytest.mark.parametrize(
@@ -51,7 +52,8 @@ def test_facts_become_attributes() -> None:
     other = refusal_error(("unknown_schema", "No such schema", False, b'{"schema":7}'))
     assert isinstance(other, RejectedError)
     assert (other.kind, dict(other.facts)) == ("unknown_schema", {"schema": 7})
-    assert "--client-schema 7" in str(other) and "7 to spec.clientSchemas" in str(other)
+    assert "--client-schema 7" in str(other) and "spec.clientSchemas" in str(other)
+    expect(other, numbers=True)
     forgotten = refusal_error(
         ("unknown_schema", "No version 0", False, b'{"schema":7,"version":0,"newest":2}')
     )
@@ -74,7 +76,8 @@ def test_a_refusal_lasts_only_if_every_node_agrees() -> None:
 def test_what_belongs_to_a_change_of_leader_is_no_trouble() -> None:
     troubles = ConnectionErrors(["a:1"])
     troubles.note("a:1", "redirected", "another node leads")
-    assert "no response" in troubles.describe()
+    assert "another node leads" not in troubles.describe()
+    expect(troubles.describe())
     troubles.note("a:1", "wrong_cluster", "it belongs to another cluster")
     lasting = troubles.lasting()
     assert lasting is not None and lasting.kind == "wrong_cluster"
@@ -95,11 +98,8 @@ def test_what_is_tried_again_is_told_once(caplog: pytest.LogCaptureFixture) -> N
     ]
 
 
-@pytest.mark.parametrize(
-    ("code", "runner", "named"), [(15, 15, "version 15"), (12, 15, "version 15, which runs version 12,")]
-)
-def test_a_refused_query_names_the_version_whose_replicas_are_missing(code, runner, named):
+@pytest.mark.parametrize(("code", "runner"), [(15, 15), (12, 15)])
+def test_a_refused_query_names_the_version_whose_replicas_are_missing(code, runner):
     text = f"no replica of service 7 with version {encode_version(code, runner)} is connected"
-    with pytest.raises(RejectedError) as caught, addressing(7):
+    with expect_error(RejectedError, numbers=True), addressing(7):
         raise RejectedError(text, kind="no_replica")
-    assert f"no replica of service 7 with {named} is connected" in str(caught.value)

@@ -25,6 +25,7 @@ from sequencer.errors import (
     UnavailableError,
     WindowFullError,
 )
+from support.expected import expect_error
 
 LOG_FULL = ("log_full", "The disks are full.", True, b"{}")
 GONE = ("session_unknown", "There is no such session.", False, b"{}")
@@ -267,7 +268,7 @@ def test_a_session_that_is_refused_at_its_opening() -> None:
         session = Session(
             cast(_native.Client, native), "orders", ConnectionErrors(["a:1"]), on_end=lambda _: None
         )
-        with pytest.raises(SessionClosedError, match="not open yet"):
+        with expect_error(SessionClosedError):
             assert session.id
         native.tell("open_refused", 1, 0, ("name_taken", "Another class owns it.", False, b"{}"))
         with pytest.raises(RejectedError, match="Another class owns it"):
@@ -290,7 +291,7 @@ def test_a_schema_without_its_version_is_refused_before_anything_is_sent() -> No
             await session.publish_many([b"payload"], schema_id=302)
         with pytest.raises(RejectedError, match="schema_version=1"):
             await session.query(9, b"payload", schema_id=302)
-        with pytest.raises(RejectedError, match="schema 302"):
+        with pytest.raises(RejectedError, match="302"):
             session.publish_nowait(b"payload", schema_id=302)
         assert native.taken == []
         session.publish_nowait(b"payload", schema_id=302, schema_version=1)

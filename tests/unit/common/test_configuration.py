@@ -14,6 +14,7 @@ from sequencer.gateway import Gateway
 from sequencer.gateway.loader import load_gateway
 from sequencer.reader import Reader
 from sequencer.reading.process import load_reader
+from support.expected import expect, expect_error
 
 VARIABLES = {"SET": "sword\\fish ${EMPTY}", "EMPTY": "", "NUMBER": "8080"}
 
@@ -101,7 +102,8 @@ def test_released_texts_stay(load, cls, text):
 
 def test_templates_of_released_gateways_and_programs_stay(load, caplog):
     assert load(Door, "word = 'Dear ${customer}'").word == "Dear ${customer}"
-    assert "variable customer is not set" in caplog.text
+    assert "customer" in caplog.text
+    expect("\n".join(caplog.messages))
     with pytest.raises(ConfigError):
         load(Mail, "word = 'Dear ${customer}'")
     assert expand_variables("${SET%.py}", VARIABLES) == "${SET%.py}"
@@ -117,7 +119,7 @@ def test_an_error_names_a_variable_instead_of_its_value(load, cls, field):
 
 @pytest.mark.parametrize("depth", [600, 50_000])
 def test_deep_json_is_refused(depth):
-    with pytest.raises(ConfigError, match="nested"):
+    with expect_error(ConfigError):
         load_reader(f"{__name__}:Mail", '{"word":' + "[" * depth + "]" * depth + "}")
 
 

@@ -61,11 +61,12 @@ def test_a_server_with_another_identity_gets_no_header(tmp_path):
     own, server = certificates.write("operator"), Tls(certificates.write("desk"), is_server=True)
     with (
         serving(OK, tls=server) as (address, received),
-        pytest.raises(CertificateRefusedError, match=r"has no certificate of members\.test"),
+        pytest.raises(CertificateRefusedError) as raised,
     ):
         request(
             "GET", f"https://{address}/", headers={"authorization": "Bearer x"}, tls=own, server="members"
         )
+    assert "members.test" in str(raised.value)
     assert received == b""
     with serving(OK, tls=server) as (address, _):
         assert request("GET", f"https://{address}/", tls=own, server="desk").body == b"hello"

@@ -16,6 +16,7 @@ from sequencer.errors import ConfigError, FailedError
 from sequencer.gateway.loader import read_config as read_gateway_config
 from sequencer.node import read_config
 from sequencer.node.config_file import read_admin_token
+from support.expected import expect, expect_error
 from support.fakes.node import CLUSTER, DATA
 
 CONFIG = f"""cluster = "{CLUSTER}"
@@ -43,26 +44,16 @@ def test_a_byte_order_mark_and_any_line_ends_are_read(tmp_path: Path, encoding: 
     assert read_config(file).directory == str(tmp_path / "Zürich")
 
 
-@pytest.mark.parametrize(
-    ("encoding", "what"),
-    [
-        ("utf-16", "it is UTF-16"),
-        ("utf-16-le", "it is UTF-16"),
-        ("utf-16-be", "it is UTF-16"),
-        ("utf-32", "it is UTF-32"),
-        ("cp1252", "line 4, column 15 contains byte 0xfc, which is not UTF-8"),
-    ],
-)
-def test_other_encodings_are_refused_with_the_place(tmp_path: Path, encoding: str, what: str) -> None:
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "utf-32", "cp1252"])
+def test_other_encodings_are_refused_with_the_place(tmp_path: Path, encoding: str) -> None:
     file = tmp_path / "node.toml"
     file.write_bytes(CONFIG.encode(encoding))
-    with pytest.raises(ConfigError) as caught:
+    with expect_error(ConfigError, numbers=True):
         read_config(file)
-    assert str(caught.value) == f"{file} cannot be read: {what}; save it as UTF-8."
 
 
 def test_the_place_counts_characters() -> None:
-    with pytest.raises(EncodingError, match="line 2, column 3 contains byte 0xff"):
+    with expect_error(EncodingError, numbers=True):
         decode_text("é\r\néé".encode() + b"\xff")
 
 
@@ -83,11 +74,11 @@ def test_every_file_for_people_may_have_a_mark(tmp_path: Path) -> None:
 
 def test_every_file_for_people_is_refused_as_utf_16(tmp_path: Path) -> None:
     (tmp_path / "cluster.json").write_text(CLUSTER_FILE, encoding="utf-16")
-    with pytest.raises(ConfigError, match="save it as UTF-8"):
+    with expect_error(ConfigError, numbers=True):
         read_local_cluster(tmp_path)
-    with pytest.raises(ConfigError, match="save it as UTF-8"):
+    with expect_error(ConfigError, numbers=True):
         read_gateway_config(tmp_path / "cluster.json", GatewayConfig)
-    with pytest.raises(FailedError, match="save it as UTF-8"):
+    with expect_error(FailedError, numbers=True):
         read_token(tmp_path / "cluster.json")
 
 
@@ -101,7 +92,7 @@ def test_a_mark_stays_part_of_a_secret_and_is_named(
     secret.write_bytes(codecs.BOM_UTF8 + b"0123456789abcdef\r\n")
     # Nodes that read the same file also treat the mark as part of the secret.
     assert read_secret(secret) == codecs.BOM_UTF8 + b"0123456789abcdef"
-    assert "save the file as UTF-8 without the mark" in capsys.readouterr().err
+    expect(capsys.readouterr().err)
     secret.write_bytes(b"0123456789abcdef\n")
     read_secret(secret)
     assert capsys.readouterr().err == ""

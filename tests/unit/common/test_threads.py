@@ -4,10 +4,10 @@ import subprocess
 import sys
 import threading
 
-import pytest
 from sequencer.environment import SYSTEM
 from sequencer.hosting.recurring import RecurringTask
 from support.environment import ManualClock, immediate
+from support.expected import expect_error
 
 WAIT_S = 60
 
@@ -20,7 +20,7 @@ def test_one_thread_keeps_the_order_and_survives_an_error():
             executor.submit(done.append, number)
     assert done == list(range(100))
     assert isinstance(failed.exception(), ZeroDivisionError)
-    with pytest.raises(RuntimeError, match="shut down"):
+    with expect_error(RuntimeError):
         executor.submit(print)
 
 
