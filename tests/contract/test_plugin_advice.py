@@ -24,6 +24,7 @@ from sequencer.monitoring.doctor._findings import advised
 from sequencer_operator.node_answers import _slowness
 from sequencer_operator.plan.performance import _advice
 from sequencer_operator.plan.steps import Place
+from support.expected import expect
 
 HOLD_EVERYWHERE = {
     *(
@@ -124,20 +125,21 @@ def test_each_finding_of_doctor_has_advice_for_kubernetes():
 
 
 @pytest.mark.parametrize(
-    ("kind", "name", "shown"),
+    ("kind", "name"),
     [
-        ("archive", None, "Check that pod main-backup-0 runs. If"),
-        ("archive", "s3://books", "Check that pod main-backup-0 runs, and reaches this store. If"),
-        ("service", "risk", "To let the archive keep this log instead, set `spec.backup`. If"),
+        ("archive", None),
+        ("archive", "s3://books"),
+        ("service", "risk"),
     ],
 )
-def test_doctor_names_no_process_or_setting_that_the_operator_manages(kind, name, shown):
+def test_doctor_names_no_process_or_setting_that_the_operator_manages(kind, name):
     steps = _disks._release_steps(SimpleNamespace(kind=kind, name=name))
     found = _adapted(
         advised(doctor.Verdict.WARNING, "trim_held", "", steps, [_disks.SET_LIMIT], options=""), advice()
     )
-    assert found.advice.startswith(shown) and shown.startswith(found.steps[0].purpose)
-    assert found.advice.splitlines()[1].startswith("Set `spec.log.retainBytes`")
+    assert found.advice.startswith(found.steps[0].purpose)
+    assert "`spec.log.retainBytes`" in found.advice.splitlines()[1]
+    expect(found.advice, numbers=True)
 
 
 @pytest.mark.parametrize(
@@ -145,7 +147,7 @@ def test_doctor_names_no_process_or_setting_that_the_operator_manages(kind, name
     [
         (
             "Start one: sequencer service run MODULE:CLASS --name risk --version 1 --replica 0",
-            "Find out why its pods do not answer: kubectl describe pods --selector sequencer.dev/service=risk",
+            "...: kubectl describe pods --selector sequencer.dev/service=risk",
         ),
         (
             "Start one: sequencer service run MODULE:CLASS --name by-hand",
@@ -166,16 +168,30 @@ def test_doctor_names_no_process_or_setting_that_the_operator_manages(kind, name
         ),
         (
             "Then: sequencer service canary promote risk --version 2 --may-lose",
-            "Then: kubectl sequencer approve risk  # Not yet: list status.canary.lost in spec.canary.mayLose",
+            "Then: kubectl sequencer approve risk  # ...",
         ),
         ("Start one with `sequencer service canary start`.", "Start one with `kubectl edit sms risk`."),
         ("Run `sequencer finalize`.", "Run `kubectl sequencer finalize main`."),
+    ],
+    ids=[
+        "run",
+        "run by hand",
+        "start",
+        "promote",
+        "quoted rollback",
+        "rollback",
+        "may lose",
+        "quoted start",
+        "finalize",
     ],
 )
 def test_a_refused_command_is_replaced(said, shown):
     adapted = on_kubernetes(said, "risk")
     assert adapted.count(" --namespace trading") == shown.count("kubectl")
-    assert adapted.replace(" --namespace trading", "") == shown
+    # The dots stand for words that the plugin adds.
+    pattern = re.escape(shown).replace(re.escape("..."), "(.+)")
+    for added in re.fullmatch(pattern, adapted.replace(" --namespace trading", "")).groups():
+        expect(added)
     assert advice("risk").adapt(adapted) == adapted
 
 
@@ -198,7 +214,8 @@ def test_a_refused_command_is_never_advised_without_the_step_before_it(path):
     for said in (f"Run `sequencer {path} risk --version 1`", f"Then: sequencer {path} risk --version 1"):
         if "`" in said or path.startswith("service "):
             adapted = on_kubernetes(said)
-            assert f"sequencer {path}" not in adapted or "not yet: " in adapted.lower()
+            # The step before it follows the command, as a remark or as a comment.
+            assert f"sequencer {path}" not in adapted or re.search(r"` \(.+\)|  # .+", adapted)
             assert advice().adapt(adapted) == adapted
 
 

@@ -14,6 +14,7 @@ from sequencer_operator.api.common import ConditionFacts
 from sequencer_operator.plan import conditions as operator
 from sequencer_operator.plan.advice import find_advice
 from sequencer_operator.plan.cluster.causes import Cause
+from support.expected import expect, expect_error
 
 TYPES = sorted(
     {"Ready", "Available", "Canary", "Encrypted", "ExternalAccess", "AddedLater"}
@@ -139,7 +140,7 @@ def test_a_canary_is_listed_if_it_differs_or_does_not_get_on():
 
 def test_a_change_of_the_membership_counts_no_members_as_done():
     leaving = plugin.Operation("Scale", member=5, state="Leaving", updated=4)
-    assert describe_operation(leaving, 3, []) == "Scale; member 5: Leaving."
+    expect(describe_operation(leaving, 3, []), numbers=True)
 
 
 def as_read(name, reason, message, **facts):
@@ -167,7 +168,7 @@ def test_the_facts_of_a_condition_count_whatever_its_message_says():
     assert (_obstacle(blocked, 2), _obstacle(blocked, 3)) == ("", "Member 2 lags.")
     halted = as_read("Ready", "Stopped", "Any words.", version=2)
     status = plugin.ServiceStatus(conditions=[halted], active=plugin.ActiveVersion(2))
-    with pytest.raises(FailedError, match="cannot answer"):
+    with expect_error(FailedError):
         _check_promotable(plugin.Service(plugin.Metadata("risk"), status=status))
 
 

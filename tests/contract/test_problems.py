@@ -226,7 +226,7 @@ def test_the_operator_spells_the_steps_of_other_processes_like_the_plugin():
     senders = ("performance/", "node/", "reading/", "connectors/", "canary/")
     steps = [step for place, step, _ in STEPS if place.startswith(senders)]
     # Only the plugin knows whether a command must wait for something.
-    assert list(map(in_condition, steps)) == [plugin()(one).partition(" (not yet")[0] for one in steps]
+    assert list(map(in_condition, steps)) == [re.sub(r"(?<=`) \(.*\)$", "", plugin()(one)) for one in steps]
     assert {"status", "finalize", "bench", "reader skip"} <= {step.command for step in steps}
 
 

@@ -139,15 +139,20 @@ def test_every_invalid_resource_has_its_sentence() -> None:
 
 
 def test_every_rule_has_an_invalid_resource() -> None:
-    untested = {one for one in sentences() if not any(case["says"] in one for case in TABLE)}
-    # These messages equal another one in the table, except for the kind or field.
-    assert untested <= {
-        "storage.size and storage.className require storage.type Claim",
-        "state.size and state.className require state.type Claim",
-        "state is immutable: create a new service",
-        # This one needs a status; see e2e/test_production.py.
-        "an encrypted cluster cannot change to tls.mode Disabled: set tls.plainPrograms instead",
-    }
+    untested = [
+        f"{kind}{path}"
+        for kind in ("SequencerCluster", "StateMachineService")
+        for path, schema in parts(schema_of(kind))
+        for one in schema.get("x-kubernetes-validations", [])
+        if not any(case["says"] in one["message"] for case in TABLE)
+    ]
+    assert sorted(untested) == [
+        # This rule, against `tls.mode: Disabled`, needs a status; see e2e/test_production.py.
+        "SequencerCluster",
+        # These rules equal another one in the table, except for the kind or field.
+        "StateMachineService.spec.state",
+        "StateMachineService.spec.state",
+    ]
 
 
 def unguarded(rule: str, schema: dict[str, Any]) -> Iterator[str]:

@@ -9,6 +9,7 @@ import pytest
 from sequencer_operator.api.common import Condition
 from sequencer_operator.plan.conditions import Claim, hold_back, merge_conditions
 from sequencer_operator.plan.refusal import Refusal, Writes, applied_claim
+from support.expected import expect
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
 
@@ -37,34 +38,28 @@ def test_what_is_found_for_a_moment_is_not_reported(name: str, found: str, repor
 
 
 @pytest.mark.parametrize(
-    ("said", "word", "step"),
+    ("said", "word"),
     [
-        (
-            'violates PodSecurity "baseline:latest"',
-            "PodSecurity",
-            "kubectl label --overwrite namespace trading",
+        pytest.param('violates PodSecurity "baseline:latest"', "PodSecurity", id="pod security"),
+        pytest.param("exceeded quota: compute", "QuotaExceeded", id="quota"),
+        pytest.param(
+            'User "system:serviceaccount:a:b" cannot create resource "pods"', "MissingRight", id="right"
         ),
-        ("exceeded quota: compute", "QuotaExceeded", "Raise the ResourceQuota"),
-        (
-            'User "system:serviceaccount:a:b" cannot create resource "pods"',
-            "MissingRight",
-            "upgrade its chart",
+        pytest.param(
+            'failed calling webhook "x.example.com": connection refused', "WebhookFailed", id="failed webhook"
         ),
-        (
-            'failed calling webhook "x.example.com": connection refused',
-            "WebhookFailed",
-            "whether its pods are running",
+        pytest.param(
+            'admission webhook "x.example.com" denied the request: no', "DeniedByWebhook", id="denied"
         ),
-        ('admission webhook "x.example.com" denied the request: no', "DeniedByWebhook", "A policy"),
-        ("something new", "Forbidden", "The operator retries"),
+        pytest.param("something new", "Forbidden", id="other"),
     ],
 )
-def test_a_refusal_says_what_to_do(said: str, word: str, step: str) -> None:
+def test_a_refusal_says_what_to_do(said: str, word: str) -> None:
     refusal = Refusal(kind="Service", name="main", said=said, reason="Forbidden", times=2)
     claim = applied_claim(Writes(refusal=refusal), [], "trading")
     assert (claim.holds, claim.reason) == (False, word)
     assert said in claim.message
-    assert step in claim.message
+    expect(claim.message)
 
 
 def test_an_operator_that_has_just_started_repeats_what_was_told() -> None:

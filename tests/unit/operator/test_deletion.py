@@ -13,6 +13,7 @@ from sequencer_operator.plan.actions import Reason
 from sequencer_operator.plan.backup_facts import BackupFacts
 from sequencer_operator.plan.names import CONFIRM_DELETE_ANNOTATION, FINALIZER
 from sequencer_operator.plan.refusal import Refusal
+from support.expected import expect
 from support.operator.actions import words
 from support.operator.world import World, owner, settled
 
@@ -92,7 +93,7 @@ def test_it_ends_though_a_machine_never_comes_back_and_says_what_is_there() -> N
     assert "Pod main-2-wipe" not in seen
     assert left(world) == ["kube-2"]
     told = next(one for one in world.status.conditions if one.type == "DataLeft")
-    assert "Kubernetes node kube-2 is not ready" in told.message
+    expect(told.message, numbers=True)
 
 
 @pytest.mark.parametrize("minutes", [3, 10, 100])

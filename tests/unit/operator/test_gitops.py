@@ -20,6 +20,7 @@ from sequencer_operator.plan import judge_cluster, judge_service
 from sequencer_operator.plan.conditions import HOLD_S, MESSAGE_MAX, hold_back
 from sequencer_operator.plan.log_facts import Halt
 from sequencer_operator.plan.refusal import Refusal, Writes
+from support.expected import expect
 from support.gitops import judge
 from support.operator import versions
 from support.operator.till import Till
@@ -93,7 +94,7 @@ def test_an_image_that_does_not_exist_fails_the_release_and_its_correction_does_
     till.apply(version, image="bank:x")
     status = of(till)
     assert seen(status) == (FAILED, {"Available"})
-    assert "Check spec.image" in judge(resource(status)).message
+    expect(judge(resource(status)).message)
     assert len(attention(status)) == 1
 
     till.verdict, till.statuses = {}, []
@@ -288,7 +289,10 @@ def test_services_without_a_resource_are_listed_with_their_deletion():
 )
 def test_a_raised_version_with_the_old_digest_is_reported(approval, fields, is_same):
     status = of(Till().apply(2, approval, **fields))
-    assert ("same image as version 1 (sha256:1)" in said(status, "Canary").message) == is_same
+    message = said(status, "Canary").message
+    assert ("sha256:1" in message) == is_same
+    if is_same:
+        expect(message, numbers=True)
 
 
 def test_a_long_error_keeps_its_difference_and_its_next_step():
@@ -303,8 +307,8 @@ def test_a_long_error_keeps_its_difference_and_its_next_step():
         pod["status"]["containerStatuses"][0] |= crash
     ready = said(of(till), "Ready")
     assert (ready.reason, len(ready.message) <= MESSAGE_MAX) == ("CodeDiffers", True)
-    assert "instead of 9750." in ready.message and ready.message.endswith("with the new one.")
+    expect(ready.message.partition("instead of 9750.")[2])
 
 
 def test_a_service_without_replicas_does_not_claim_to_replace_them():
-    assert "replaced" not in versions.condition(versions.facts_of(versions.OLD), "Progressing").message
+    expect(versions.condition(versions.facts_of(versions.OLD), "Progressing").message)

@@ -9,6 +9,7 @@ import pytest
 from sequencer_operator.api import SequencerCluster, custom_resource_definitions
 from sequencer_operator.api.cluster import SequencerClusterSpec
 from sequencer_operator.api.cluster_status import SequencerClusterStatus
+from support.expected import expect
 from support.operator.world import BROKEN, CRASHING, World, settle, settled, spec
 
 RECORD = ("ConfigMap", "main-members")
@@ -172,4 +173,5 @@ def test_data_of_an_unknown_image_is_not_opened_with_the_default():
     world = of_an_earlier_release()
     apply_again(world)
     assert world.plan() == []
-    assert ready(world).reason == "NoImage" and "earlier resource" in ready(world).message
+    assert ready(world).reason == "NoImage"
+    expect(ready(world).message)

@@ -102,7 +102,7 @@ def test_advice_for_several_pods_is_said_once() -> None:
     same = advise_all(
         [find_advice(one, "trading") for one in ("OOMKilled", "CrashLoopBackOff: OOMKilled")], otherwise
     )
-    assert (same.reason, same.next_step.count("raise")) == ("OOMKilled", 1)
+    assert same == find_advice("OOMKilled", "trading")
     mixed = advise_all([find_advice(one, "trading") for one in ("OOMKilled", "it has no leader")], otherwise)
     assert mixed.reason == "MembersUnwell"
     assert mixed.next_step.endswith("Look.")

@@ -13,6 +13,7 @@ from sequencer_operator.node_answers import node_facts
 from sequencer_operator.plan import judge_cluster, judge_service, plan_cluster, plan_service
 from sequencer_operator.plan.conditions import is_problem, transitions
 from sequencer_operator.plan.performance import REFRESH_S
+from support.expected import expect
 from support.operator.versions import LOG, OLD, facts_of, pods_of, service_set, set_of
 from support.operator.world import settled
 from support.verdicts import CLOCK, SLOWING, disk, figures, judged, slowing, well
@@ -67,10 +68,9 @@ def test_the_condition_and_the_column_of_a_service(facts, expected):
 
 
 def test_the_message_has_the_sentence_and_advice_for_kubernetes():
-    assert condition(judge_service(service(slowing()))).message == (
-        f"{SLOWING['text']} Watch it with `kubectl sequencer top --cluster main --namespace bank`, and measure it "
-        "with `sequencer bench --sweep`."
-    )
+    message = condition(judge_service(service(slowing()))).message
+    assert message.startswith(SLOWING["text"])
+    expect(message.removeprefix(SLOWING["text"]))
 
 
 def test_new_figures_cause_a_write_once_a_minute_and_a_new_verdict_at_once():

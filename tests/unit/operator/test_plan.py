@@ -22,6 +22,7 @@ from sequencer_operator.plan.cluster.member_set import member_set, template_hash
 from sequencer_operator.plan.cluster.objects import quorum
 from sequencer_operator.plan.cluster.placement import choose_machines, why_unfit
 from sequencer_operator.plan.names import covers
+from support.expected import expect
 from support.operator.actions import words
 from support.operator.world import BROKEN, World, machines, owner, settle, settled, spec
 
@@ -193,8 +194,7 @@ def test_lost_quorum_is_said_with_what_to_do() -> None:
     status = judge_cluster(world.facts())
     lost = next(one for one in status.conditions if one.type == "QuorumLost")
     assert (status.phase, lost.status) == ("QuorumLost", "True")
-    assert "kube-1 is not ready" in lost.message
-    assert "Restore the Kubernetes nodes of these members" in lost.message
+    expect(lost.message, numbers=True)
     world.down.clear()
     settle(world)
     assert condition(world, "QuorumLost") == "False"
@@ -227,41 +227,37 @@ def test_machines_are_chosen_over_zones_and_told_why_not() -> None:
     why = choose_machines(
         spec(), (three[0], replace(three[1], is_ready=False), replace(three[2], is_schedulable=False))
     )
-    assert why == (
-        "The cluster needs 3 Kubernetes nodes, one for each member, and 1 are suitable; 1 are cordoned; 1 are "
-        "not ready. Add nodes, or change spec.placement or spec.network.ports. "
-        "Or delete this resource and apply it again with `replicas: 1`; a single member is unavailable while its "
-        "Kubernetes node is down."
-    )
+    expect(why, numbers=True)
 
 
 @pytest.mark.parametrize(
-    ("changes", "asked", "why"),
+    ("changes", "asked", "is_fit"),
     [
-        ({}, {}, ""),
-        ({"taken_ports": frozenset({20001})}, {}, "have a port that another SequencerCluster uses"),
-        ({"taken_ports": frozenset({20001})}, {"network": {"ports": {"admin": 21001}}}, ""),
-        (
-            {"taints": (("gpu", "yes", "NoSchedule"),)},
-            {},
-            "have a taint without a toleration in spec.placement.tolerations",
+        pytest.param({}, {}, True, id="fit"),
+        pytest.param({"taken_ports": frozenset({20001})}, {}, False, id="port taken"),
+        pytest.param(
+            {"taken_ports": frozenset({20001})},
+            {"network": {"ports": {"admin": 21001}}},
+            True,
+            id="other port",
         ),
-        ({"taints": (("gpu", "yes", "PreferNoSchedule"),)}, {}, ""),
-        (
+        pytest.param({"taints": (("gpu", "yes", "NoSchedule"),)}, {}, False, id="taint"),
+        pytest.param({"taints": (("gpu", "yes", "PreferNoSchedule"),)}, {}, True, id="preference"),
+        pytest.param(
             {"taints": (("gpu", "yes", "NoSchedule"),)},
             {"placement": {"tolerations": [{"key": "gpu", "operator": "Exists"}]}},
-            "",
+            True,
+            id="toleration",
         ),
-        (
-            {},
-            {"placement": {"nodeSelector": {"disk": "fast"}}},
-            "lack a label of spec.placement.nodeSelector",
-        ),
-        ({"address": ""}, {}, "have no internal address"),
+        pytest.param({}, {"placement": {"nodeSelector": {"disk": "fast"}}}, False, id="label"),
+        pytest.param({"address": ""}, {}, False, id="no address"),
     ],
 )
-def test_fitness(changes: dict[str, Any], asked: dict[str, Any], why: str) -> None:
-    assert why_unfit(spec(**asked), replace(machines(1)[0], **changes)) == why
+def test_fitness(changes: dict[str, Any], asked: dict[str, Any], is_fit) -> None:
+    why = why_unfit(spec(**asked), replace(machines(1)[0], **changes))
+    assert (why == "") == is_fit
+    if why:
+        expect(why)
 
 
 def test_pods_that_were_refused_are_tried_again_every_half_minute() -> None:

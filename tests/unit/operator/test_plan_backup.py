@@ -13,6 +13,7 @@ from sequencer_operator.plan.backup_facts import BackupFacts, StoredSnapshot
 from sequencer_operator.plan.cluster.finalization import plan_finalization
 from sequencer_operator.plan.cluster.health import judge_health
 from sequencer_operator.plan.facts import PodFacts
+from support.expected import expect
 from support.operator.actions import words
 from support.operator.versions import LOG
 from support.operator.world import World, settle, settled, spec
@@ -124,7 +125,7 @@ SECOND = replace(LOG, name="risk", version=2, epoch=2, newest_epoch=2)
     [
         (SECOND, 1, "kubectl sequencer service snapshot risk"),
         (replace(SECOND, name="new"), 2, "kubectl sequencer service snapshot new"),
-        (replace(SECOND, version=1, run_by=2, epoch=3), 1, "as a higher spec.version"),
+        (replace(SECOND, version=1, run_by=2, epoch=3), 1, "spec.version"),
         (SECOND, 2, ""),
         (replace(SECOND, base_epoch=2), 1, ""),
         (replace(SECOND, is_deleted=True), 1, ""),
@@ -139,6 +140,8 @@ def test_a_backup_is_ready_only_if_each_service_can_come_back_from_its_manifest(
     status = judge_cluster(replace(facts, nodes=nodes, backup=found))
     ready = next(one for one in status.conditions if one.type == "BackupReady")
     assert (ready.status, advice in ready.message) == (str(not advice), True)
+    if advice == "spec.version":
+        expect(ready.message)
 
 
 def test_an_upgrade_is_not_finalized_while_an_older_pod_copies_the_log():

@@ -25,6 +25,7 @@ from sequencer_operator.plan.log_facts import CanaryFacts, Halt, NewerSchema
 from sequencer_operator.plan.service.lanes import expected_arguments, read_lane, version_of
 from sequencer_operator.plan.service.stateful_set import service_set, service_template_hash
 from sequencer_operator.plan.service_facts import OtherVersion
+from support.expected import expect
 from support.operator.versions import (
     ACTIVE,
     GOOD,
@@ -78,20 +79,19 @@ def test_a_third_version_gets_the_code_of_both_before_it() -> None:
 
 
 @pytest.mark.parametrize(
-    ("report", "phase", "reason"),
+    ("report", "phase"),
     [
-        (None, "Starting", "till-v2-64: it does not answer yet"),
-        (replace(GOOD, unmet=("it lags",)), "Comparing", "till-v2-64: it lags"),
-        (replace(GOOD, state="failed", unmet=("KeyError",)), "Failed", "till-v2-64: KeyError"),
+        pytest.param(None, "Starting", id="silent"),
+        pytest.param(replace(GOOD, unmet=("it lags",)), "Comparing", id="lags"),
+        pytest.param(replace(GOOD, state="failed", unmet=("KeyError",)), "Failed", id="failed"),
     ],
 )
-def test_unmet_conditions_are_shown_and_prevent_the_promotion(
-    report: CanaryFacts | None, phase: str, reason: str
-) -> None:
+def test_unmet_conditions_are_shown_and_prevent_the_promotion(report: CanaryFacts | None, phase: str) -> None:
     facts = approved(trying(report, canary=Canary(approval=Approval.AUTOMATIC)))
     status = judge_service(facts)
     assert status.canary is not None
-    assert (status.canary.phase, status.canary.unmet[0]) == (phase, reason)
+    assert status.canary.phase == phase
+    expect(reason := status.canary.unmet[0], numbers=True)
     told = condition(facts, "Canary")
     assert (told.status, reason in told.message) == ("False", True)
     assert switches(facts) == []
@@ -190,8 +190,7 @@ def test_a_halt_is_reported_with_position_and_error_and_prevents_a_promotion(is_
     ready = condition(facts, "Ready")
     assert (ready.status, ready.reason, judge_service(facts).phase) == ("False", "Stopped", "Degraded")
     assert ready.facts.version == facts.log.version
-    assert "at position 1136: ValueError: 13." in ready.message
-    assert "set spec.version back to 1" in ready.message
+    expect(ready.message, numbers=True)
     assert condition(facts, "Available").status == str(not is_halted)
     assert switches(facts) == []
 
@@ -244,9 +243,8 @@ def test_a_version_whose_outputs_other_services_would_skip_waits_until_they_are_
     assert switches(waiting) == []
     canary = judge_service(waiting).canary
     assert canary is not None
-    assert canary.unmet == [
-        "audit reads Balance only up to schema version 1, and would skip version 2: update audit first"
-    ]
+    (unmet,) = canary.unmet
+    expect(unmet, numbers=True)
     assert len(switches(replace(facts, readers=readers | {"audit": {401: 2, 402: 3}}))) == 1
 
 
@@ -278,7 +276,8 @@ def test_nothing_is_promoted_while_the_members_of_the_cluster_restart() -> None:
     assert switches(waiting) == []
     canary = judge_service(waiting).canary
     assert canary is not None
-    assert canary.unmet == ["the members of main are being restarted"]
+    (unmet,) = canary.unmet
+    expect(unmet)
 
 
 @pytest.mark.parametrize(("active", "images"), [(1, ["bank:1"]), (2, ["bank:1", "bank:2"])])
@@ -300,15 +299,13 @@ HALT = Halt(position=80, error="KeyError")
 
 def test_the_same_version_is_not_advised_for_a_halt_in_the_code_of_an_earlier_image():
     log = replace(LOG, run_by=2, epoch=3, newest_epoch=3, halt=HALT)
-    message = condition(among(2, TWO, log=log), "Ready").message
-    assert "keep spec.version" not in message
-    assert "as a spec.version above 2" in message
+    expect(condition(among(2, TWO, log=log), "Ready").message, numbers=True)
 
 
 def test_a_take_over_is_advised_for_a_switch_that_waits_for_a_stopped_version():
     message = condition(among(2, ONE, TWO, log=replace(LOG, newest_epoch=2, halt=HALT)), "Ready").message
     assert "sequencer service take-over till" in message
-    assert "spec.version back" not in message
+    expect(message)
 
 
 @pytest.mark.parametrize(
@@ -334,7 +331,8 @@ def test_another_image_is_not_advised_if_the_code_of_the_previous_version_is_mis
         {"halted_at": 80, "reason": f"{NO_SKIP}: start it with the code of that version (`previous`)"}
     )
     message = condition(among(2, TWO, log=replace(SECOND, halt=halt)), "Ready").message
-    assert ("Bring a service back" in message, "spec.image" in message) == (True, False)
+    assert "spec.image" not in message
+    expect(message)
 
 
 @pytest.mark.parametrize("is_strict", [False, True])

@@ -6,6 +6,7 @@ from datetime import timedelta
 import pytest
 from sequencer_operator.plan import judge_service, plan_service
 from sequencer_operator.plan.actions import ApplyObject, DeleteObject, DeletePod
+from support.expected import expect
 from support.operator.till import Till
 from support.operator.versions import condition
 
@@ -40,10 +41,9 @@ def test_a_refused_image_touches_no_running_pod(reason, version):
     assert before < uids(till) and images(till)["till-canary-0"] == "bank:bad"
     found = {one.type: one for one in judge_service(till.facts()).conditions}
     assert [found[name].status for name in ("Ready", "Available", "Stalled")] == ["False", "True", "True"]
-    assert found["Ready"].reason == found["Canary"].reason and "stay as they are" in found["Ready"].message
-    assert reason != "CodeDiffers" or (
-        found["Ready"].reason == reason and "raise spec.version" in found["Ready"].message
-    )
+    assert found["Ready"].reason == found["Canary"].reason
+    assert reason != "CodeDiffers" or found["Ready"].reason == reason
+    expect(found["Ready"].message)
 
     lost = min(set(images(till)) - {"till-canary-0"})
     till.kube.remove("pods", lost)

@@ -24,6 +24,7 @@ from sequencer_operator.plan.member_addresses import addresses_outdated_at
 from sequencer_operator.plan.names import REPLACE_ANNOTATION
 from sequencer_operator.plan.service.rollout import is_outdated
 from sequencer_operator.plan.service_facts import ServiceFacts
+from support.expected import expect
 from support.operator.actions import words
 from support.operator.world import BROKEN, CRASHING, START, World, machines, owner, settle, settled, spec
 
@@ -279,16 +280,15 @@ def test_two_empty_disks_of_five_are_replaced_one_after_another():
     assert (sorted(world.roster), world.status.phase) == ([1, 3, 5, 6, 7], "Ready")
 
 
-@pytest.mark.parametrize(
-    ("replicas", "lost", "why"), [(1, [1], "the only copy of the log"), (3, [1, 2], "a healthy majority")]
-)
-def test_without_a_majority_nothing_is_replaced(replicas, lost, why):
+@pytest.mark.parametrize(("replicas", "lost"), [(1, [1]), (3, [1, 2])], ids=["one member", "two of three"])
+def test_without_a_majority_nothing_is_replaced(replicas, lost):
     world = made(6, replicas=replicas)
     for member in lost:
         world.destroy(world.machine(member))
     assert (world.run(), len(world.sets)) == ([], replicas)
     placed = world.condition("PlacementSatisfied")
-    assert (placed.reason, why in placed.message) == ("ReplacementBlocked", True)
+    assert (placed.reason, placed.facts.member) == ("ReplacementBlocked", 1)
+    expect(placed.message, numbers=True)
     assert placed.message.startswith(f"Member {placed.facts.member} ")
 
 

@@ -10,6 +10,7 @@ import pytest
 from sequencer_operator.plan import judge_cluster, plan_cluster
 from sequencer_operator.plan.actions import ChangeMember, DeleteObject, TransferLeadership
 from sequencer_operator.plan.names import REPLACE_ANNOTATION
+from support.expected import expect
 from support.operator.actions import words
 from support.operator.world import World, owner, settle, spec
 
@@ -114,21 +115,21 @@ def test_without_a_free_node_a_member_that_has_lost_its_disk_is_replaced_on_its_
 
 
 @pytest.mark.parametrize(
-    ("replicas", "down", "without_data", "why"),
+    ("replicas", "down", "without_data"),
     [
-        (3, {"kube-3"}, set(), "its own node kube-3 is among those that are not ready"),
-        (3, set(), set(), "it is healthy"),
-        (5, {"kube-4"}, {3}, "only while all other members are healthy"),
+        pytest.param(3, {"kube-3"}, set(), id="own node not ready"),
+        pytest.param(3, set(), set(), id="healthy"),
+        pytest.param(5, {"kube-4"}, {3}, id="other member down"),
     ],
 )
-def test_a_replacement_that_cannot_begin_says_why_and_follows_the_advice(replicas, down, without_data, why):
+def test_a_replacement_that_cannot_begin_says_why_and_follows_the_advice(replicas, down, without_data):
     world = made(replicas, replicas)
     world.down, world.without_data = down, without_data
     world.owner = owner(annotations={REPLACE_ANNOTATION: "3"})
     assert run(world, 5) == []
     placed = next(one for one in world.status.conditions if one.type == "PlacementSatisfied")
     assert (placed.status, placed.reason) == ("False", "ReplacementBlocked")
-    assert why in placed.message
+    expect(placed.message, numbers=True)
     world.machine_count += 1
     assert "Remove member 3" in run(world, 20)
 
@@ -139,7 +140,7 @@ def test_no_replacement_is_advised_without_a_quorum(replicas, lost) -> None:
     world.without_data = lost
     run(world, 3)
     ready = next(one for one in world.status.conditions if one.type == "Ready")
-    assert ready.message.endswith("see condition QuorumLost.")
+    expect(ready.message)
     assert not any("sequencer replace" in one.message for one in world.status.conditions)
 
 
@@ -151,7 +152,7 @@ def test_a_dead_node_that_kubernetes_still_calls_ready_gets_no_new_member() -> N
     status = judge_cluster(facts)
     placed = next(one for one in status.conditions if one.type == "PlacementSatisfied")
     assert (status.operation, placed.reason) == (None, "ReplacementBlocked")
-    assert "kube-3 may have failed" in placed.message
+    expect(placed.message, numbers=True)
     assert "ConfigMap main-members" not in map(words, plan_cluster(facts))
     # A kubelet that reports the failure of the member proves that its node runs.
     reported = replace(facts, pods={**facts.pods, 3: replace(facts.pods[3], is_ready=False)})
@@ -169,7 +170,7 @@ def test_a_new_member_whose_node_has_died_asks_for_a_node_and_then_makes_way(mac
     assert not [one for one in run(world, 10) if "member" in one]
     placed = next(one for one in world.status.conditions if one.type == "PlacementSatisfied")
     assert (placed.status, placed.reason) == ("False", "TooFewNodes")
-    assert placed.message.startswith("Member 4 cannot join") and "Add a node" in placed.message
+    expect(placed.message, numbers=True)
     world.machine_count += 1
     run(world, 30)
     assert (world.status.phase, world.roster) == ("Ready", {1: True, 2: True, 5: True})

@@ -17,6 +17,7 @@ from sequencer_operator.plan.names import READER_FINALIZER
 from sequencer_operator.plan.permissions import service_permissions
 from sequencer_operator.plan.service.objects import gateway_config
 from sequencer_operator.plan.service.stateful_set import service_set, service_template_hash
+from support.expected import expect
 from support.operator import versions
 
 READER = versions.OLD | {"kind": "Reader"}
@@ -219,7 +220,7 @@ def test_a_new_service_waits_for_the_first_finalization_of_a_new_cluster_but_not
     facts = new(versions.OLD, cluster_version=1)
     waiting = replace(facts, finalization_by=facts.now + timedelta(seconds=1))
     assert steps(waiting) == []
-    assert "once all members of the new cluster are ready" in versions.condition(waiting, "Ready").message
+    expect(versions.condition(waiting, "Ready").message)
     for change in ({"cluster_version": 5}, {"finalization_by": facts.now}, {"log": versions.LOG}):
         assert steps(replace(waiting, **change)) == ["pods"]
 

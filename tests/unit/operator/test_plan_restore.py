@@ -13,6 +13,7 @@ from sequencer_operator.plan.backup_facts import BackupFacts
 from sequencer_operator.plan.facts import PodFacts
 from sequencer_operator.plan.names import TEMPLATE_LABEL
 from sequencer_operator.plan.service.stateful_set import service_set
+from support.expected import expect
 from support.operator import versions
 from support.operator.actions import words
 from support.operator.last_words import MISLEADING, crashed
@@ -64,14 +65,11 @@ def stuck(wanted):
 @pytest.mark.parametrize(
     ("step", "trouble", "reason", "says"),
     [
-        ("it has read 40 % of the log", "", "Restoring", "member 1: it has read 40 % of the log"),
-        (
-            f"it waits for cluster {OLD} to close",
-            "",
-            "WaitingForOldCluster",
-            "set bootstrap.restore.assumeDead",
+        pytest.param(
+            "it has read 40 % of the log", "", "Restoring", "it has read 40 % of the log", id="reads"
         ),
-        ("", TIMED_OUT, "WaitingForOldCluster", "set bootstrap.restore.assumeDead"),
+        (f"it waits for cluster {OLD} to close", "", "WaitingForOldCluster", "bootstrap.restore.assumeDead"),
+        ("", TIMED_OUT, "WaitingForOldCluster", "bootstrap.restore.assumeDead"),
         ("", "CrashLoopBackOff: The stored log has a gap at 64.", "Failed", "has a gap at 64"),
         ("", "ImagePullBackOff", "Restoring", "ImagePullBackOff"),
     ],
@@ -83,6 +81,8 @@ def test_a_condition_shows_what_the_restore_does_or_waits_for(step, trouble, rea
     status = judge_cluster(replace(facts, pods=pods, restoring=dict.fromkeys(pods, released) if step else {}))
     found = condition(status, "Restored")
     assert (found.status, found.reason, says in found.message) == ("False", reason, True)
+    if says == step:
+        expect(found.message, numbers=True)
 
 
 @pytest.mark.parametrize(
@@ -144,7 +144,7 @@ def test_the_advice_after_the_loss_of_two_disks_restores_the_cluster_under_its_n
     found = condition(world.status, "QuorumLost")
     assert (found.status, found.reason) == ("True", "DataLost")
     assert [one.cause for one in world.status.members[1:]] == ["DataLost", "DataLost"]
-    assert "a quorum needs 2" in found.message
+    expect(found.message, numbers=True)
     assert f"{{cluster: {lost}, replace: true, assumeDead: true}}" in found.message
 
     world = apply_again(world, restoring(lost, replace=True, assumeDead=True))
@@ -165,8 +165,8 @@ def test_without_a_backup_the_advice_promises_none():
     world.down = {"kube-1", "kube-2", "kube-3"}
     play(world, 2)
     found = condition(world.status, "QuorumLost")
-    assert (found.reason, "a quorum needs 2" in found.message) == ("TooFewMembers", True)
-    assert "no backup" in found.message
+    assert found.reason == "TooFewMembers"
+    expect(found.message, numbers=True)
 
 
 def test_the_old_cluster_comes_back_if_its_restore_never_began():
@@ -323,7 +323,7 @@ def test_the_status_shows_one_window_for_all_stores_and_does_not_change_as_the_l
         ("23:40:00Z", None),
     ]
     assert [(one.name, len(one.window)) for one in status.backup.services] == [("bank", 1)]
-    assert "since 2025-12-31T23:40:00Z. Older moments have gaps" in condition(status, "BackupReady").message
+    expect(condition(status, "BackupReady").message, numbers=True)
     assert reported(world, [(60, 50), (20, 0)], [(55, 40), (10, 0)]) == status
 
 

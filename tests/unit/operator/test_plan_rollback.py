@@ -12,6 +12,7 @@ import pytest
 from sequencer_operator.plan import judge_service
 from sequencer_operator.plan.log_facts import Halt, RollbackCheck
 from sequencer_operator.plan.service_facts import Lane
+from support.expected import expect
 from support.operator.versions import ACTIVE, LOG, among, condition, running, switches
 
 ONE, TWO, THREE = running(1, 2, 3).values()
@@ -56,37 +57,31 @@ def test_a_return_goes_to_the_version_that_answered_before_and_happens_once(fact
         assert (switches(pending), judge_service(pending).rollback.phase) == ([], "Returning")
     done = after(facts, replace(facts, log=replace(LOG, version=1, run_by=3, epoch=5, newest_epoch=5)))
     assert (switches(done), judge_service(done).rollback.phase) == ([], "Returned")
-    assert condition(done, "Canary").message == "Version 1 answers, run by the replicas of version 3."
+    expect(condition(done, "Canary").message, numbers=True)
 
 
 @pytest.mark.parametrize(
-    ("facts", "why"),
+    "facts",
     [
-        (asked(FINE, LOSING), "Version 1 would lose Till.uncleared."),
-        (asked(FINE, TIMER), "There is no way back: a timer is pending."),
-        (asked(TIMER, TIMER, mayLose=True, uncheckedTo=1), "There is no way back"),
-        (asked(FINE, replace(FINE, to=2)), "name 1, 2"),
-        (asked(replace(FINE, to=0), replace(FINE, to=0)), "name 0"),
-        (asked(uncheckedTo=2), "name 1, 2"),
-        (asked(FINE, None), "--unchecked-to VERSION"),
-        (asked(None, None, uncheckedTo=7), "name 7"),
-        (
-            asked(log=replace(THIRD, halt=Halt(position=80, error="KeyError"))),
-            "stopped at the message at position 80",
-        ),
-        (
-            asked(log=replace(THIRD, version=1, run_by=3), leaves="1"),
-            "has returned from version 3 to version 1 already",
-        ),
-        (asked(log=replace(THIRD, version=2)), "The request is for version 3, but version 2 answers."),
-        (asked(version=4), "kubectl sequencer abort till"),
-        (asked(held=replace(THREE, lane=Lane())), "do not have the code of an earlier version"),
+        pytest.param(asked(FINE, LOSING), id="loss"),
+        pytest.param(asked(FINE, TIMER), id="no way back"),
+        pytest.param(asked(TIMER, TIMER, mayLose=True, uncheckedTo=1), id="no way back despite consent"),
+        pytest.param(asked(FINE, replace(FINE, to=2)), id="two targets"),
+        pytest.param(asked(replace(FINE, to=0), replace(FINE, to=0)), id="no target"),
+        pytest.param(asked(uncheckedTo=2), id="other target"),
+        pytest.param(asked(FINE, None), id="released replica"),
+        pytest.param(asked(None, None, uncheckedTo=7), id="unknown target"),
+        pytest.param(asked(log=replace(THIRD, halt=Halt(position=80, error="KeyError"))), id="halted"),
+        pytest.param(asked(log=replace(THIRD, version=1, run_by=3), leaves="1"), id="returned already"),
+        pytest.param(asked(log=replace(THIRD, version=2)), id="other version"),
+        pytest.param(asked(version=4), id="canary"),
+        pytest.param(asked(held=replace(THREE, lane=Lane())), id="no earlier code"),
     ],
 )
-def test_a_harmful_return_is_refused_and_does_not_happen_when_the_obstacle_is_gone(facts, why):
+def test_a_harmful_return_is_refused_and_does_not_happen_when_the_obstacle_is_gone(facts):
     told = judge_service(facts).rollback
     assert (switches(facts), told.phase) == ([], "Refused")
-    assert why in told.message
+    expect(told.message, numbers=True)
     if facts.owner.annotations["sequencer.dev/return-from"] == "3":
         assert switches(after(facts, asked())) == []
     assert len(switches(after(facts, asked(id="another request")))) == 1

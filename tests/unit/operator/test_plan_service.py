@@ -22,6 +22,7 @@ from sequencer_operator.plan.refusal import Refusal, Writes
 from sequencer_operator.plan.service.rollout import plan_replacements
 from sequencer_operator.plan.service.stateful_set import service_template_hash
 from sequencer_operator.plan.service_facts import ServiceFacts
+from support.expected import expect
 from support.operator.versions import LOG
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -183,7 +184,7 @@ def test_gateways_of_which_none_acts_are_not_available() -> None:
     assert (status.phase, status.ready) == ("Degraded", "2/2")
     available = next(one for one in status.conditions if one.type == "Available")
     assert available.status == "False"
-    assert "none is active yet" in available.message
+    expect(available.message)
 
 
 def test_a_pod_that_cannot_come_up_is_replaced_at_once_by_one_that_may() -> None:
@@ -346,11 +347,11 @@ def test_conditions_name_the_true_cause() -> None:
 
     facts = settled(MACHINE)
     changed = replace(facts, spec=facts.spec.model_copy(update={"restart": "now"}))
-    assert message(changed, "Ready").endswith("do not all match the resource yet.")
+    expect(message(changed, "Ready"))
     refused = Writes(refusal=Refusal(kind="StatefulSet", name="risk", said="Invalid value", times=2))
-    assert message(replace(changed, writes=refused), "Progressing").endswith("condition ChangesApplied.")
+    expect(message(replace(changed, writes=refused), "Progressing"))
     unrecorded = replace(facts, identity=None, has_cluster=True)
-    assert message(unrecorded, "ClusterFound").startswith("SequencerCluster main exists, but its ConfigMap")
+    expect(message(unrecorded, "ClusterFound"))
 
 
 def test_drills_test_the_backup_of_a_service_and_are_reported() -> None:

@@ -26,6 +26,7 @@ from sequencer_operator.plan.conditions import Claim
 from sequencer_operator.plan.facts import ClusterFacts
 from sequencer_operator.plan.permissions import next_state, write_rules
 from sequencer_operator.plan.template_fields import member_fields
+from support.expected import expect
 from support.operator.world import settled, spec
 
 IDENTITIES = ("members", "operator", "monitor", "clients")
@@ -142,27 +143,21 @@ def test_a_missed_renewal_is_reported_early_and_repaired_in_one_round() -> None:
 
 def test_a_wrong_source_is_named_and_reaches_no_pod() -> None:
     world = Secrets(mode="Secret")
-    assert (
-        "main-source-members is missing: it needs a certificate for members.main.trading"
-        in world.claim().message
-    )
+    expect(world.claim().message)
     world.provide(authority := new_authority(world.now, 100))
     world.reconcile()
     good = world.pair("members")
-    for wrong, why in (
-        (world.pair("clients"), "first DNS name"),
-        (replace(good, key=authority.key), "does not belong"),
-        (replace(good, key="?"), "unencrypted key"),
-        (replace(good, trusted=""), "must contain"),
-        (replace(good, trusted=new_authority(world.now, 9).chain), "no CA"),
-        (
-            issue(authority, plan.dns_names(world.base, "members"), world.now + timedelta(1), 9),
-            "valid only from",
-        ),
+    for wrong in (
+        world.pair("clients"),
+        replace(good, key=authority.key),
+        replace(good, key="?"),
+        replace(good, trusted=""),
+        replace(good, trusted=new_authority(world.now, 9).chain),
+        issue(authority, plan.dns_names(world.base, "members"), world.now + timedelta(1), 9),
     ):
         world.put("main-source-members", wrong)
         assert world.reconcile() == 0
-        assert why in world.claim().message
+        expect(world.claim().message)
 
 
 @pytest.mark.parametrize("name", ["main-ca", "main-tls-clients"])

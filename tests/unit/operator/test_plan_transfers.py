@@ -21,6 +21,7 @@ from sequencer_operator.plan.log_facts import Halt
 from sequencer_operator.plan.service.images import read_image, running_image
 from sequencer_operator.plan.service.lanes import COPY
 from sequencer_operator.plan.service.verdicts import unmet_by_verdict
+from support.expected import expect
 from support.fakes.kubernetes_api import FakeKubernetes
 from support.operator.till import NOW, Till
 from support.operator.versions import condition, facts_of
@@ -52,21 +53,21 @@ def restore(till):
 
 
 @pytest.mark.parametrize(
-    ("before", "spec", "why"),
+    ("before", "spec"),
     [
-        (age, {}, "more than a day"),
-        (restore, {}, "first switch since the cluster was restored"),
-        (lambda till: till.apply(3), {}, "version 3 was not promoted from version 1"),
-        (lambda till: till.moved.update({"bank:1": "f"}), {}, "another image"),
-        (lambda till: None, {"entrypoints": ["bank:Other"]}, "other entrypoints"),
+        pytest.param(age, {}, id="after a day"),
+        pytest.param(restore, {}, id="after a restore"),
+        pytest.param(lambda till: till.apply(3), {}, id="two versions back"),
+        pytest.param(lambda till: till.moved.update({"bank:1": "f"}), {}, id="moved tag"),
+        pytest.param(lambda till: None, {"entrypoints": ["bank:Other"]}, id="other entrypoints"),
     ],
 )
-def test_any_other_older_manifest_waits_for_an_approval(before, spec, why):
+def test_any_other_older_manifest_waits_for_an_approval(before, spec):
     till = Till().apply(2)
     before(till)
     active = till.log.version
     assert till.apply(1, **spec).state() == (active, ["bank:1", f"bank:{active}"], "AwaitingApproval")
-    assert why in condition(till.facts(), "Canary").message
+    expect(condition(till.facts(), "Canary").message, numbers=True)
     assert till.approve().state() == (1, ["bank:1"], None)
 
 
@@ -144,7 +145,8 @@ def test_both_advised_switches_end_a_divergence(way, version):
         till.log, halt=halt_of({"halted_at": 80, "reason": f"{DISPUTED} from position 8 on"}), is_halted=True
     )
     said = condition(till.facts(), "Ready").message
-    assert said.startswith("Version 2 has diverged from position 8 on") and "skip" not in said
+    assert "skip" not in said
+    expect(said, numbers=True)
     assert f"`kubectl sequencer {way} till" in said
     if way == "approve":
         till.apply(3, "Manual").approve()
@@ -157,30 +159,31 @@ def test_a_rollback_starts_the_image_that_the_log_names():
     till = Till().apply(2).apply(1).apply(3, clientSchemas=[105])
     till.moved["bank:1"] = "f"
     till.log = replace(till.log, halt=Halt(position=80, error="KeyError"), is_halted=True)
-    assert "return to version 1 with `kubectl sequencer rollback" in condition(till.facts(), "Ready").message
+    expect(condition(till.facts(), "Ready").message, numbers=True)
     assert till.roll_back()["phase"] == "Returned"
     for _ in range(2):
         assert till.state() == (1, ["bank:1"], "Withdrawn")
         (container,) = till.sets()["bank:1"]["containers"]
         assert (container["image"], "--client-schema" in container["command"]) == ("bank:1@sha256:1", False)
-        assert "already" in till.roll_back()["message"]
+        expect(till.roll_back()["message"], numbers=True)
         till.recreate()
 
 
 @pytest.mark.parametrize(
-    ("change", "why"),
+    "change",
     [
-        ({"verdict": {"lost": ("Till.fees",), "unmet": ("it loses",)}}, "would lose Till.fees"),
-        ({"verdict": {"is_blocked": True, "unmet": ("a timer is pending",)}}, "a timer is pending"),
-        ({"outcome": "void"}, "has failed: KeyError"),
-        ({"containers": {"bank:1": {"imageID": "sha256:f"}}}, "is not the image any more"),
+        pytest.param({"verdict": {"lost": ("Till.fees",), "unmet": ("it loses",)}}, id="loss"),
+        pytest.param({"verdict": {"is_blocked": True, "unmet": ("a timer is pending",)}}, id="blocked"),
+        pytest.param({"outcome": "void"}, id="void"),
+        pytest.param({"containers": {"bank:1": {"imageID": "sha256:f"}}}, id="moved tag"),
     ],
 )
-def test_a_refused_rollback_leaves_nothing_behind_and_never_happens_later(change, why):
+def test_a_refused_rollback_leaves_nothing_behind_and_never_happens_later(change):
     till = Till().apply(2)
     vars(till).update(change)
     result = till.roll_back()
-    assert (result["phase"], why in result["message"]) == ("Refused", True)
+    assert result["phase"] == "Refused"
+    expect(result["message"])
     till.verdict, till.outcome, till.containers = {}, "converted", {}
     assert till.settle().state() == (2, ["bank:2"], None)
     assert till.roll_back()["phase"] == "Returned"
@@ -209,7 +212,7 @@ def test_an_older_version_is_asked_to_rehearse_with_growing_pauses_while_that_ma
 
 
 def test_a_request_from_another_epoch_rolls_nothing_back():
-    assert "is for epoch 7" in Till().apply(2).roll_back(epoch=7)["message"]
+    expect(Till().apply(2).roll_back(epoch=7)["message"], numbers=True)
 
 
 @pytest.mark.parametrize("verdict", [None, {"unmet": ("it lags",)}])
@@ -354,7 +357,7 @@ def test_an_image_of_an_earlier_release_cannot_follow_a_transfer():
     till = Till().apply(2)
     till.containers = {"bank:3": REJECTS}
     assert till.apply(3).state() == (2, ["bank:2", "bank:3"], "Failed")
-    assert "build the image again" in till.status["canary"]["unmet"][0]
+    expect(till.status["canary"]["unmet"][0])
 
 
 @pytest.mark.parametrize(
@@ -392,16 +395,16 @@ def test_the_copy_of_previous_code_has_data_files_and_packages_without_init(tmp_
 
 
 @pytest.mark.parametrize(
-    ("reason", "codes", "end"),
+    ("reason", "codes"),
     [
-        ("any words", ("no_way_back",), "set spec.canary.requireWayBack to false"),
-        ("there is no way back", (), "set spec.canary.requireWayBack to false"),
-        ("there is no way back", ("invariant_violated",), "there is no way back"),
-        ("run `sequencer service snapshot till`", ("digest_awaited",), " --namespace trading`"),
+        pytest.param("any words", ("no_way_back",), id="code"),
+        pytest.param("there is no way back", (), id="released leader"),
+        pytest.param("there is no way back", ("invariant_violated",), id="other code"),
+        pytest.param("run `sequencer service snapshot till`", ("digest_awaited",), id="command"),
     ],
 )
-def test_the_advice_for_a_verdict_follows_its_code_and_is_spelled_for_kubernetes(reason, codes, end):
+def test_the_advice_for_a_verdict_follows_its_code_and_is_spelled_for_kubernetes(reason, codes):
     till = Till().apply(2, "Manual")
     till.verdict = {"unmet": (reason,), "codes": codes}
     (shown,) = unmet_by_verdict(till.facts())
-    assert shown.endswith(end)
+    expect(shown)

@@ -3,10 +3,12 @@
 Input: facts from `operator_world`; only the planner is real.
 """
 
+import re
 from itertools import takewhile
 
 import pytest
 from sequencer_operator.plan.actions import DeletePod
+from support.expected import expect
 from support.operator.world import CRASHING, DIVERGING, LAGGING, World, settle, settled, spec
 from unit.operator.test_plan_upgrade import blocked, images, run
 
@@ -39,7 +41,7 @@ def test_a_paused_upgrade_blames_the_image_and_its_advice_works(image):
         None,
     )
     assert not any("sequencer replace" in one.message for one in world.status.conditions)
-    world.spec = spec(image=blocked(world).message.rpartition("spec.image to ")[2].rstrip("."))
+    world.spec = spec(image=re.findall(r"node:\w+", blocked(world).message)[-1])
     settle(world)
     assert (images(world), world.status.phase, world.status.diverged) == (["node:1"] * 3, "Ready", None)
 
@@ -313,12 +315,12 @@ def test_the_status_names_a_member_that_still_has_the_rejected_image():
     world.spec = spec(image=DIVERGING, upgrade={"memberTimeoutSeconds": 60})
     run(world, 60)
     assert images(world) == ["node:1", DIVERGING, CRASHING]
-    assert "member 2 still has it" in blocked(world).message
+    expect(blocked(world).message, numbers=True)
     assert "spec.restart" not in blocked(world).message, "without a quorum, that tries nothing again"
     del world.sets[2], world.pods[2], world.pods[3]
     run(world, 30)
     assert images(world) == ["node:1"] * 3
-    assert "still has" not in blocked(world).message
+    expect(blocked(world).message, numbers=True)
     assert "spec.restart" in blocked(world).message
 
 

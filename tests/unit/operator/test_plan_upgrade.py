@@ -13,6 +13,7 @@ from sequencer_operator.observe.objects import pod_facts
 from sequencer_operator.plan import judge_cluster, plan_cluster
 from sequencer_operator.plan.actions import DeletePod
 from sequencer_operator.plan.backup_facts import BackupFacts
+from support.expected import expect
 from support.operator.actions import words
 from support.operator.world import (
     BROKEN,
@@ -129,7 +130,7 @@ def test_a_member_whose_template_is_refused_is_not_called_restarting() -> None:
     for _ in range(2):
         world.refuse(refused, "metadata.labels: Invalid value")
     world.plan()
-    assert world.status.operation.message.endswith("see condition ChangesApplied.")
+    expect(world.status.operation.message)
 
 
 def test_an_image_that_cannot_be_pulled_stops_no_member() -> None:

@@ -26,6 +26,7 @@ from sequencer_operator.plan.service.objects import service_objects
 from sequencer_operator.plan.service.rollout import all_references
 from sequencer_operator.plan.service.stateful_set import service_set, service_template_hash
 from sequencer_operator.plan.service.versions import as_it_is
+from support.expected import expect
 from support.operator import versions
 from support.operator.world import settled
 
@@ -205,13 +206,11 @@ def test_content_of_a_canary_does_not_concern_the_active_version():
     assert changes(look(facts, pin="second")) == [pods[0][-1].name]
 
 
-@pytest.mark.parametrize(
-    ("data", "said"), [({}, "Secret keys does not exist"), ({"other": "x"}, "Secret keys has no key pin")]
-)
-def test_missing_content_is_named_and_stops_no_pod(data, said):
+@pytest.mark.parametrize("data", [{}, {"other": "x"}], ids=["no Secret", "no key"])
+def test_missing_content_is_named_and_stops_no_pod(data):
     before = running(WAYS["key"])
     facts = look(before, **data)
-    assert versions.condition(facts, "ReferencesFound").message.startswith(f"{said}. ")
+    expect(versions.condition(facts, "ReferencesFound").message)
     assert changes(replace(facts, spec=facts.spec.model_copy(update={"restart": "now"}))) == []
     assert changes(look(facts, pin="first")) == []
     assert changes(look(look(before, pin="second"), **data)) == []
@@ -270,7 +269,7 @@ def test_the_archiver_gets_new_credentials_and_keeps_running_without_any():
     assert of_archiver(replace(facts, spec=spec)) == [ApplyObject]
     missing = look_at_cluster(replace(facts, spec=spec))
     assert of_archiver(missing) == []
-    assert any("Secret store does not exist" in one.message for one in missing.status.conditions)
+    expect(next(one.message for one in missing.status.conditions if one.type == "ReferencesFound"))
 
 
 def test_an_archiver_that_is_not_ready_gets_a_corrected_template_without_the_help_of_kubernetes():

@@ -90,7 +90,7 @@ def test_a_process_that_cannot_start(tmp_path, monkeypatch, capsys, command, rea
 def test_the_same_code_under_a_new_name():
     error = _foreign_schema({"schema": 102, "owner": {"service": 7}, "owner_name": "b" * 40})
     found = ready(crashed(str(error)))
-    assert (found.reason, f"service {'b' * 40}" in found.message) == ("SchemaTaken", True)
+    assert (found.reason, "b" * 40 in found.message) == ("SchemaTaken", True)
     assert ready(crashed_service(record_of(error), MISLEADING)).reason == "SchemaTaken"
     assert replica_advice("schema 102 belongs to Service(3630219130)").reason == "SchemaTaken"
     assert replica_advice(str(_foreign_schema({"schema": 101, "owner": {"class": 0}}))) is None
@@ -105,8 +105,8 @@ FAR = 10**15
     ("error", "field"),
     [
         (lost_beginning_error(SETTINGS, FAR, FAR, recomputes=True), "spec.canary.recompute"),
-        (lost_beginning_error(SETTINGS, FAR, FAR, recomputes=False), "--store is spec.backup"),
-        (lost_base_error(SETTINGS, FAR, FAR), "--store is spec.backup"),
+        (lost_beginning_error(SETTINGS, FAR, FAR, recomputes=False), "spec.backup"),
+        (lost_base_error(SETTINGS, FAR, FAR), "spec.backup"),
         (
             CheckExtent(SETTINGS, POINT, SimpleNamespace(position=0, epoch=1, k=0)).error(),
             "SEQUENCER_CHECK_CODE",

@@ -11,6 +11,7 @@ from sequencer_operator.plan.facts import Identity
 from sequencer_operator.plan.secondary_facts import ActiveService, MemberReport, ProgramReport, StoreCheck
 from sequencer_operator.plan.service.images import LoggedImage
 from sequencer_operator.plan.service.planner import judge_service, plan_service
+from support.expected import expect
 
 PRIMARY = "5b69402d-9d4e-44c9-ab83-0aa5b559c043"
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -100,7 +101,8 @@ def test_a_version_that_the_manifest_lacks_comes_from_the_log_or_is_named():
     site.good = set()
     ready = site.settle()
     assert site.images() == ["east/bank:2", "west/bank:1"]
-    assert ready.status == "False" and "version 2 in image east/bank:2" in ready.message
+    assert ready.status == "False"
+    expect(ready.message, numbers=True)
     site.good = {"bank:2"}
     assert site.settle().status == "True"
 
