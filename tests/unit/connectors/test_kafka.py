@@ -15,6 +15,7 @@ from sequencer.errors import ConfigError
 from sequencer.reader import EffectRefused, handles
 from sequencer.state_machine import message
 from sequencer.testing import MemoryLog
+from support.expected import expect, expect_error
 from support.kafka.connectors import Forwarder, Receiver
 
 
@@ -55,15 +56,15 @@ def test_bytes_texts_and_tombstones_stay_as_they_are(value, encoded):
     assert produced("t", value).value == encoded
 
 
-@pytest.mark.parametrize("topic", ["bad topic!", "", "..", "t" * 250])
+@pytest.mark.parametrize("topic", ["bad topic!", "", "..", pytest.param("t" * 250, id="long")])
 def test_an_invalid_topic_is_refused_as_by_the_real_sink(topic):
-    with pytest.raises(EffectRefused, match="cannot write to topic"):
+    with expect_error(EffectRefused):
         produced(topic, b"")
 
 
-@pytest.mark.parametrize("wrong", [{"key": 7}, {"headers": {"n": 7}}, {"headers": {7: "n"}}])
+@pytest.mark.parametrize("wrong", [{"key": 7}, {"headers": {"n": 7}}, {"headers": {7: "n"}}], ids=str)
 def test_a_wrong_type_fails_in_the_handler(wrong):
-    with pytest.raises(TypeError, match="not int"):
+    with expect_error(TypeError):
         produced(**wrong)
 
 
@@ -79,23 +80,24 @@ def test_a_wrong_type_fails_in_the_handler(wrong):
         {"transactional.id": "other"},
         {"metadata.broker.list": "other"},
     ],
+    ids=lambda client: next(iter(client)),
 )
 def test_no_property_can_switch_off_a_guarantee(client):
-    with pytest.raises(msgspec.ValidationError, match=r"remove `.*` from `client`"):
+    with expect_error(msgspec.ValidationError):
         msgspec.convert({"brokers": "b:1", "client": client}, SinkSettings)
 
 
 @pytest.mark.parametrize(
-    ("wrong", "words"),
+    "wrong",
     [
-        ({"brokers": " "}, "`brokers` is empty"),
-        ({"topics": []}, "length >= 1"),
-        ({"topics": ["a b"]}, "no name of a topic"),
-        ({"client": {"debug": ["all"]}}, "must be a text"),
+        pytest.param({"brokers": " "}, id="no brokers"),
+        pytest.param({"topics": []}, id="no topics"),
+        pytest.param({"topics": ["a b"]}, id="invalid topic"),
+        pytest.param({"client": {"debug": ["all"]}}, id="list as property"),
     ],
 )
-def test_wrong_settings_are_named(wrong, words):
-    with pytest.raises(msgspec.ValidationError, match=words):
+def test_wrong_settings_are_named(wrong):
+    with expect_error(msgspec.ValidationError, numbers=True):
         msgspec.convert({"brokers": "b:1", "topics": ["t"], **wrong}, SourceSettings)
 
 
@@ -108,7 +110,7 @@ def test_the_settings_of_a_subclass_show_no_secret():
 @pytest.mark.parametrize("cls", [Forwarder, Receiver])
 def test_a_missing_library_names_the_extra(cls, monkeypatch):
     monkeypatch.setitem(sys.modules, "confluent_kafka", None)
-    with pytest.raises(ConfigError, match="extra `kafka`") as caught:
+    with pytest.raises(ConfigError, match="`kafka`") as caught:
         cls()
     assert problem_of(caught.value).code == "package_missing"
     assert produced().topic == "payments"
@@ -116,8 +118,9 @@ def test_a_missing_library_names_the_extra(cls, monkeypatch):
 
 @pytest.mark.parametrize(("base", "wrong"), [(Forwarder, SourceSettings), (Receiver, None)])
 def test_a_configuration_of_its_own_must_derive_from_the_settings(base, wrong):
-    with pytest.raises(ConfigError, match="config_type must derive from"):
+    with pytest.raises(ConfigError) as raised:
         type("Own", (base,), {"config_type": wrong})()
+    assert raised.value.path == "config_type"
 
 
 def test_a_source_needs_a_plain_method():
@@ -126,26 +129,26 @@ def test_a_source_needs_a_plain_method():
             return None
 
     for cls in (KafkaSource, Waiting):
-        with pytest.raises(ConfigError, match="needs a plain method"):
+        with expect_error(ConfigError):
             cls()
 
 
 @pytest.mark.parametrize(
-    ("known", "words", "after"),
+    ("known", "after"),
     [
-        ([5, 9, 0], None, None),
-        ([4, 9], "deleted offsets 4 to 4, which this source has not read, in topic t, partition 0.", [5, 9]),
-        ([5, 12], "lost offsets 9 to 11, which this source has read, in topic t, partition 1.", [5, 9]),
-        ([0], "Partitions with such a gap: 2.", [5, 2]),
+        pytest.param([5, 9, 0], None, id="no gap"),
+        pytest.param([4, 9], [5, 9], id="deleted"),
+        pytest.param([5, 12], [5, 9], id="lost"),
+        pytest.param([0], [5, 2], id="two gaps"),
     ],
 )
-def test_a_skip_goes_on_at_the_nearest_offsets(known, words, after):
+def test_a_skip_goes_on_at_the_nearest_offsets(known, after):
     offsets = {"t": TopicOffsets("id", known)}
     obstacle = missing_offsets("t", offsets["t"], earliest=[5, 2, 0], latest=[8, 9, 0])
-    if words is None:
+    if after is None:
         assert obstacle is None
     else:
-        assert words in obstacle.sentence
+        expect(obstacle.sentence, numbers=True)
         assert apply_mark(offsets, obstacle.remedy, 0)["t"].next == after
 
 

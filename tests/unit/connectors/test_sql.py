@@ -20,6 +20,7 @@ from sequencer.reader import EffectRefused, StopReading, handles
 from sequencer.reader.config import make_reader
 from sequencer.state_machine import message
 from sequencer.testing import MemoryLog
+from support.expected import expect_error
 
 
 @message(schema=901)
@@ -60,7 +61,7 @@ def test_rows_follow_the_log_through_a_refusal_and_a_rebuild():
     log, sales = MemoryLog(), Sales()
     log.publish(Sold("tea", Decimal("0.10")))
     reading = log.read(sales)
-    with pytest.raises(EffectRefused, match=r"UNIQUE constraint failed: sales\.item, in: INSERT"):
+    with pytest.raises(EffectRefused, match=r"UNIQUE constraint failed: sales\.item.*INSERT"):
         log.publish(Sold("tea", Decimal(2)))
     reading.skip()
     log.publish(Sold("jam", Decimal("1E+2")))
@@ -68,7 +69,7 @@ def test_rows_follow_the_log_through_a_refusal_and_a_rebuild():
     assert sales.rows("sales") == rows
     reading.rebuild()
     assert sales.rows("sales") == rows
-    with pytest.raises(ValueError, match="has the tables sales, but not sale"):
+    with expect_error(ValueError):
         sales.rows("sale")
 
 
@@ -161,8 +162,9 @@ def test_sqlite_refuses_what_it_cannot_keep_exact(change):
 def test_the_dialect_of_sqlite_works_unless_the_projection_is_portable(statement):
     arguments = [Decimal("0.1")] * statement.count("$")
     assert running(statement, *arguments) == [{"item": "tea", "price": Decimal("0.1"), "count": 2}]
-    with pytest.raises(StopReading, match="may differ at"):
+    with pytest.raises(StopReading) as raised:
         running(statement, *arguments, is_portable=True)
+    assert problem_of(raised.value).code == "statement_not_portable"
 
 
 @pytest.mark.parametrize(
@@ -192,7 +194,7 @@ def test_a_computed_float_keeps_the_digits_of_sqlite_in_a_decimal_column():
 def test_only_a_portable_projection_refuses_a_division_by_zero():
     statement = "UPDATE sales SET count = coalesce(count / 0, 2)"
     assert running(statement)[0]["count"] == 2
-    with pytest.raises(EffectRefused, match="division by zero"):
+    with expect_error(EffectRefused):
         running(statement, is_portable=True)
 
 
@@ -286,26 +288,25 @@ def test_sqlite_accepts_exact_arithmetic_beside_a_decimal(change):
 
 
 @pytest.mark.parametrize(
-    ("statement", "sentence"),
+    "statement",
     [
-        (("COMMIT",), "takes one INSERT"),
-        (("",), "takes one INSERT"),
-        (("DELETE FROM sales; COMMIT",), "takes one INSERT"),
-        (("INSERT INTO other VALUES (1)",), "other is not in the `tables`"),
-        (
-            ("WITH x AS (SELECT 1) UPDATE sequencer_checkpoints SET reader = ''",),
-            "sequencer_checkpoints is not",
+        pytest.param(("COMMIT",), id="commit"),
+        pytest.param(("",), id="empty"),
+        pytest.param(("DELETE FROM sales; COMMIT",), id="two statements"),
+        pytest.param(("INSERT INTO other VALUES (1)",), id="other table"),
+        pytest.param(
+            ("WITH x AS (SELECT 1) UPDATE sequencer_checkpoints SET reader = ''",), id="table of checkpoints"
         ),
-        (("DELETE FROM sales WHERE item = ?", "tea"), r"got 1 arguments for 0 parameters \(\$1"),
-        (("DELETE FROM sales WHERE item = $2", "tea"), "without a gap"),
-        (("UPDATE sales SET item = $1", ["tea"]), "no column holds a list"),
-        (("UPDATE sales SET item = $1", datetime(2026, 1, 1)), "needs a time zone"),  # noqa: DTZ001
-        (("UPDATE sales SET price = $1", Decimal("NaN")), "must be finite"),
-        (("UPDATE sales SET price = $1", Decimal("1E+999999999")), "must be finite"),
+        pytest.param(("DELETE FROM sales WHERE item = ?", "tea"), id="question mark"),
+        pytest.param(("DELETE FROM sales WHERE item = $2", "tea"), id="gap in the parameters"),
+        pytest.param(("UPDATE sales SET item = $1", ["tea"]), id="list"),
+        pytest.param(("UPDATE sales SET item = $1", datetime(2026, 1, 1)), id="naive time"),  # noqa: DTZ001
+        pytest.param(("UPDATE sales SET price = $1", Decimal("NaN")), id="NaN"),
+        pytest.param(("UPDATE sales SET price = $1", Decimal("1E+999999999")), id="huge decimal"),
     ],
 )
-def test_a_wrong_statement_fails_in_its_handler(statement, sentence):
-    with pytest.raises((TypeError, ValueError), match=sentence):
+def test_a_wrong_statement_fails_in_its_handler(statement):
+    with expect_error((TypeError, ValueError), numbers=True):
         running(*statement)
 
 
@@ -327,20 +328,20 @@ def test_a_statement_passes_only_those_that_cannot_see_its_table(between, runs):
 
 
 @pytest.mark.parametrize(
-    ("name", "columns", "options", "sentence"),
+    ("name", "columns", "options"),
     [
-        ("Sales", {"n": int}, {}, "the name 'Sales' must have"),
-        ("sequencer_tables", {"n": int}, {}, "must not begin with"),
-        ("sales", {}, {}, "needs a column"),
-        ("sales", {"n": "TEXT"}, {}, "column n has the type 'TEXT'. Use str"),
-        ("sales", {"n": int | str}, {}, "column n has the type"),
-        ("sales", {"n": Enum("Mixed", {"A": 1, "B": "b"})}, {}, "column n has the type"),
-        ("sales", {"n": int}, {"indexes": [("n", "m")]}, "names 'm', which is not a column"),
-        ("sales", {"n": int | None}, {"key": "n"}, "key cannot be None"),
+        pytest.param("Sales", {"n": int}, {}, id="capitals"),
+        pytest.param("sequencer_tables", {"n": int}, {}, id="reserved name"),
+        pytest.param("sales", {}, {}, id="no column"),
+        pytest.param("sales", {"n": "TEXT"}, {}, id="SQL type"),
+        pytest.param("sales", {"n": int | str}, {}, id="union"),
+        pytest.param("sales", {"n": Enum("Mixed", {"A": 1, "B": "b"})}, {}, id="mixed enum"),
+        pytest.param("sales", {"n": int}, {"indexes": [("n", "m")]}, id="unknown column"),
+        pytest.param("sales", {"n": int | None}, {"key": "n"}, id="optional key"),
     ],
 )
-def test_a_wrong_table_is_refused(name, columns, options, sentence):
-    with pytest.raises(ConfigError, match=sentence):
+def test_a_wrong_table_is_refused(name, columns, options):
+    with expect_error(ConfigError, numbers=True):
         Table(name, columns, **options)
 
 
@@ -369,7 +370,7 @@ def test_a_wrong_class_is_refused(attributes):
     ],
 )
 def test_a_wrong_url_is_refused_without_its_password(url):
-    with pytest.raises(ConfigError, match=r"database (must be|is not a valid URL)") as caught:
+    with expect_error(ConfigError) as caught:
         make_reader(Sales, {"database": url})
     assert "hidden" not in str(caught.value)
 

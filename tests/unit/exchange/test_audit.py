@@ -4,6 +4,7 @@ Input: in-memory logs in which both services have processed simulated orders, wr
 unchanged or with one change. Files, the replay and the audit are real; no node runs.
 """
 
+import re
 from collections.abc import Callable
 from pathlib import Path
 
@@ -25,6 +26,7 @@ from sequencer.state_machine import BadInputPolicy, PoisonError
 from sequencer.testing import MemoryLog
 from sequencer.testing._frames import LoggedFrame
 from sequencer.types import FrameKind, Position
+from support.expected import expect, expect_error
 from support.logs.files import LogWriter
 
 COMMANDS = 800
@@ -94,7 +96,7 @@ def test_a_log_as_it_is_has_no_faults(frames: list[LoggedFrame], seen: Seen, tmp
     assert found.open_orders > 10
     assert found.outputs.keys() == {RISK, MATCHING}
     assert found.reports < found.outputs[MATCHING]
-    assert "no money or lots created or lost" in found.lines()[-1]
+    expect(found.lines()[-1])
 
 
 def test_fix_orders_are_audited_with_the_others(tmp_path: Path) -> None:
@@ -112,7 +114,7 @@ def test_fix_orders_are_audited_with_the_others(tmp_path: Path) -> None:
         log.publish(command)
     found = audit(write(log.frames, tmp_path / "whole"))
     assert (found.faults, found.commands, found.rejected, found.trades, found.open_orders) == ([], 3, 1, 1, 1)
-    assert "1 FIX requests have no answer" in " ".join(audit(write(log.frames[:-1], tmp_path / "cut")).faults)
+    expect("\n".join(audit(write(log.frames[:-1], tmp_path / "cut")).faults), numbers=True)
 
 
 class TouchyRisk(Risk, name="Risk"):
@@ -156,9 +158,7 @@ def test_an_order_without_a_report_needs_its_notice(tmp_path: Path, order) -> No
         it._replace(source=NOBODY) if it.kind is FrameKind.OUTPUT and not it.schema_id else it
         for it in log.frames
     ]
-    assert "no answer and no notice" in " ".join(
-        audit(write(silent, tmp_path / "silent"), machines=machines).faults
-    )
+    expect("\n".join(audit(write(silent, tmp_path / "silent"), machines=machines).faults))
 
 
 def test_an_order_with_a_report_has_no_notice() -> None:
@@ -166,7 +166,7 @@ def test_an_order_with_a_report_has_no_notice() -> None:
     ledger.take_command(8, 1, NEW)
     ledger.take_risk(16, 8, ACCEPTED)
     ledger.take_notice(24, 8)
-    assert "no command waits" in ledger.faults[0]
+    expect(ledger.faults[0])
 
 
 def one_more(frame: LoggedFrame) -> LoggedFrame:
@@ -180,8 +180,10 @@ def test_an_output_that_was_changed_is_found(frames: list[LoggedFrame], seen: Se
     changed = [one_more(frame) if frame is wrong else frame for frame in frames]
     found = audit(write(changed, tmp_path), [seen])
     # The replay of the code finds the difference, and so does the ledger, which does not use that code.
-    assert any(fault.startswith(f"{MATCHING}: the output at {wrong.position}") for fault in found.faults)
-    assert any("does not follow from the earlier reports" in fault for fault in found.faults)
+    replayed = next(fault for fault in found.faults if fault.startswith(f"{MATCHING}: "))
+    assert str(wrong.position) in replayed
+    expect(replayed)
+    expect(next(fault for fault in found.faults if fault != replayed))
 
 
 @pytest.mark.parametrize("why", [Why.TRADED, Why.REQUESTED, Why.ENTERED])
@@ -191,13 +193,15 @@ def test_an_output_that_was_dropped_is_found(
     wrong = a_report(frames, why)
     changed = [frame._replace(source=NOBODY) if frame is wrong else frame for frame in frames]
     found = audit(write(changed, tmp_path), [seen])
-    assert any(f"but {wrong.sequence} is next" in fault for fault in found.faults)
+    # The replay comes first, and the ledger finds the gap without it.
+    gap = next(fault for fault in found.faults[1:] if re.search(rf"\b{wrong.sequence}\b", fault))
+    expect(gap)
     assert len(found.faults) > 1, "what it was about is missing, too"
 
 
 def test_other_code_is_found(frames: list[LoggedFrame], tmp_path: Path) -> None:
     found = audit(write(frames, tmp_path), machines={**MACHINES, RISK: [DearRisk]})
-    assert any(fault.startswith(f"{RISK}: the output at") for fault in found.faults)
+    expect(next(fault for fault in found.faults if fault.startswith(f"{RISK}: ")))
     assert not any(fault.startswith(MATCHING) for fault in found.faults)
 
 
@@ -214,26 +218,26 @@ def never_sent(sent: Sent) -> None:
 
 
 @pytest.mark.parametrize(
-    ("change", "word"),
+    "change",
     [
-        (moved, "where the log contains another frame"),
-        (answered_elsewhere, "its client read the answer at"),
-        (never_sent, "the log lacks 1 acknowledged commands, and contains 1 that were not sent"),
+        moved,
+        answered_elsewhere,
+        never_sent,
     ],
 )
 def test_what_a_client_saw_and_is_not_there_is_found(
-    frames: list[LoggedFrame], seen: Seen, tmp_path: Path, change: Callable[[Sent], None], word: str
+    frames: list[LoggedFrame], seen: Seen, tmp_path: Path, change: Callable[[Sent], None]
 ) -> None:
     other = msgspec.json.decode(msgspec.json.encode(seen), type=Seen)
     change(other.commands[COMMANDS // 2])
     found = audit(write(frames, tmp_path), [other])
-    assert any(word in fault for fault in found.faults), found.faults
+    expect("\n".join(found.faults), numbers=True)
 
 
 def test_a_log_without_the_exchange_is_refused(tmp_path: Path) -> None:
     log = MemoryLog()
     log.start(Risk, service=service_id(RISK))
-    with pytest.raises(ConfigError, match="is not registered in the log"):
+    with expect_error(ConfigError):
         audit(write(log.frames, tmp_path))
 
 
@@ -243,30 +247,30 @@ ACCEPTED = OrderAccepted(ORDER, 1, 1, Side.SELL, Kind.LIMIT, 10, 100)
 
 
 @pytest.mark.parametrize(
-    ("reports", "word"),
+    ("reports", "is_sound"),
     [
-        ([(State.OPEN, Why.ENTERED, 10, 0, 0, 0)], ""),
-        ([(State.OPEN, Why.ENTERED, 10, 0, 0, 0)] * 2, "does not follow"),
-        ([(State.OPEN, Why.ENTERED, 9, 0, 0, 0)], "does not follow"),
-        ([(State.OPEN, Why.TRADED, 6, 5, 100, 1)], "does not follow"),
-        ([(State.OPEN, Why.TRADED, 5, 5, 99, 1)], "does not follow"),
-        ([(State.OPEN, Why.TRADED, 5, 5, 100, 2)], "does not follow"),
-        ([(State.OPEN, Why.REPLACED, 5, 0, 0, 0)], "does not follow"),
-        ([(State.CANCELLED, Why.REQUESTED, 0, 0, 0, 0)] * 2, "had ended before, CANCELLED"),
+        pytest.param([(State.OPEN, Why.ENTERED, 10, 0, 0, 0)], True, id="entered"),
+        pytest.param([(State.OPEN, Why.ENTERED, 10, 0, 0, 0)] * 2, False, id="entered twice"),
+        pytest.param([(State.OPEN, Why.ENTERED, 9, 0, 0, 0)], False, id="entered with fewer lots"),
+        pytest.param([(State.OPEN, Why.TRADED, 6, 5, 100, 1)], False, id="traded with too many left"),
+        pytest.param([(State.OPEN, Why.TRADED, 5, 5, 99, 1)], False, id="traded at another price"),
+        pytest.param([(State.OPEN, Why.TRADED, 5, 5, 100, 2)], False, id="traded with another match"),
+        pytest.param([(State.OPEN, Why.REPLACED, 5, 0, 0, 0)], False, id="replaced without a request"),
+        pytest.param([(State.CANCELLED, Why.REQUESTED, 0, 0, 0, 0)] * 2, False, id="cancelled twice"),
     ],
 )
 def test_reports_of_an_order_follow_from_each_other(
-    reports: list[tuple[State, Why, int, int, int, int]], word: str
+    reports: list[tuple[State, Why, int, int, int, int]], is_sound
 ) -> None:
     ledger = Ledger()
     ledger.take_command(8, 1, NEW)
     ledger.take_risk(16, 8, ACCEPTED)
     for index, report in enumerate(reports):
         ledger.take_matching(24 + 8 * index, 16, ExecutionReport(ORDER, 1, *report))
-    if word:
-        assert word in ledger.faults[0]
-    else:
+    if is_sound:
         assert ledger.faults == []
+    else:
+        expect(ledger.faults[0])
 
 
 def test_answers_are_about_something_and_come_once() -> None:
@@ -277,17 +281,11 @@ def test_answers_are_about_something_and_come_once() -> None:
     ledger.take_risk(40, 24, ACCEPTED)
     ledger.take_matching(48, 24, ExecutionReport(ORDER, 1, State.OPEN, Why.ENTERED, 10, 0, 0, 0))
     ledger.close()
-    words = [
-        "contains no command",
-        "a second time",
-        "risk has accepted no command",
-        "1 commands have no answer",
-    ]
-    assert len(ledger.faults) == len(words)
-    assert all(word in fault for word, fault in zip(words, ledger.faults, strict=True))
+    assert len(ledger.faults) == 4
+    expect("\n".join(ledger.faults), numbers=True)
     for _ in range(FAULTS_KEPT):
         ledger.fault("more")
-    assert (len(ledger.faults), ledger.fault_count) == (FAULTS_KEPT, FAULTS_KEPT + len(words))
+    assert (len(ledger.faults), ledger.fault_count) == (FAULTS_KEPT, FAULTS_KEPT + 4)
 
 
 def test_round_trips_and_gaps_are_those_of_the_answers() -> None:

@@ -42,6 +42,7 @@ from sequencer.errors import RejectedError
 from sequencer.gateway import LogMessage
 from sequencer.testing import MemoryLog
 from support.exchange.fix_venue import Venue
+from support.expected import expect
 
 ACCOUNT_OF = {"acme": 1, "acme-2": 1, "bolt": 2}
 
@@ -338,23 +339,23 @@ def test_websocket_clients_see_fix_orders_in_the_books_only():
 
 
 @pytest.mark.parametrize(
-    ("event", "change", "fault"),
+    ("event", "change"),
     [
-        (Event.TRADED, {"execution": 1}, "its ExecID is not new"),
-        (Event.TRADED, {"last_price": 1}, "matching has reported another trade"),
-        (Event.TRADED, {"value": 1}, "it does not follow from the earlier reports"),
-        (Event.TRADED, {"counterparty": "acme-2"}, "no such open order"),
-        (Event.TRADED, None, "trades of FIX orders have no report"),
-        (Event.REPLACED, {"original_id": "X"}, "the ClOrdID of the order was 'A'"),
-        (Event.REPLACED, {"client_id": "X"}, "no request waits for this answer"),
-        (Event.REPLACED, None, "1 FIX requests have no answer"),
-        (Event.REJECTED, {"status": Status.REJECTED}, "another status"),
+        pytest.param(Event.TRADED, {"execution": 1}, id="old ExecID"),
+        pytest.param(Event.TRADED, {"last_price": 1}, id="other price"),
+        pytest.param(Event.TRADED, {"value": 1}, id="other value"),
+        pytest.param(Event.TRADED, {"counterparty": "acme-2"}, id="other counterparty"),
+        pytest.param(Event.TRADED, None, id="no report of a trade"),
+        pytest.param(Event.REPLACED, {"original_id": "X"}, id="other OrigClOrdID"),
+        pytest.param(Event.REPLACED, {"client_id": "X"}, id="other ClOrdID"),
+        pytest.param(Event.REPLACED, None, id="no report of a replace"),
+        pytest.param(Event.REJECTED, {"status": Status.REJECTED}, id="other status"),
     ],
 )
-def test_the_audit_finds_a_wrong_or_missing_report(event, change, fault):
+def test_the_audit_finds_a_wrong_or_missing_report(event, change):
     venue = Venue()
     venue.send(new("A"), new("A"), replace("B", "A", 12), sell("S", 4))
     frames = venue.log.frames
     at = max(at for at, it in enumerate(frames) if getattr(it.message, "event", None) is event)
     frames[at] = frames[at]._replace(message=change and msgspec.structs.replace(frames[at].message, **change))
-    assert fault in " ".join(venue.faults(frames))
+    expect("\n".join(venue.faults(frames)), numbers=True)

@@ -17,6 +17,7 @@ from sequencer.fix import Counterparty, Refuse
 from sequencer.fix._mapping import Translator
 from support.exchange.fix_venue import Venue
 from support.exchange.fix_wire import HEADER, OURS, to_wire
+from support.expected import expect, expect_error
 from support.fix.wire import Message, frame
 
 ORDER = {11: "A", 55: "ABC", 54: "1", 60: "20250615-15:06:40", 38: "10", 40: "2", 44: "1.00"}
@@ -52,7 +53,7 @@ def test_values_that_do_not_fit_get_a_rejected_report():
             ({38: lots}, "OrderQty")
             for lots in ("0", "-1", ".5", f"1.{'0' * 40}1", "2147483648", "9" * 9_000)
         ),
-        ({40: "1"}, "A market order has none"),
+        ({40: "1"}, "Price"),
         ({55: "abc"}, "Symbol"),
         ({54: "5"}, "Side"),
         *((changes, "OrdType") for changes in ({40: "3"}, {40: "ÿ"}, {59: "4"}, {59: "\0"})),
@@ -62,19 +63,21 @@ def test_values_that_do_not_fit_get_a_rejected_report():
         (report,) = answers(venue, changes | {11: str(number)})
         assert [report[tag] for tag in (11, 37, 150, 39, 151)] == [str(number), "NONE", "8", "8", "0"]
         assert text in report[58], changes
+        if changes == {40: "1"}:
+            expect(report[58])
 
 
 @pytest.mark.parametrize(
-    ("changes", "account", "text"),
+    ("changes", "account"),
     [
-        *(({tag: "x" * 65}, "1", "The limit is 64 characters") for tag in (11, 55, 5001)),
-        ({54: "Z"}, "1", "Side must be"),
-        ({1: "2"}, "1", "account 1 only"),
-        *(({}, account, "no account number") for account in ("acme", "²", "9" * 30)),
+        *(pytest.param({tag: "x" * 65}, "1", id=f"long {tag}") for tag in (11, 55, 5001)),
+        pytest.param({54: "Z"}, "1", id="side"),
+        pytest.param({1: "2"}, "1", id="other account"),
+        *(pytest.param({}, account, id=f"account {account[:4]}") for account in ("acme", "²", "9" * 30)),
     ],
 )
-def test_values_that_no_report_can_repeat_are_refused(changes, account, text):
-    with pytest.raises(Refuse, match=text):
+def test_values_that_no_report_can_repeat_are_refused(changes, account):
+    with expect_error(Refuse, numbers=True):
         answers(None, changes, account=account)
 
 

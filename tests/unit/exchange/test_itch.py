@@ -40,6 +40,7 @@ from exchange.risk import Risk
 from hypothesis import given
 from hypothesis import strategies as st
 from sequencer.testing import MemoryLog
+from support.expected import expect, expect_error
 
 STOCK = StockDirectory(7, 0, 1, "ABCD", "Q", "N", 100, "N", "C", "Z", "P", "N", "N", "1", "N", 0, "N")
 DAY: list[Message] = [
@@ -138,7 +139,7 @@ def test_everything_before_the_cut_of_a_compressed_file_is_read(tmp_path: Path, 
         part = SoundPart(reader)
         messages = list(part)
     assert isinstance(part.error, TruncatedError)
-    assert "the compressed file ends within it" in str(part.error)
+    expect(part.error)
     assert messages == (DAY * days)[: len(messages)]
     # Only the start of one record is left.
     assert 0 <= len(left) - reader.offset < 50
@@ -150,25 +151,25 @@ def test_a_file_without_a_sound_record_is_refused() -> None:
 
 
 @pytest.mark.parametrize(
-    ("data", "what"),
+    "data",
     [
-        (b"", "an empty file"),
-        (ITCH_4_1, r"ITCH 4\.1"),
-        (ITCH_4_1[:15], r"another version of ITCH, such as 4\.0"),
-        (WEB_PAGE, "a web page"),
-        (b"\xef\xbb\xbf\r\n" + WEB_PAGE, "a web page"),
-        (WEB_PAGE.decode().encode("utf-16"), "a web page"),
-        (b'<?xml version="1.0"?><Error><Code>AccessDenied</Code></Error>', "XML or HTML"),
-        ("time;price\r\n34200,01;1000 €\r\n".encode("cp1252"), "text"),
-        (b"PK\x03\x04" + BYTES, "a ZIP archive"),
-        (gzip.compress(gzip.compress(BYTES)), "compressed twice"),
+        pytest.param(b"", id="empty"),
+        pytest.param(ITCH_4_1, id="ITCH 4.1"),
+        pytest.param(ITCH_4_1[:15], id="ITCH 4.0"),
+        pytest.param(WEB_PAGE, id="web page"),
+        pytest.param(b"\xef\xbb\xbf\r\n" + WEB_PAGE, id="web page with BOM"),
+        pytest.param(WEB_PAGE.decode().encode("utf-16"), id="web page in UTF-16"),
+        pytest.param(b'<?xml version="1.0"?><Error><Code>AccessDenied</Code></Error>', id="XML"),
+        pytest.param("time;price\r\n34200,01;1000 €\r\n".encode("cp1252"), id="text"),
+        pytest.param(b"PK\x03\x04" + BYTES, id="ZIP"),
+        pytest.param(gzip.compress(gzip.compress(BYTES)), id="gzip"),
     ],
 )
 @pytest.mark.parametrize("is_compressed", [False, True])
-def test_other_formats_are_named(tmp_path: Path, data: bytes, what: str, is_compressed: bool) -> None:
+def test_other_formats_are_named(tmp_path: Path, data: bytes, is_compressed: bool) -> None:
     path = tmp_path / "day.gz"
     path.write_bytes(gzip.compress(data) if is_compressed else data)
-    with pytest.raises(FormatError, match=f"not a file of ITCH 5.0 records, but {what}"):
+    with expect_error(FormatError, numbers=True):
         open_itch(path)
 
 
@@ -195,16 +196,16 @@ def test_a_changed_byte_is_read_or_refused(at: int, value: int) -> None:
 
 
 @pytest.mark.parametrize(
-    ("record", "why"),
+    "record",
     [
-        (b"\x00\x0c\x01" + bytes(11), "no message has type 0x01"),
-        (b"\x00\x02AA", "has 36 bytes, not 2"),
-        (write_record(DAY[2]).replace(b"ABCD", b"\xff\xff\xff\xff"), "ASCII"),
-        (write_record(DAY[2]).replace(b"B\x00\x00\x01", b"X\x00\x00\x01"), "neither B nor S"),
+        pytest.param(b"\x00\x0c\x01" + bytes(11), id="type"),
+        pytest.param(b"\x00\x02AA", id="length"),
+        pytest.param(write_record(DAY[2]).replace(b"ABCD", b"\xff\xff\xff\xff"), id="stock"),
+        pytest.param(write_record(DAY[2]).replace(b"B\x00\x00\x01", b"X\x00\x00\x01"), id="side"),
     ],
 )
-def test_damage_is_named(record: bytes, why: str) -> None:
-    with pytest.raises(DamagedError, match=why) as caught:
+def test_damage_is_named(record: bytes) -> None:
+    with expect_error(DamagedError, numbers=True) as caught:
         read(BYTES + record)
     assert (caught.value.offset, caught.value.records) == (len(BYTES), len(DAY))
 
@@ -222,7 +223,7 @@ def test_a_day_becomes_commands_that_lead_to_the_same_book() -> None:
     assert not [it for it in reports if it.why is Why.REMAINDER]
     orders = matching.machine(Matching).orders
     assert [(it.account, it.price, it.leaves) for it in orders.values()] == [(MAKER, 99_0000, 200)]
-    assert converter.passed_over == {"SystemEvent: changes no book": 2, "Trade: changes no book": 1}
+    expect(sorted(converter.passed_over.items()), numbers=True)
     log.check()
 
 
@@ -230,5 +231,4 @@ def test_what_the_file_never_told_is_counted() -> None:
     converter = Converter(stocks=["WXYZ"])
     commands = list(converter.commands(DAY))
     assert not [it for it in commands if isinstance(it, NewOrder | ReplaceOrder)]
-    assert converter.passed_over["AddOrder: not wanted"] == 3
-    assert converter.passed_over["OrderExecuted: unknown order"] == 2
+    expect(sorted(converter.passed_over.items()), numbers=True)

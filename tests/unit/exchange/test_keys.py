@@ -28,6 +28,7 @@ from sequencer.state_machine import Context
 from sequencer.testing import MemoryLog
 from sequencer.testing._frames import LoggedFrame
 from sequencer.types import FrameKind
+from support.expected import expect
 
 RISK, MATCHING = 5, 6
 
@@ -136,7 +137,7 @@ def test_what_is_refused_says_why_with_a_key_as_without() -> None:
 )
 def test_a_risk_that_forgets_keys_is_found_out(commands: list[Command]) -> None:
     ledger = judge(run(commands, ForgetfulRisk))
-    assert any("decided a second time" in fault for fault in ledger.faults), ledger.faults
+    expect(ledger.faults[0])
 
 
 def test_a_repeat_that_is_none_is_found_out() -> None:
@@ -145,4 +146,4 @@ def test_a_repeat_that_is_none_is_found_out() -> None:
     command = next(frame for frame in frames if isinstance(frame.message, NewOrder))
     ledger.take_command(command.position, command.source, new(1))
     ledger.take_risk(command.position + 8, command.position, Repeated(1, 1, Request.NEW_ORDER))
-    assert any("was never decided" in fault for fault in ledger.faults), ledger.faults
+    expect(ledger.faults[0])

@@ -13,6 +13,7 @@ from sequencer.fix._dictionary import dropped, unpack
 from sequencer.fix._setup import Setup
 from sequencer.gateway.loader import read_config
 from sequencer_operator.certificates import issue, new_authority
+from support.expected import expect, expect_error
 
 ROOT = Path(__file__).parents[3]
 DICTIONARY = (ROOT / "tests/data/fix/orders.xml").read_text(encoding="utf-8")
@@ -51,86 +52,93 @@ def certificate(age_days=1):
 
 
 @pytest.mark.parametrize(
-    ("own", "why"),
+    "own",
     [
-        ('pasword = "hunter2"', "unknown field `pasword`"),
-        ('password = ""', "length >= 1"),
-        ('certificate_name = ""', "length >= 1"),
-        ("password = 20260531", "Expected `str`, got `int`"),
-        ('version = "FIX44"', "Invalid enum value 'FIX44'"),
-        ('allow = "10.0.0.1"', "Expected `array | null`, got `str`"),
-        ('allow = ["acme.example"]', "'acme.example' does not appear to be an IPv4 or IPv6 network"),
-        ('our_comp_id = "DESK "', "no space at either end"),
-        ('sub_id = "A "', "a SubID has up to 128"),
-        ("heartbeat_s_min = 9\nheartbeat_s_max = 8", "must not be above"),
-        ('reset_at = "never"', "needs a schedule"),
-        ('reset_at = "weekly"\nschedule = {start = "08:00", end = "17:00"}', "'never' or a time"),
-        ("drop_copy_of = []", "length >= 1"),
-        ('drop_copy_of = ["frist"]', "has 'frist'"),
-        ('drop_copy_of = ["acme"]', "has 'acme'"),
-        ('drop_copy_of = ["first"]\ncancel_on_disconnect_s = 5', "cannot cancel"),
-        ("message_bytes_max = 100", ">= 512"),
-        ("cancel_on_disconnect_s = nan", "cancel_on_disconnect_s"),
-        ("mapping = 2", "has no mapping 2"),
-        ('certificate_name = "acme.example"', "needs tls.client_ca"),
-        ('password = "hunter2"\npassword_file = "orders.xml"', "keep one"),
-        ('password_file = "hunter2"', "password_file cannot be read: No such file"),
-        ('password_file = "orders.xml"', "must have one line"),
-        ("schedule = {start = 08:00:00, end = 17:00:00}", "Expected `str`, got `time`"),
-        ('schedule = {start = "08:00", end = "24:00"}', "midnight as '00:00'"),
-        ('schedule = {start = "8am", end = "5pm"}', "'8am' is no time"),
-        ('schedule = {start = "sun 17:00", end = "17:00"}', "must both have a day"),
-        ('schedule = {start = "08:00", end = "17:00", days = []}', "at least one day"),
-        ('schedule = {start = "sun 8:00", end = "fri 8:00", days = ["mon"]}', "only to a daily period"),
+        pytest.param('pasword = "hunter2"', id="unknown field"),
+        pytest.param('password = ""', id="empty password"),
+        pytest.param('certificate_name = ""', id="empty certificate_name"),
+        pytest.param("password = 20260531", id="number as password"),
+        pytest.param('version = "FIX44"', id="version"),
+        pytest.param('allow = "10.0.0.1"', id="text as allow"),
+        pytest.param('allow = ["acme.example"]', id="host in allow"),
+        pytest.param('our_comp_id = "DESK "', id="space in CompID"),
+        pytest.param('sub_id = "A "', id="space in SubID"),
+        pytest.param("heartbeat_s_min = 9\nheartbeat_s_max = 8", id="heartbeats"),
+        pytest.param('reset_at = "never"', id="reset without schedule"),
+        pytest.param('reset_at = "weekly"\nschedule = {start = "08:00", end = "17:00"}', id="reset_at"),
+        pytest.param("drop_copy_of = []", id="empty drop copy"),
+        pytest.param('drop_copy_of = ["frist"]', id="drop copy of nobody"),
+        pytest.param('drop_copy_of = ["acme"]', id="drop copy of itself"),
+        pytest.param('drop_copy_of = ["first"]\ncancel_on_disconnect_s = 5', id="drop copy that cancels"),
+        pytest.param("message_bytes_max = 100", id="small messages"),
+        pytest.param("cancel_on_disconnect_s = nan", id="NaN"),
+        pytest.param("mapping = 2", id="mapping"),
+        pytest.param('certificate_name = "acme.example"', id="certificate_name without CA"),
+        pytest.param('password = "hunter2"\npassword_file = "orders.xml"', id="two passwords"),
+        pytest.param('password_file = "hunter2"', id="no password_file"),
+        pytest.param('password_file = "orders.xml"', id="long password_file"),
+        pytest.param("schedule = {start = 08:00:00, end = 17:00:00}", id="TOML time"),
+        pytest.param('schedule = {start = "08:00", end = "24:00"}', id="midnight"),
+        pytest.param('schedule = {start = "8am", end = "5pm"}', id="8am"),
+        pytest.param('schedule = {start = "sun 17:00", end = "17:00"}', id="one day"),
+        pytest.param('schedule = {start = "08:00", end = "17:00", days = []}', id="no days"),
+        pytest.param(
+            'schedule = {start = "sun 8:00", end = "fri 8:00", days = ["mon"]}', id="days of a week"
+        ),
         *(
-            (
-                f'schedule = {{start = "08:00", end = "17:00", zone = "{zone}"}}',
-                "use a name such as Europe/London",
+            pytest.param(
+                f'schedule = {{start = "08:00", end = "17:00", zone = "{zone}"}}', id=f"zone {zone!r}"
             )
             for zone in ("New York", "America", "../UTC", "")
         ),
     ],
 )
-def test_an_error_names_the_counterparty_and_quotes_no_password(read, own, why):
-    with pytest.raises(ConfigError, match=re.escape(why)) as refusal:
+def test_an_error_names_the_counterparty_and_quotes_no_password(read, own):
+    with expect_error(ConfigError, numbers=True) as refusal:
         read(own)
     assert re.search(r"fix\.toml: .*counterparties\.acme\b", str(refusal.value))
     assert not re.search("hunter2|20260531", str(refusal.value))
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "why"),
+    ("old", "new"),
     [
-        ('"ACME"', '"FIRST"', "the same version and ids as first"),
-        ("counterparties.acme", "counterparties.First", "only in case"),
-        ("counterparties.acme", 'counterparties."../acme"', "a name has up to 64 letters"),
-        ("counterparties.acme", "counterparties.first", "line 8"),
-        ('"orders.xml"', "[]", "at least one file"),
-        ('"orders.xml"', '"fix.toml"', "counterparties.first: .*fix.toml"),
-        ('"orders.xml"', '"."', "Is a directory"),
-        ('"ACME"', "\u201cACME\u201d", "U\\+201C"),
+        pytest.param('"ACME"', '"FIRST"', id="same ids"),
+        pytest.param("counterparties.acme", "counterparties.First", id="name in capitals"),
+        pytest.param("counterparties.acme", 'counterparties."../acme"', id="path as name"),
+        pytest.param("counterparties.acme", "counterparties.first", id="same table"),
+        pytest.param('"orders.xml"', "[]", id="no dictionary"),
+        pytest.param('"orders.xml"', '"fix.toml"', id="no XML"),
+        pytest.param('"orders.xml"', '"."', id="directory"),
+        pytest.param('"ACME"', "\u201cACME\u201d", id="typographic quotes"),
     ],
 )
-def test_other_mistakes(read, old, new, why):
-    with pytest.raises(ConfigError, match=why):
+def test_other_mistakes(read, old, new):
+    with expect_error(ConfigError, numbers=True):
         read(text=FILE.replace(old, new))
 
 
 @pytest.mark.parametrize(
     ("old", "new", "lacks"),
     [
-        ("NoPartyIDs", "NoParties", "NoPartyIDs in Details"),
-        ('name="ExecutionReport"', 'name="Report"', "the message ExecutionReport"),
-        ('<field name="PartyRole" required="N"/>', "", "PartyRole in NoPartyIDs"),
-        (
+        pytest.param("NoPartyIDs", "NoParties", True, id="group"),
+        pytest.param('name="ExecutionReport"', 'name="Report"', True, id="message"),
+        pytest.param('<field name="PartyRole" required="N"/>', "", True, id="field of a group"),
+        pytest.param(
             '<field name="PartySubID" req',
             '<field name="Text"/><field name="PartySubID" req',
-            "PartySubID at the start of NoPartySubIDs",
+            True,
+            id="first field of a group",
         ),
-        ('name="Priority" type="INT"', 'name="Priority" type="DATA"', "Priority as INT"),
-        ('<field name="OrigClOrdID" required="Y"/>', "", None),
-        ('number="5001"', 'number="5002"', None),
-        ("<fields>", '<fields><!-- ü --><field number="5009" name="New" type="INT"/>', None),
+        pytest.param('name="Priority" type="INT"', 'name="Priority" type="DATA"', True, id="type"),
+        pytest.param('<field name="OrigClOrdID" required="Y"/>', "", False, id="required field"),
+        pytest.param('number="5001"', 'number="5002"', False, id="tag"),
+        pytest.param(
+            "<fields>",
+            '<fields><!-- ü --><field number="5009" name="New" type="INT"/>',
+            False,
+            id="new field",
+        ),
     ],
 )
 def test_what_a_changed_dictionary_lacks(read, old, new, lacks):
@@ -138,7 +146,9 @@ def test_what_a_changed_dictionary_lacks(read, old, new, lacks):
     head = '<?xml version="1.0" encoding="ISO-8859-1"?>'
     files = {"orders.xml": (head + DICTIONARY.replace(old, new)).encode("latin-1")}
     found = dropped(read().parties["acme"].dictionary.data, read(files=files).parties["acme"].dictionary.data)
-    assert lacks in found if lacks else not found
+    assert bool(found) == lacks
+    if lacks:
+        expect(found)
 
 
 def test_files_of_windows_have_the_same_terms(read):
@@ -160,11 +170,11 @@ def test_a_password_file_as_editors_save_it_admits_both_encodings_and_nothing_el
 
 
 @pytest.mark.parametrize(
-    ("saved", "why"),
-    [(b" \n", "must have one line"), ("pä".encode("latin-1"), "password_file has another encoding")],
+    "saved",
+    [pytest.param(b" \n", id="blank"), pytest.param("pä".encode("latin-1"), id="Latin-1")],
 )
-def test_an_unusable_password_file_admits_nobody(read, saved, why):
-    with pytest.raises(ConfigError, match=why):
+def test_an_unusable_password_file_admits_nobody(read, saved):
+    with expect_error(ConfigError, numbers=True):
         read('password_file = "secret"', files={"secret": saved})
 
 
@@ -187,20 +197,22 @@ def test_an_unusable_certificate_is_refused(read):
     assert read(top=TLS, files=certificate()).certificate_end_s == pytest.approx(
         time.time() + 9 * 86_400, abs=600
     )
-    for files, why in (
-        (certificate(age_days=11), "server.crt is valid only from"),
-        (certificate() | {"server.key": certificate()["server.key"]}, "the key must match the certificate"),
-        (certificate() | {"server.crt": b"\x30\x82"}, "must be in PEM"),
+    for files in (
+        certificate(age_days=11),
+        certificate() | {"server.key": certificate()["server.key"]},
+        certificate() | {"server.crt": b"\x30\x82"},
     ):
-        with pytest.raises(ConfigError, match=f"tls: .*{why}"):
+        with pytest.raises(ConfigError) as raised:
             read(top=TLS, files=files)
+        # The words of OpenSSL depend on its version.
+        expect(re.sub(r" \(\[.*\)", "", str(raised.value)))
 
 
 def test_a_session_that_anybody_can_use_causes_a_warning_beyond_loopback(read, caplog):
     read()
     assert not caplog.messages
     read('password = "x"', 'host = "0.0.0.0"')
-    assert "can log on as first. " in caplog.text
+    expect("\n".join(caplog.messages))
 
 
 def test_the_examples_of_the_guide_are_valid(read):
@@ -217,7 +229,7 @@ def test_the_examples_of_the_guide_are_valid(read):
 )
 def test_no_logon_can_belong_to_two_sessions(read, first, second):
     text = FILE.replace('"FIRST"', '"ACME"\n' + (first and f'{first} = "A"'))
-    with pytest.raises(ConfigError, match="same version and ids as first"):
+    with expect_error(ConfigError):
         read(f'{second} = "A"', text=text)
 
 
@@ -237,5 +249,5 @@ def test_a_dictionary_may_have_a_doctype(read, doctype, tag):
 
 def test_a_doctype_reads_no_other_file(read, tmp_path):
     text = DICTIONARY.replace("<fix>", f'<!DOCTYPE fix [<!ENTITY e SYSTEM "{tmp_path}/more.xml">]><fix>&e;')
-    with pytest.raises(ConfigError, match="refers to no other file"):
+    with expect_error(ConfigError):
         read(files={"orders.xml": text.encode(), "more.xml": b"<header/>"})

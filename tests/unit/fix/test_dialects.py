@@ -16,6 +16,7 @@ from sequencer.fix import (
 )
 from sequencer.fix.testing import MemoryFix
 from sequencer.testing import MemoryLog
+from support.expected import expect_error
 from support.fix.desk import Desk, Place, Report
 
 MONDAY = datetime(2027, 1, 4, 9, 0, 0, 123456, UTC)
@@ -87,7 +88,7 @@ def test_hours_and_resets_are_separate(venue, reset_at, fresh_days):
             numbers.append(client.send("35=D")[-1]["RefSeqNum"])
             fix.advance(9 * HOUR_S)
             assert not client.is_connected
-            with pytest.raises(ConfigError, match="its hours are"):
+            with expect_error(ConfigError):
                 fix.log_on("acme")
             fix.advance(15 * HOUR_S)
         assert [day for day, number in enumerate(numbers) if number == 2] == fresh_days

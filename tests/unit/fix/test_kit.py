@@ -8,6 +8,7 @@ import itertools
 import logging
 import os
 import random
+import re
 import socket
 import time
 from datetime import UTC, date, datetime
@@ -32,6 +33,7 @@ from sequencer.fix.testing import MappingError, MemoryFix
 from sequencer.gateway.testing import MemoryGateways
 from sequencer.state_machine import Context, MisuseError, PoisonError, StateMachine, handles, message
 from sequencer.testing import START_NS, MemoryLog
+from support.expected import expect, expect_error
 from support.fix.wire import Peer
 
 DICTIONARY = Path(__file__).parents[2] / "data/fix/orders.xml"
@@ -169,20 +171,20 @@ def test_it_works_inside_a_running_event_loop():
 
 
 @pytest.mark.parametrize(
-    ("text", "kind", "part"),
+    ("text", "kind"),
     [
-        ("35=D|11=a|54=2", "BusinessMessageReject", "Side: Only buy."),
-        ("35=D|11=a|54=1", "BusinessMessageReject", "Price is required"),
-        ("35=F|41=a", "BusinessMessageReject", "not supported"),
-        ("35=D|11=a|54=9", "Reject", "Side (54) has a value that is not allowed"),
-        ("35=D|11=a|54=1|9999=x", "Reject", "Tag 9999"),
+        pytest.param("35=D|11=a|54=2", "BusinessMessageReject", id="by the mapping"),
+        pytest.param("35=D|11=a|54=1", "BusinessMessageReject", id="missing field"),
+        pytest.param("35=F|41=a", "BusinessMessageReject", id="unknown message"),
+        pytest.param("35=D|11=a|54=9", "Reject", id="wrong value"),
+        pytest.param("35=D|11=a|54=1|9999=x", "Reject", id="unknown tag"),
     ],
 )
-def test_refusals_are_returned(text, kind, part):
+def test_refusals_are_returned(text, kind):
     with kit() as fix:
         (reject,) = fix.log_on("acme").send(text)
         assert (reject.type, fix.commands) == (kind, [])
-        assert part in reject["Text"]
+        expect(reject["Text"], numbers=True)
 
 
 @pytest.mark.parametrize("leave", ["disconnect", "log_out"])
@@ -216,14 +218,14 @@ def test_two_grace_periods_that_end_close_together():
 def test_a_schedule_follows_the_time_of_the_log():
     with kit({"schedule": Schedule("16:00", "17:00")}) as fix:
         assert fix.now == datetime(2025, 6, 15, 15, 6, 40, tzinfo=UTC)
-        with pytest.raises(ConfigError, match=r"16:00 to 17:00.*advance"):
+        with expect_error(ConfigError, numbers=True):
             fix.log_on("acme")
         fix.advance(3600)
         acme = fix.log_on("acme")
         acme.send(ORDER)
         fix.advance(24 * 3600)
         assert [one.type for one in acme.take()] == ["Logout"]
-        with pytest.raises(MisuseError, match=r"not logged on.*period"):
+        with expect_error(MisuseError):
             acme.send(ORDER)
         assert acme.log_on().send(ORDER) == [reported()]
 
@@ -270,49 +272,49 @@ def refuses(reason):
 
 
 @pytest.mark.parametrize(
-    ("methods", "text"),
+    "methods",
     [
-        ({"report": lambda *_: FixMessage("8", ClOrdID="a")}, r"OrdStatus \(39\) is required"),
-        ({"report": lambda *_: reported("")}, r"ClOrdID \(11\) is required"),
-        ({"report": lambda *_: reported(status="Z")}, r"OrdStatus \(39\) has a value that is not allowed"),
-        ({"report": lambda *_: [reported(), reported(Side="1")]}, r"Side \(54\) does not belong"),
-        ({"report": lambda *_: reported(Price=1.5)}, "Price is a float"),
-        ({"report": lambda *_: reported(Prize=1)}, "no field Prize"),
-        ({"report": lambda *_: FixMessage("Logout")}, "only the session layer"),
-        ({"report": lambda *_: {"ClOrdID": "a"}}, "must be a FixMessage"),
-        ({"order": lambda *_: reported(status="Z")}, "not allowed"),
-        ({"order": lambda *_: Report("7", "a", "0")}, "a class in `commands`"),
-        ({"order": lambda *_: Place("7", "a", Decimal("1.5"))}, "cents"),
-        ({"order": lambda *_: Place("7", "a", 1 << 70)}, "raise Refuse"),
-        (
-            {"order": lambda _, message, __: message["Prize"]},
-            "reads Prize, which is not in the dictionary of acme",
+        pytest.param({"report": lambda *_: FixMessage("8", ClOrdID="a")}, id="missing field"),
+        pytest.param({"report": lambda *_: reported("")}, id="empty field"),
+        pytest.param({"report": lambda *_: reported(status="Z")}, id="wrong value"),
+        pytest.param({"report": lambda *_: [reported(), reported(Side="1")]}, id="foreign field"),
+        pytest.param({"report": lambda *_: reported(Price=1.5)}, id="float"),
+        pytest.param({"report": lambda *_: reported(Prize=1)}, id="unknown field"),
+        pytest.param({"report": lambda *_: FixMessage("Logout")}, id="session message"),
+        pytest.param({"report": lambda *_: {"ClOrdID": "a"}}, id="dict"),
+        pytest.param({"order": lambda *_: reported(status="Z")}, id="wrong answer"),
+        pytest.param({"order": lambda *_: Report("7", "a", "0")}, id="no command"),
+        pytest.param({"order": lambda *_: Place("7", "a", Decimal("1.5"))}, id="wrong type in a command"),
+        pytest.param({"order": lambda *_: Place("7", "a", 1 << 70)}, id="huge number in a command"),
+        pytest.param({"order": lambda _, message, __: message["Prize"]}, id="reads an unknown field"),
+        pytest.param({"report": stores}, id="attribute"),
+        pytest.param({"report": stores_in_global}, id="global"),
+        pytest.param({"report": stores_in_options}, id="options"),
+        pytest.param(
+            {"ids": itertools.count(), "report": lambda self, *_: next(self.ids) and None}, id="iterator"
         ),
-        ({"report": stores}, r"changes self\.last"),
-        ({"report": stores_in_global}, r"changes .*\.SEEN"),
-        ({"report": stores_in_options}, r"changes counterparty\.options"),
-        (
-            {"ids": itertools.count(), "report": lambda self, *_: next(self.ids) and None},
-            r"changes Changed\.ids",
-        ),
-        ({"report": counts}, "for the same arguments"),
-        ({"report": hides_the_clock}, r"uses time\.time"),
-        ({"report": lambda *_: reported(TransactTime=datetime.now(UTC))}, r"uses datetime\.now"),
-        ({"report": lambda *_: reported(TradeDate=date.today())}, r"uses date\.today"),  # noqa: DTZ011
-        ({"order": lambda *_: random.random() and None}, r"uses random\.random"),  # noqa: S311
-        ({"order": lambda *_: os.environ.get("DESK")}, r"uses os\.environ"),
-        ({"order": lambda *_: DICTIONARY.read_bytes() and None}, "uses open"),
+        pytest.param({"report": counts}, id="counter"),
+        pytest.param({"report": hides_the_clock}, id="time"),
+        pytest.param({"report": lambda *_: reported(TransactTime=datetime.now(UTC))}, id="datetime"),
+        pytest.param({"report": lambda *_: reported(TradeDate=date.today())}, id="date"),  # noqa: DTZ011
+        pytest.param({"order": lambda *_: random.random() and None}, id="random"),  # noqa: S311
+        pytest.param({"order": lambda *_: os.environ.get("DESK")}, id="environment"),
+        pytest.param({"order": lambda *_: DICTIONARY.read_bytes() and None}, id="file"),
     ],
 )
-def test_a_fault_of_the_mapping_is_reported_with_its_place(methods, text):
-    with kit(**methods) as fix, pytest.raises(MappingError, match=text) as found:
+def test_a_fault_of_the_mapping_is_reported_with_its_place(methods):
+    with kit(**methods) as fix, pytest.raises(MappingError) as found:
         fix.log_on("acme").send(ORDER)
-    assert f"({__file__}, line " in str(found.value)
+    said = str(found.value)
+    assert __file__ in said
+    # The numbers of FIX tags count, but not those of the lines in this file.
+    expect(re.sub(rf"({re.escape(__file__)}\D+)\d+", r"\1#", said), numbers=True)
 
 
 def test_a_reason_that_the_dictionary_lacks():
-    with kit(order=refuses(99)) as fix, pytest.raises(MappingError, match=r"380=99.*not allowed"):
+    with kit(order=refuses(99)) as fix, expect_error(MappingError) as raised:
         fix.log_on("acme").send(ORDER)
+    assert "380=99" in str(raised.value)
 
 
 @pytest.mark.parametrize("method", ["order", "report", "on_disconnect"])
@@ -341,37 +343,33 @@ def test_a_failure_of_the_service_is_raised():
 def test_a_grace_period_needs_a_command():
     with kit({"cancel_on_disconnect_s": 1}, on_disconnect=lambda *_: None) as fix:
         fix.log_on("acme").disconnect()
-        with pytest.raises(MappingError, match="remove cancel_on_disconnect_s of acme"):
+        with expect_error(MappingError):
             fix.advance(1)
 
 
 def test_a_report_for_an_absent_counterparty_is_checked_at_the_end():
-    with pytest.raises(MappingError, match="not allowed"), kit() as fix:
+    with expect_error(MappingError), kit() as fix:
         fix.log.publish(Report("7", "a", "Z"))
 
 
 def test_a_misspelt_message_is_reported_at_the_start():
     with (
-        pytest.raises(MappingError, match="receives NewOrder,"),
+        expect_error(MappingError),
         kit(other=receives("NewOrder")(lambda *_: None)),
     ):
         pass
 
 
 def test_wrong_use_is_explained():
-    with pytest.raises(MisuseError, match="derived from FixGateway"):
+    with expect_error(MisuseError):
         MemoryFix(book(), Orders, config())
-    with pytest.raises(MisuseError, match="inside `with"):
+    with expect_error(MisuseError):
         kit().log_on("acme")
     with kit() as fix:
-        with pytest.raises(ConfigError, match="has: acme, copy"):
+        with expect_error(ConfigError):
             fix.log_on("ACME")
-        for wrong, text in (
-            ("11=a", "needs a MsgType"),
-            ("35=D|Id=a", "'Id=a'"),
-            (FixMessage("X"), "no message X"),
-        ):
-            with pytest.raises(MisuseError, match=text):
+        for wrong in ("11=a", "35=D|Id=a", FixMessage("X")):
+            with expect_error(MisuseError):
                 fix.log_on("acme").send(wrong)
 
 

@@ -9,6 +9,7 @@ from sequencer.fix import Counterparty, FixGateway, FixMessage, Mapping, Refuse,
 from sequencer.fix._mapping import Translator
 from sequencer.gateway import Note, Notice
 from sequencer.state_machine import MisuseError, message
+from support.expected import expect_error
 
 ACME = Counterparty(name="acme")
 
@@ -108,31 +109,35 @@ def yields(self, answer, counterparty):
 
 
 @pytest.mark.parametrize(
-    ("declare", "text"),
+    "declare",
     [
-        (lambda: receives(waits), "needs the name of a message"),
-        (lambda: receives("Logon"), "the session layer handles Logon"),
-        (lambda: receives("j"), "the session layer handles j"),
-        (lambda: sends(Answer, to="owner"), "no field 'owner'.*account"),
-        (lambda: sends(Answer, to="account", by="comp_id"), "`by` must be"),
-        (lambda: sends(Counterparty, to="name"), "@message"),
-        (lambda: gateway(First()), "derived from Mapping"),
-        (lambda: derive(FixGateway, mappings=First), "needs a comma"),
-        (lambda: gateway(derive(First, commands=Ask)), "Wrong.commands.*needs a comma"),
-        (lambda: gateway(derive(First, commands=(Counterparty,))), "@message"),
-        (lambda: gateway(derive(First, version="2")), "Wrong.version.*positive integer"),
-        (lambda: gateway(First, derive(First)), "different values of `version`"),
-        (lambda: gateway(First, derive(First, version=2, commands=(NewerAsk,))), "one schema id"),
-        (lambda: gateway(derive(First, other=method(receives("G")))), "two methods receive G"),
-        (lambda: gateway(derive(First, ask=waits)), "Wrong.ask.*without `async`"),
-        (lambda: gateway(derive(First, answer=yields)), "Wrong.answer.*`yield`"),
-        (lambda: gateway(derive(First, ask=lambda _, __: None)), r"\(self, message, counterparty\)"),
-        (lambda: gateway(derive(First, on_disconnect=lambda _: None)), r"\(self, counterparty\)"),
-        (lambda: gateway()(), "at least one class"),
+        pytest.param(lambda: receives(waits), id="no name"),
+        pytest.param(lambda: receives("Logon"), id="Logon"),
+        pytest.param(lambda: receives("j"), id="business reject"),
+        pytest.param(lambda: sends(Answer, to="owner"), id="unknown field"),
+        pytest.param(lambda: sends(Answer, to="account", by="comp_id"), id="wrong by"),
+        pytest.param(lambda: sends(Counterparty, to="name"), id="sends no message"),
+        pytest.param(lambda: gateway(First()), id="instance"),
+        pytest.param(lambda: derive(FixGateway, mappings=First), id="mappings no tuple"),
+        pytest.param(lambda: gateway(derive(First, commands=Ask)), id="commands no tuple"),
+        pytest.param(lambda: gateway(derive(First, commands=(Counterparty,))), id="command no message"),
+        pytest.param(lambda: gateway(derive(First, version="2")), id="version"),
+        pytest.param(lambda: gateway(First, derive(First)), id="same version"),
+        pytest.param(
+            lambda: gateway(First, derive(First, version=2, commands=(NewerAsk,))), id="same schema"
+        ),
+        pytest.param(lambda: gateway(derive(First, other=method(receives("G")))), id="two receivers"),
+        pytest.param(lambda: gateway(derive(First, ask=waits)), id="async"),
+        pytest.param(lambda: gateway(derive(First, answer=yields)), id="generator"),
+        pytest.param(lambda: gateway(derive(First, ask=lambda _, __: None)), id="receiver arguments"),
+        pytest.param(
+            lambda: gateway(derive(First, on_disconnect=lambda _: None)), id="on_disconnect arguments"
+        ),
+        pytest.param(lambda: gateway()(), id="no mapping"),
     ],
 )
-def test_a_wrong_declaration_is_explained(declare, text):
-    with pytest.raises(MisuseError, match=text):
+def test_a_wrong_declaration_is_explained(declare):
+    with expect_error(MisuseError):
         declare()
 
 

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import itertools
 import os
+import re
 import resource
 from types import SimpleNamespace
 from unittest.mock import ANY
@@ -24,6 +25,7 @@ from sequencer.fix._terms import Terms
 from sequencer.gateway import LogMessage
 from sequencer.gateway._decoding import HaltError
 from sequencer.types import FrameKind
+from support.expected import expect
 
 COUNT = 3000
 
@@ -126,7 +128,8 @@ def test_messages_behind_a_hole_stay_available_when_the_log_is_trimmed(day):
     gateway.floor = gateway.log[-1].position
     gateway.repair()
     first = gateway.files.trusted.number
-    assert f"below number {first} are not on this disk" in gateway.files.trouble
+    assert re.search(rf"\b{first}\b", gateway.files.trouble)
+    expect(gateway.files.trouble)
     assert (gateway.read(first - 1), gateway.read(first)) == ([], day.first.sent[first - 1 :])
 
 

@@ -25,6 +25,7 @@ from sequencer.fix._requests import (
 )
 from sequencer.gateway.testing import MemoryGateways
 from sequencer.testing import MemoryLog
+from support.expected import expect, expect_error
 from support.fix.desk import Desk, Place
 from support.fix.mapping import DeskGateway
 from support.fix.versions import First
@@ -154,23 +155,23 @@ def cut(path):
 @pytest.mark.parametrize(
     ("damage", "index", "shown"),
     [
-        (Path.unlink, 0, ["from outgoing number 1 until outgoing number 3", 3, 4, 5, 6]),
-        (Path.unlink, 1, [1, 2, "from outgoing number 3 until outgoing number 5", 5, 6]),
-        (cut, 1, [1, 2, 3, "from outgoing number 4 until outgoing number 5", 5, 6]),
-        (cut, 2, [1, 2, 3, 4, 5, "from outgoing number 6 on"]),
+        pytest.param(Path.unlink, 0, [None, 3, 4, 5, 6], id="first part"),
+        pytest.param(Path.unlink, 1, [1, 2, None, 5, 6], id="middle part"),
+        pytest.param(cut, 1, [1, 2, 3, None, 5, 6], id="end of the middle part"),
+        pytest.param(cut, 2, [1, 2, 3, 4, 5, None], id="end of the last part"),
     ],
 )
 def test_missing_messages_are_named_whatever_the_filter(tmp_path, parts, damage, index, shown):
-    def read(wanted):
-        return [one.number or one.text.partition(", ")[2][:-1] for one in read_day(tmp_path, "acme", wanted)]
-
     damage(parts[index])
-    assert read(None) == shown
-    assert read(MessageFilter(text="nothing")) == [one for one in shown if isinstance(one, str)]
+    found = list(read_day(tmp_path, "acme"))
+    assert [one.number or None for one in found] == shown
+    gap = found[shown.index(None)]
+    assert [one.text for one in read_day(tmp_path, "acme", MessageFilter(text="nothing"))] == [gap.text]
+    expect(gap.text, numbers=True)
 
 
 def test_a_password_that_a_mapping_has_sent_is_neither_shown_nor_found(tmp_path, parts):
     assert next(read_day(tmp_path, "acme")).text == "35=BF\x0134=1\x01553=a\x01554=***\x01"
     assert not list(read_day(tmp_path, "acme", MessageFilter(text="secret")))
-    with pytest.raises(ConfigError, match="It has those of acme"):
+    with expect_error(ConfigError):
         next(read_day(tmp_path, "../fix/acme"))

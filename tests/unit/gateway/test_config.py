@@ -5,6 +5,7 @@ import pytest
 from exchange.ws.config import WsConfig, token_hash
 from sequencer.errors import ConfigError
 from sequencer.gateway.loader import read_config
+from support.expected import expect, expect_error
 
 HASH = token_hash("word")
 
@@ -19,18 +20,21 @@ def test_the_hash_of_a_token_may_be_in_capitals(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    "text",
     [
-        ("port = 1\n[tokens]\nword = 2", "`tokens`, the key of account 2 is not a SHA-256"),
-        (f"port = 1\n[tokens]\n{HASH} = 2\n{HASH.upper()} = 3", "accounts 2 and 3 have the same token"),
-        ("port = " + 5000 * "[" + 5000 * "]", "nested"),
-        ("port = " + 5000 * "9", "digits"),
+        pytest.param("port = 1\n[tokens]\nword = 2", id="token for hash"),
+        pytest.param(f"port = 1\n[tokens]\n{HASH} = 2\n{HASH.upper()} = 3", id="same token"),
+        pytest.param("port = " + 5000 * "[" + 5000 * "]", id="deep"),
     ],
-    ids=["token for hash", "same token", "deep", "long number"],
 )
-def test_a_file_that_cannot_work_is_refused(tmp_path, text, said):
-    with pytest.raises(ConfigError, match=said):
+def test_a_file_that_cannot_work_is_refused(tmp_path, text):
+    with expect_error(ConfigError, numbers=True):
         read(tmp_path, text)
+
+
+def test_a_number_that_python_does_not_convert_is_refused(tmp_path):
+    with pytest.raises(ConfigError, match="digits"):
+        read(tmp_path, "port = " + 5000 * "9")
 
 
 def test_a_setting_that_the_class_ignores_causes_a_warning(tmp_path, caplog):
@@ -43,4 +47,4 @@ def test_a_setting_that_the_class_ignores_causes_a_warning(tmp_path, caplog):
     assert read(tmp_path, "[limits]\ndaily = 5", Config) == Config(Limits(5))
     assert not caplog.records
     assert read(tmp_path, "[limits]\ndayly = 5", Config) == Config(Limits(0))
-    assert "`$.limits` has no field 'dayly'" in caplog.text
+    expect("\n".join(caplog.messages))

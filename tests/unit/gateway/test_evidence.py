@@ -13,6 +13,7 @@ from sequencer.gateway._evidence import (
     state_digests,
 )
 from sequencer.gateway._versions import CodeFinding, Versions
+from support.expected import expect
 
 
 def digests(value):
@@ -27,9 +28,7 @@ def test_states_are_equal_in_any_order_and_a_difference_names_its_field(size):
 
     own = digests(state(range(size)))
     assert state_difference(own, digests(state(range(size)[::-1])), 8) == ""
-    assert state_difference(own, digests(state(range(size), last=7)), 8) == (
-        "it computes another state from the log up to 8, in state.view.accounts"
-    )
+    expect(state_difference(own, digests(state(range(size), last=7)), 8), numbers=True)
 
 
 @pytest.mark.parametrize(
@@ -82,20 +81,26 @@ def recorded(routes):
 
 
 @pytest.mark.parametrize(
-    ("own", "said"),
+    ("own", "differs"),
     [
-        ([(16, "bob", 4, "y"), (16, "ann", 1, "x"), (24, "ann", 2, "z")], ""),
-        ([(16, "ann", 1, "x"), (16, "bob", 4, "y")], "for the message at 24, it omits number 2"),
-        ([(8, "ann", 1, "x")], "for the message at 8, it also sends number 1"),
-        ([(16, "ann", 1, "x"), (16, "bob", 4, "y"), (24, "bob", 2, "z")], "at 24 to another recipient"),
-        ([(16, "ann", 1, "x"), (16, "bob", 4, "y"), (24, "ann", 3, "z")], "the number 3 instead of 2"),
-        ([(16, "ann", 1, "x"), (16, "bob", 4, "y"), (24, "ann", 2, object())], "2 with another content"),
+        pytest.param(
+            [(16, "bob", 4, "y"), (16, "ann", 1, "x"), (24, "ann", 2, "z")], False, id="other order"
+        ),
+        pytest.param([(16, "ann", 1, "x"), (16, "bob", 4, "y")], True, id="omitted"),
+        pytest.param([(8, "ann", 1, "x")], True, id="added"),
+        pytest.param([(16, "ann", 1, "x"), (16, "bob", 4, "y"), (24, "bob", 2, "z")], True, id="recipient"),
+        pytest.param([(16, "ann", 1, "x"), (16, "bob", 4, "y"), (24, "ann", 3, "z")], True, id="number"),
+        pytest.param(
+            [(16, "ann", 1, "x"), (16, "bob", 4, "y"), (24, "ann", 2, object())], True, id="content"
+        ),
     ],
 )
-def test_the_first_difference_of_routes_is_described(own, said):
+def test_the_first_difference_of_routes_is_described(own, differs):
     active = recorded([(16, "ann", 1, "x"), (16, "bob", 4, "y"), (24, "ann", 2, "z")])
     found = route_difference(recorded(own), active)
-    assert found.endswith(said) and bool(found) == bool(said)
+    assert bool(found) == differs
+    if differs:
+        expect(found, numbers=True)
 
 
 def test_many_routes_are_cut_between_two_messages():

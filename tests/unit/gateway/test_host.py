@@ -26,6 +26,7 @@ from sequencer.gateway._states import GatewayState
 from sequencer.gateway.metrics import serve_metrics
 from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
 from sequencer.types import FrameKind, Position, Term
+from support.expected import expect
 from support.logs.builder import LogBuilder
 from support.machines.gateways import WORD, Word
 from support.processes.probes import read_json
@@ -203,7 +204,7 @@ def test_a_start_that_the_machine_refuses_is_said_in_a_sentence() -> None:
         gateway = Busy()
         client = cast(Client, LogClient(words(0)))
         host = GatewayHost(SETTINGS, gateway, GatewaySnapshots(SETTINGS, gateway, None), client)
-        with pytest.raises(StartError, match="Gateway doors/east cannot start: address already in use"):
+        with pytest.raises(StartError, match=r"doors/east.*address already in use"):
             await host.run(asyncio.Event())
         assert not gateway.is_stopped
 
@@ -230,16 +231,18 @@ def test_probes_are_answered_by_the_protocol_that_the_address_names(listen: str)
 
 
 @pytest.mark.parametrize(
-    ("address", "is_that_port", "trouble"),
+    ("address", "is_that_port", "is_reached"),
     [
-        ("0.0.0.0", True, ""),  # noqa: S104  # as in a pod
-        ("::", True, ""),
-        ("0.0.0.0", False, "it does not listen there"),  # noqa: S104
-        ("127.0.0.1", True, "it listens only on 127.0.0.1"),
-        ("::1", True, "it listens only on ::1"),
+        ("0.0.0.0", True, True),  # noqa: S104  # as in a pod
+        ("::", True, True),
+        ("0.0.0.0", False, False),  # noqa: S104
+        ("127.0.0.1", True, False),
+        ("::1", True, False),
     ],
 )
-def test_probes_fail_if_clients_cannot_reach_the_port(address: str, is_that_port: bool, trouble: str) -> None:
+def test_probes_fail_if_clients_cannot_reach_the_port(
+    address: str, is_that_port: bool, is_reached: bool
+) -> None:
     def probe(port: int, path: str) -> tuple[int, str]:
         try:
             answer = urlopen(f"http://127.0.0.1:{port}/{path}", timeout=WAIT_S)
@@ -260,11 +263,15 @@ def test_probes_fail_if_clients_cannot_reach_the_port(address: str, is_that_port
             try:
                 with patch.object(GatewayHost, "state", GatewayState.ACTIVE):
                     role = read_json(f"127.0.0.1:{server.server_port}", "/role")
-                    assert role["port_code"] == ("wrong_port" if trouble else "")
+                    assert role["port_code"] == ("" if is_reached else "wrong_port")
+                    trouble = role["port_trouble"]
+                    assert bool(trouble) != is_reached
+                    if trouble:
+                        expect(trouble.replace(str(port), "PORT"), numbers=True)
                     for path in ("startedz", "readyz", "role"):
                         status, text = probe(server.server_port, path)
                         assert status == (503 if trouble and path != "role" else 200)
-                        assert (f"at port {port}, since {trouble}" in text) == bool(trouble)
+                        assert trouble in text
             finally:
                 server.shutdown()
                 server.server_close()

@@ -5,6 +5,7 @@ Input: parts of a log, as a subscription delivers them. Directories, stores and 
 
 import asyncio
 import contextlib
+import logging
 import os
 import socket
 from types import SimpleNamespace
@@ -28,6 +29,7 @@ from sequencer.monitoring.frame_filter import FrameFilter, Kind
 from sequencer.object_store import ObjectStore
 from sequencer.state_machine import MisuseError
 from sequencer.types import FrameKind
+from support.expected import expect
 from support.logs.builder import LogBuilder
 from support.machines.gateways import WORD, Word
 
@@ -150,7 +152,9 @@ def test_digests_show_a_gateway_that_differs_and_leave_the_marks_of_a_gateway(gr
         # The order may be that of a set.
         for name, members, errors in (("east", (1, 2), 0), ("west", (2, 1), 0), ("wrong", (1, 3), 1)):
             await group.read(group.start(name, Members(*members)))
-            assert caplog.messages.count("the stored snapshot of this position has another digest") == errors
+            assert [one.levelno for one in caplog.records if "stored" in getattr(one, "facts", ())] == [
+                logging.ERROR
+            ] * errors
 
     asyncio.run(story())
     (stored,) = group.store.newest()
@@ -237,7 +241,7 @@ def test_after_a_failed_copy_the_gateway_takes_the_snapshot_itself(group, caplog
 
     parent = os.getpid()
     asyncio.run(story())
-    assert "a copy of the process has failed" in caplog.messages
+    expect("\n".join(one.message for one in caplog.records if one.levelno == logging.ERROR))
 
 
 @pytest.mark.parametrize("forks", [True, False])

@@ -12,6 +12,7 @@ from sequencer.gateway import DemoteReason, Gateway, LogMessage
 from sequencer.gateway.testing import MemoryGateways
 from sequencer.testing import MemoryLog, ReplayMismatchError
 from sequencer.types import Position
+from support.expected import expect_error
 
 KEYS = itertools.count()
 
@@ -93,19 +94,12 @@ def test_a_message_with_a_wrong_type_is_refused_at_once():
     asyncio.run(scene())
 
 
-@pytest.mark.parametrize(
-    ("kind", "text"),
-    [
-        (OnlyActive, "active .* state.count is 6 instead of 0"),
-        (Forgetful, "restored gateway"),
-        (Failing, "a bug"),
-    ],
-)
-def test_mistakes_are_found(kind: type[Counting], text: str) -> None:
+@pytest.mark.parametrize("kind", [OnlyActive, Forgetful, Failing])
+def test_mistakes_are_found(kind: type[Counting]) -> None:
     async def scene() -> None:
         async with pair(kind) as gateways:
             for _ in range(6):
                 await pay(gateways.active)
 
-    with pytest.raises((ReplayMismatchError, LookupError), match=text):
+    with expect_error((ReplayMismatchError, LookupError), numbers=True):
         asyncio.run(scene())

@@ -5,6 +5,7 @@ import pytest
 from sequencer.gateway._decoding import Decoder
 from sequencer.state_machine import message, upcast
 from sequencer.testing import MemoryLog
+from support.expected import expect
 
 
 class DoneV1(msgspec.Struct, frozen=True):
@@ -27,14 +28,11 @@ def decode(struct, version):
     return [one.value for one in map(decoder.message, log.inputs) if one]
 
 
-@pytest.mark.parametrize(
-    ("version", "why"),
-    [(1, "Done, from_version=1)"), (2, "missing required field `venue`"), (3, "Deploy the newer class")],
-)
-def test_the_cause_is_logged_once(caplog, version, why):
+@pytest.mark.parametrize("version", [1, 2, 3])
+def test_the_cause_is_logged_once(caplog, version):
     assert decode(done(), version) == [None, None]
     (line,) = caplog.messages
-    assert f"Done of version {version} at position" in line and why in line
+    expect(line, numbers=True)
 
 
 def test_the_advised_upcast_helps():

@@ -14,6 +14,7 @@ from sequencer.http_gateway.process import HttpProcess
 from sequencer.http_gateway.refusals import STATUSES
 from sequencer.local.manifests import project_manifests
 from sequencer_operator.api.cluster import SequencerClusterSpec
+from support.expected import expect, expect_error
 from support.http.site import GATEWAY, ROUTES, SERVICE, Issuer, write_shop
 from support.shown_output import ROOT
 
@@ -62,34 +63,52 @@ def load(tables=GATEWAY + ROUTES, host="127.0.0.1", *, is_dev=False):
 
 
 @pytest.mark.parametrize(
-    ("name", "fields", "advice"),
+    ("name", "fields"),
     [
-        ("POST /a", PAY, "say who may use it"),
-        ("GET /a", 'events = ["Booked"]', "say who may use it"),
-        ("POST /a", f'{PAY}, role = "x", everybody = true', "say who may use it"),
-        ("GET /a", f"{PAY}, everybody = true", "takes POST"),
-        ("/a", f"{PAY}, everybody = true", "a method and a path"),
-        ("POST /a", f'{PAY}, owner = "cents"', "no field `cents` of the type str"),
-        ("GET /a", 'events = ["Booked"], owner = "balance.x"', "no field `balance.x`"),
-        ("POST /a/{source}", f'{PAY}, owner = "source"', "each parameter"),
-        ("POST /a/{request}", f"{PAY}, everybody = true", "each parameter"),
-        ("POST /a", 'command = "Transfer", everybody = true', "give each answer its status"),
-        ("POST /a", 'command = "Transfer", everybody = true, repeats = "harmless"', "needs a key"),
-        ("POST /a", 'command = "Touch", everybody = true, answers = { Booked = 201 }', "callers repeat"),
-        ("POST /a", 'command = "Touch", role = "x", repeats = "harmless", answers = { Booked = 201 }', "202"),
-        ("POST /a", 'command = "Nested", everybody = true, repeats = "harmless"', "forge the Request"),
-        ("GET /a", 'query = "Search", everybody = true, answers = { Balance = 200 }', "Use POST"),
-        ("GET /a", 'query = "Balance", everybody = true, answers = { Balance = 200 }', "@answers"),
-        ("GET /a", 'query = "Nothing", everybody = true', "no messages named Nothing"),
-        ("GET /a", 'query = "GetBalance", role = "x", answers = { Balance = 429 }', "status 429"),
-        ("GET /a", f'{ASK}, everybody = true, service = "fees"', "set service"),
-        ("GET /accounts/{in_euros}", f'{ASK}, owner = "account"', "the same method and path"),
-        ("GET /docs", f"{ASK}, everybody = true", "docs = false"),
-        ("GET /a", f'{ASK}, onwer = "account"', "onwer"),
+        pytest.param("POST /a", PAY, id="command for nobody"),
+        pytest.param("GET /a", 'events = ["Booked"]', id="events for nobody"),
+        pytest.param("POST /a", f'{PAY}, role = "x", everybody = true', id="role and everybody"),
+        pytest.param("GET /a", f"{PAY}, everybody = true", id="command by GET"),
+        pytest.param("/a", f"{PAY}, everybody = true", id="no method"),
+        pytest.param("POST /a", f'{PAY}, owner = "cents"', id="owner is no text"),
+        pytest.param("GET /a", 'events = ["Booked"], owner = "balance.x"', id="unknown owner"),
+        pytest.param("POST /a/{source}", f'{PAY}, owner = "source"', id="owner as parameter"),
+        pytest.param("POST /a/{request}", f"{PAY}, everybody = true", id="request as parameter"),
+        pytest.param("POST /a", 'command = "Transfer", everybody = true', id="answers without status"),
+        pytest.param(
+            "POST /a", 'command = "Transfer", everybody = true, repeats = "harmless"', id="key and harmless"
+        ),
+        pytest.param(
+            "POST /a", 'command = "Touch", everybody = true, answers = { Booked = 201 }', id="repeats"
+        ),
+        pytest.param(
+            "POST /a",
+            'command = "Touch", role = "x", repeats = "harmless", answers = { Booked = 201 }',
+            id="harmless with answers",
+        ),
+        pytest.param(
+            "POST /a", 'command = "Nested", everybody = true, repeats = "harmless"', id="nested request"
+        ),
+        pytest.param(
+            "GET /a",
+            'query = "Search", everybody = true, answers = { Balance = 200 }',
+            id="query with a body",
+        ),
+        pytest.param(
+            "GET /a", 'query = "Balance", everybody = true, answers = { Balance = 200 }', id="no query"
+        ),
+        pytest.param("GET /a", 'query = "Nothing", everybody = true', id="unknown message"),
+        pytest.param(
+            "GET /a", 'query = "GetBalance", role = "x", answers = { Balance = 429 }', id="reserved status"
+        ),
+        pytest.param("GET /a", f'{ASK}, everybody = true, service = "fees"', id="other service"),
+        pytest.param("GET /accounts/{in_euros}", f'{ASK}, owner = "account"', id="same path"),
+        pytest.param("GET /docs", f"{ASK}, everybody = true", id="path of the docs"),
+        pytest.param("GET /a", f'{ASK}, onwer = "account"', id="unknown field"),
     ],
 )
-def test_an_unsafe_or_wrong_route_is_refused(name, fields, advice):
-    with pytest.raises(ConfigError, match=re.escape(advice)):
+def test_an_unsafe_or_wrong_route_is_refused(name, fields):
+    with expect_error(ConfigError, numbers=True):
         load(FEES + GATEWAY.replace('["shop"]', '["shop", "fees"]') + ROUTES + f'"{name}" = {{ {fields} }}\n')
 
 
@@ -104,12 +123,12 @@ def test_the_consent_names_each_service_that_a_command_can_halt():
 def test_a_gateway_that_could_not_check_its_callers_does_not_start():
     without = re.sub("tokens = .*", "", GATEWAY) + ROUTES
     assert load(without, is_dev=True)
-    for tables, host, is_dev, advice in (
-        (without, "127.0.0.1", False, "issuer of its tokens"),
-        (without, "0.0.0.0", True, "loopback"),  # noqa: S104
-        (GATEWAY.replace("keys.json", "http://id.example.com/keys") + ROUTES, "127.0.0.1", False, "https"),
+    for tables, host, is_dev in (
+        (without, "127.0.0.1", False),
+        (without, "0.0.0.0", True),  # noqa: S104
+        (GATEWAY.replace("keys.json", "http://id.example.com/keys") + ROUTES, "127.0.0.1", False),
     ):
-        with pytest.raises(ConfigError, match=advice):
+        with expect_error(ConfigError):
             load(tables, host, is_dev=is_dev)
 
 
@@ -161,7 +180,8 @@ def test_manifests_deploy_it_with_an_identity_of_its_own():
     assert any('"publish":[101,106]' in one for one in project_manifests("a:1").notes)
     Path("pyproject.toml").write_text(SERVICE + re.sub("tokens = .*", "", GATEWAY) + ROUTES)
     text, notes = project_manifests("a:1")
-    assert "Deployment" not in text and "Add tokens" in notes[0]
+    assert "Deployment" not in text
+    expect(notes[0])
 
 
 def test_the_command_names_a_missing_table(capsys):

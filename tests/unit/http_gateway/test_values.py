@@ -11,6 +11,7 @@ from sequencer import Request
 from sequencer.http_gateway.rates import Rates
 from sequencer.http_gateway.refusals import Refusal
 from sequencer.http_gateway.values import Inputs, read_json, write_json
+from support.expected import expect_error
 
 
 class Side(enum.IntEnum):
@@ -102,5 +103,5 @@ def test_a_pattern_ends_where_the_openapi_document_says():
 
     inputs = Inputs(Pay, [], "", has_body=True)
     assert inputs.make({"payees": ["a"], "memo": "a\n"}, {}, Request()) == Pay(["a"], "a\n")
-    with pytest.raises(Refusal, match="line break"):
+    with expect_error(Refusal):
         inputs.make({"payees": ["a\n"]}, {}, Request())

@@ -5,11 +5,13 @@ import sqlite3
 
 import msgspec
 import pytest
+from sequencer._problems import problem_of
 from sequencer.errors import ConfigError, UndecodableError
 from sequencer.reader import Checkpoint, Reader, Sink, StopReading, handles
 from sequencer.reader.config import make_reader
 from sequencer.state_machine import MisuseError, StateMachine, message, on_start, upcast
 from sequencer.testing import MemoryLog
+from support.expected import expect_error
 
 
 @message(schema=301)
@@ -112,19 +114,19 @@ def test_a_reader_works_in_a_test_with_an_event_loop(log):
 
 
 @pytest.mark.parametrize(
-    ("version", "value", "why"),
+    ("version", "value"),
     [
-        (2, {"number": "7"}, "Expected `int`, got `str`"),
-        (3, {"number": 7}, "this program has version 2. Deploy the newer class"),
-        (1, {"text": "secret"}, "its upcaster has raised ValueError.$"),
+        pytest.param(2, {"number": "7"}, id="wrong type"),
+        pytest.param(3, {"number": 7}, id="too new"),
+        pytest.param(1, {"text": "secret"}, id="upcaster fails"),
     ],
 )
-def test_old_versions_are_converted_and_other_payloads_are_explained(version, value, why):
+def test_old_versions_are_converted_and_other_payloads_are_explained(version, value):
     log = MemoryLog()
     log.read(notes := Notes())
     at = log.publish_raw(msgspec.msgpack.encode({"text": "7"}), schema=(302, 1))
     assert notes.seen == [(7, str(at))]
-    with pytest.raises(UndecodableError, match=why):
+    with expect_error(UndecodableError, numbers=True):
         log.publish_raw(msgspec.msgpack.encode(value), schema=(302, version))
 
 
@@ -137,22 +139,22 @@ def generator(self, part, delivery):
 
 
 @pytest.mark.parametrize(
-    ("base", "body", "why"),
+    ("base", "body"),
     [
-        (Reader, {}, "handles nothing"),
-        (Notes, {"start": "history"}, '"now" or "beginning"'),
-        (Notes, {"again": handles(Part)(lambda self, part, delivery: None)}, "already handles"),
-        (Notes, {"note": lambda self, part, delivery: None}, "overrides a marked method"),
-        (Notes, {"begin": on_start(lambda self, ctx: None)}, "only state machines"),
-        (Reader, {"close": handles(Part)(lambda self, part, delivery: None)}, "rename the handler"),
-        (Reader, {"note": handles(Part)(lambda self, part: None)}, "self, message, delivery"),
-        (Reader, {"note": handles(OldPart)(lambda self, part, delivery: None)}, "is not a message"),
-        (Reader, {"note": handles(Part)(generator)}, "would never run"),
-        (Sink, {"note": handles(Part)(coroutine)}, "remove `async`"),
+        pytest.param(Reader, {}, id="no handler"),
+        pytest.param(Notes, {"start": "history"}, id="start"),
+        pytest.param(Notes, {"again": handles(Part)(lambda self, part, delivery: None)}, id="two handlers"),
+        pytest.param(Notes, {"note": lambda self, part, delivery: None}, id="override"),
+        pytest.param(Notes, {"begin": on_start(lambda self, ctx: None)}, id="on_start"),
+        pytest.param(Reader, {"close": handles(Part)(lambda self, part, delivery: None)}, id="reserved name"),
+        pytest.param(Reader, {"note": handles(Part)(lambda self, part: None)}, id="arguments"),
+        pytest.param(Reader, {"note": handles(OldPart)(lambda self, part, delivery: None)}, id="no message"),
+        pytest.param(Reader, {"note": handles(Part)(generator)}, id="generator"),
+        pytest.param(Sink, {"note": handles(Part)(coroutine)}, id="async sink"),
     ],
 )
-def test_an_invalid_class_is_refused(base, body, why):
-    with pytest.raises(MisuseError, match=why):
+def test_an_invalid_class_is_refused(base, body):
+    with expect_error(MisuseError):
         MemoryLog().read(type("Odd", (base,), body)())
 
 
@@ -173,15 +175,17 @@ def test_a_configuration_takes_variables_and_refuses_what_it_would_ignore(monkey
         (Configured, {"url": "${READER_URL}"}, "READER_URL"),
         (Configured, {"url": "", "prot": 2}, "prot"),
         (Configured, None, "missing required field `url`"),
-        (Notes, {"url": ""}, "takes no configuration"),
     ]:
         with pytest.raises(ConfigError, match=why):
             make_reader(cls, wrong)
+    with expect_error(ConfigError):
+        make_reader(Notes, {"url": ""})
 
 
 def test_a_damaged_checkpoint_stops_the_sink():
-    with pytest.raises(StopReading, match="checkpoint is damaged"):
+    with pytest.raises(StopReading) as raised:
         Checkpoint.from_text('{"position": 8}')
+    assert problem_of(raised.value).code == "checkpoint_damaged"
 
 
 class Database(Reader):

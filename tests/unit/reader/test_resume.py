@@ -3,6 +3,7 @@
 import msgspec
 import pytest
 from life.readers.world import Table, Topic
+from sequencer._problems import problem_of
 from sequencer.client._facts import Descent, ReaderFacts
 from sequencer.reader import Checkpoint, StopReading
 from sequencer.reading._resume import resume
@@ -43,5 +44,8 @@ def test_a_target_with_only_shared_effects_continues_where_the_logs_part(sink, r
 def test_a_topic_that_may_have_other_effects_stops_with_advice_that_misses_nothing(
     stored, restored_to, position
 ):
-    with pytest.raises(StopReading, match=f"another restore.*--from {position}`"):
+    with pytest.raises(StopReading) as raised:
         continued(Topic, restored_to, **stored)
+    problem = problem_of(raised.value)
+    assert problem.code == "other_restore"
+    assert problem.steps[-1].arguments[-2:] == ("--from", str(position))

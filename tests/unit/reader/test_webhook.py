@@ -13,6 +13,7 @@ from sequencer.errors import ConfigError
 from sequencer.reader import EffectRefused, Retry, StopReading, handles
 from sequencer.state_machine import message
 from sequencer.testing import MemoryLog
+from support.expected import expect_error
 
 OLD, NEW, OTHER = ("whsec_" + base64.b64encode(bytes([one]) * 24).decode() for one in range(3))
 
@@ -95,7 +96,7 @@ def test_a_business_key_gives_the_same_id_at_another_position(server):
     log.read(keyed := Keyed(server.hooks.config))
     for to in ("zoë. \r\n", "ann", "zoë. \r\n"):
         log.publish(Paid(to))
-    with pytest.raises(ValueError, match="is empty"):
+    with expect_error(ValueError):
         log.publish(Paid(""))
     asyncio.run(keyed.close())
     for _, body, headers in server.requests:
@@ -143,7 +144,7 @@ def test_two_events_of_one_handler_never_share_an_id(server):
     log = MemoryLog()
     log.read(Twice(server.hooks.config))
     log.publish(Paid("keyed"))
-    with pytest.raises(StopReading, match=r"two events of the kind leg\.booked"):
+    with expect_error(StopReading):
         log.publish(Paid("plain"))
     ids = [headers["webhook-id"] for _, _, headers in server.requests]
     assert len(set(ids)) == len(ids) == 3
