@@ -6,7 +6,7 @@ wrong code ends without a trace in the log, and a snapshot that is old enough is
 
 from pathlib import Path
 
-import pytest
+from sequencer._problems import problem_of
 from sequencer.environment import SYSTEM
 from sequencer.hosting.code_check import CodeCheck
 from sequencer.hosting.failed_saves import FailedSaves
@@ -15,6 +15,7 @@ from sequencer.service import Mode
 from sequencer.service._code_acceptance import PATIENCE_S
 from sequencer.service._divergence import DivergenceError
 from sequencer.types import FrameKind
+from support.expected import expect, expect_error
 from support.machines.bank import Bank, FragileTill, Till, WrongTill
 from support.stepped.cluster import SteppedCluster
 
@@ -40,10 +41,11 @@ def test_wrong_code_ends_and_sends_nothing(tmp_path: Path) -> None:
     bank = answered(tmp_path)
     end, balances = bank.log.end, bank.balances()
     with (
-        pytest.raises(DivergenceError, match="has changed, and differs from the log in output"),
+        expect_error(DivergenceError) as raised,
         bank.replica(WrongTill, 1, version=1, **CHECKED) as host,
     ):
         bank.run(host)
+    assert problem_of(raised.value).code == "code_differs"
     assert bank.log.end == end
     assert bank.balances() == balances
     with bank.replica(Till, 1, version=1, **CHECKED) as host:
@@ -68,10 +70,11 @@ def test_code_that_fails_at_a_past_message_stays_unchecked_after_a_restart_and_a
             assert bank.connected()[0].halt.code == "handled_elsewhere"
     bank.skip(past)
     with (
-        pytest.raises(DivergenceError, match="has changed, and differs from the log in output"),
+        expect_error(DivergenceError) as raised,
         bank.replica(FragileTill, 1, version=1, **CHECKED) as host,
     ):
         bank.run(host)
+    assert problem_of(raised.value).code == "code_differs"
     assert bank.balances() == [13]
     assert not bank.log.frames(kind=FrameKind.DIVERGENCE_REPORT)
 
@@ -86,7 +89,8 @@ def test_new_code_waits_at_a_message_that_nobody_has_handled_and_continues_after
         assert bank.connected()[0].halted_at == poison
         (halted,) = bank.connected()
         assert halted.halt.code == "input_failed"
-        assert halted.reason == f"{halted.halt.cause}; fix the code, or skip the input"
+        assert halted.reason.startswith(halted.halt.cause)
+        expect(halted.reason.removeprefix(halted.halt.cause))
         bank.skip(poison)
         bank.run(host)
         assert bank.connected()[0].halt is None
@@ -136,10 +140,11 @@ def test_corrected_code_does_not_answer_a_skipped_message_while_a_copy_computes_
         bank.run(host)
     assert bank.log.frames(kind=FrameKind.PROGRESS)
     with (
-        pytest.raises(DivergenceError, match="has changed, and differs from the log in the state"),
+        expect_error(DivergenceError) as raised,
         bank.replica(Till, 2, version=1, **CHECKED) as host,
     ):
         bank.run(host)
+    assert problem_of(raised.value).code == "code_differs"
     assert bank.balances() == [10]
     with bank.replica(FragileTill, 2, version=1, **CHECKED) as host:
         bank.deposit(1)

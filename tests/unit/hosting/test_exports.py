@@ -3,6 +3,7 @@
 import threading
 
 import pytest
+from sequencer._problems import problem_of
 from sequencer._records._switch_records import LOG_EXPORT_BYTES_MAX, Exported, ExportPart, ExportPlace
 from sequencer.backup import hash_of
 from sequencer.errors import ConfigError, CorruptionError, SequencerError, StorageError
@@ -44,8 +45,9 @@ def test_the_first_part_of_a_second_sender_replaces_the_parts_before():
 
 @pytest.mark.parametrize("parts", [[], [(4, DATA[4:])], [(0, DATA[:4])], [(0, DATA.upper())]])
 def test_missing_or_changed_parts_are_refused(parts):
-    with pytest.raises(CorruptionError, match="incomplete or damaged"):
+    with pytest.raises(CorruptionError) as raised:
         assemble(*parts)
+    assert problem_of(raised.value).code == "backup_damaged"
 
 
 def test_the_place_follows_from_the_size():
@@ -87,8 +89,9 @@ def test_a_small_export_is_read_whole_and_a_cut_copy_is_skipped(
     next((tmp_path / "a").rglob("*.data")).write_bytes(DATA[:-1])
     assert stores.load(record) == DATA
     next((tmp_path / "b").rglob("*.data")).unlink()
-    with pytest.raises(StorageError, match="is in an object store, but not in"):
+    with pytest.raises(StorageError) as raised:
         stores.load(record)
+    assert problem_of(raised.value).code == "store_needed"
 
 
 def test_rehearsals_replace_each_other_and_never_the_export_of_a_switch(stores, tmp_path):

@@ -13,6 +13,7 @@ from sequencer.hosting.snapshots import (
     position_of,
     read_snapshot,
 )
+from support.expected import expect_error
 
 CLUSTER = "5f0c2a4e-6f0e-4c58-8d5e-3f1f2f9f1a01"
 
@@ -80,14 +81,14 @@ def test_what_a_crash_left_half_written_counts_for_nothing(tmp_path: Path) -> No
 def test_a_directory_has_one_process(tmp_path: Path) -> None:
     with (
         SnapshotDirectory(tmp_path),
-        pytest.raises(StorageError, match="Another process"),
+        expect_error(StorageError),
         SnapshotDirectory(tmp_path),
     ):
         pass
     with SnapshotDirectory(tmp_path):
         pass
     (tmp_path / "file").write_bytes(b"")
-    with pytest.raises(StorageError, match="cannot be used"), SnapshotDirectory(tmp_path / "file"):
+    with expect_error(StorageError), SnapshotDirectory(tmp_path / "file"):
         pass
 
 
@@ -97,5 +98,5 @@ def test_a_snapshot_of_another_service_or_cluster_is_refused(tmp_path: Path) -> 
         (snapshot,) = snapshots.whole()
     check_belongs(snapshot, cluster=CLUSTER, service=9)
     for cluster, service in ((CLUSTER, 8), (CLUSTER[:-1] + "f", 9)):
-        with pytest.raises(ConfigError, match="directory of its own"):
+        with expect_error(ConfigError):
             check_belongs(snapshot, cluster=cluster, service=service)

@@ -134,7 +134,8 @@ def test_a_store_that_is_down_is_asked_less_and_less_often_and_delays_no_other(t
         for _ in range(200):
             replica.turn(1, reported_at=AT)
         assert list(replica.uploads.positions.values()) == [0, AT]
-        assert 5 < caplog.messages.count("a snapshot could not be stored") < 12
+        failures = [one for one in caplog.records if {"store", "why"} <= getattr(one, "facts", {}).keys()]
+        assert 5 < len(failures) < 12
     replica.turn(RETRY_S_MAX)
     assert (down.has(AT), replica.links()) == (True, [])
 

@@ -1,5 +1,6 @@
 """`sequencer manifests` on projects of `sequencer new`. PyYAML and the models of the operator read its output."""
 
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -15,6 +16,7 @@ from sequencer.service.machine_loader import default_name, load_machines
 from sequencer_operator.api.cluster import SequencerClusterSpec
 from sequencer_operator.api.service import StateMachineServiceSpec
 from sequencer_operator.plan.service.command import METRICS_PORT
+from support.expected import expect
 
 MORE = """
 import msgspec
@@ -123,6 +125,10 @@ def printed(capsys):
     return call
 
 
+def lines_with(word, text):
+    return "\n".join(line for line in text.splitlines() if word in line)
+
+
 def specs(text):
     found = {}
     for one in yaml.safe_load_all(text):
@@ -196,23 +202,29 @@ def test_a_fix_gateway_gets_its_commands_and_its_files_and_keeps_its_spec_when_t
 
 
 @pytest.mark.parametrize(
-    ("lines", "said"),
+    "lines",
     [
-        ('dictionary = "orders.xml"\npassword = "swordfish"', "would be in the manifest"),
-        ('dictionary = "orders.xml"\npassword = "${UNSET:-swordfish}"', "would be in the manifest"),
-        ('dictionary = "orders.xml"\npassword_file = "acme"', "names a secret file"),
-        ('dictionary = "orders.xml"\n[tls]\ncertificate = "both.pem"\nkey = "/etc/fix/key"', "a private key"),
-        ('dictionary = "../orders.xml"', "a pod would lack"),
-        ('dictionary = "missing.xml"', "cannot be read"),
-        ('dictionary = "large.xml"', "too large"),
+        pytest.param('dictionary = "orders.xml"\npassword = "swordfish"', id="password"),
+        pytest.param(
+            'dictionary = "orders.xml"\npassword = "${UNSET:-swordfish}"', id="default of a password"
+        ),
+        pytest.param('dictionary = "orders.xml"\npassword_file = "acme"', id="password_file"),
+        pytest.param(
+            'dictionary = "orders.xml"\n[tls]\ncertificate = "both.pem"\nkey = "/etc/fix/key"',
+            id="private key",
+        ),
+        pytest.param('dictionary = "../orders.xml"', id="outside"),
+        pytest.param('dictionary = "missing.xml"', id="missing"),
+        pytest.param('dictionary = "large.xml"', id="large"),
     ],
 )
-def test_files_of_a_fix_gateway_that_cannot_be_in_a_config_map_are_refused(printed, lines, said):
+def test_files_of_a_fix_gateway_that_cannot_be_in_a_config_map_are_refused(printed, lines):
     add_fix(lines)
     Path("both.pem").write_text("-----BEGIN PRIVATE KEY-----\nswordfish")
     Path("large.xml").write_text("<a/>" * 20_000)
     out, err = printed(code=ExitCode.CONFIGURATION)
-    assert said in " ".join(err.split()) and "swordfish" not in out + err
+    assert "swordfish" not in out + err
+    expect(err.splitlines()[-1])
 
 
 def test_clients_get_no_schema_that_a_service_emits(printed):
@@ -223,8 +235,8 @@ def test_clients_get_no_schema_that_a_service_emits(printed):
         [201],
         [101, 104],
     )
-    assert "Fee, because Charger in more.py seems to emit it" in err
-    advice = err.rpartition("If they do, add ")[2].partition(" to its table")[0]
+    expect(lines_with("Fee", err))
+    advice = re.findall(r"clientSchemas = \[.*?\]", err)[-1]
     add("services.other", f'entrypoints = ["more:Collector"]\n{advice}')
     assert specs(printed().out)["other"]["clientSchemas"] == [201, 202]
 
@@ -246,8 +258,9 @@ def test_services_and_readers_start_together(printed):
     assert found["audit"]["start"] == "history"
     assert (found["report"]["kind"], found["report"]["config"]) == ("Reader", 'database = "${DATABASE}"\n')
     assert (found["door"]["config"], found["door"]["network"]) == ("port = 9001\n", {"port": 9001})
-    assert "pods of report need DATABASE" in err and "Programs get no resources: web" in err
-    assert "need DATABASE" not in printed("--secret", "database").err
+    expect(lines_with("DATABASE", err))
+    expect(lines_with("web", err))
+    assert "DATABASE" not in printed("--secret", "database").err
 
 
 def test_a_source_may_publish_what_its_method_returns(printed):
@@ -255,17 +268,17 @@ def test_a_source_may_publish_what_its_method_returns(printed):
     add("readers.report", f'entrypoint = "more:Source"\n{config}')
     assert specs(printed().out)["report"]["publish"] == [201, 202]
     add("readers.other", f'entrypoint = "more:Vague"\n{config}')
-    assert "Annotate Vague.command" in printed(code=ExitCode.CONFIGURATION).err
+    expect(printed(code=ExitCode.CONFIGURATION).err)
 
 
 def test_the_advice_on_sqlite_gives_a_valid_resource(printed):
     add("readers.other", 'entrypoint = "more:Rows"\nconfig = {database = "${DATABASE:-sqlite:///rows.db}"}')
-    assert "cannot write sqlite:///rows.db" in printed().err
-    assert "cannot write" not in printed("--secret", "database").err
+    expect(lines_with("rows.db", printed().err))
+    assert "rows.db" not in printed("--secret", "database").err
     add("readers.report", 'entrypoint = "more:Rows"')
-    advice = " ".join(printed().err.split()).rpartition("Add ")[2].partition(" to its table")[0]
+    advice = re.findall(r"\w+ = (?:\d+|\{.*?\})", " ".join(printed().err.split()))
     with Path("pyproject.toml").open("a") as file:
-        file.write(advice.replace(" and ", "\n"))
+        file.write("\n".join(advice))
     out, err = printed()
     assert (specs(out)["report"]["replicas"], "SQLite" in err) == (1, False)
 
@@ -282,7 +295,7 @@ def test_a_state_machine_in_rust_names_its_schemas(printed):
         (DOOR + "network = {type = 'LoadBalancer'}", {"port": 9000, "type": "LoadBalancer"}),
         (DOOR + "network = {port = 9001}", {"port": 9001}),
         (DOOR + "network = false", None),
-        ('entrypoints = ["more:Feed"]', None),
+        pytest.param('entrypoints = ["more:Feed"]', None, id="no port"),
     ],
 )
 def test_a_gateway_gets_its_configuration_and_port(printed, lines, network):
@@ -291,104 +304,100 @@ def test_a_gateway_gets_its_configuration_and_port(printed, lines, network):
     door = specs(out)["door"]
     assert (door["kind"], door.get("network")) == ("Gateway", network)
     assert door.get("config") == (None if "Feed" in lines else Path("door.toml").read_text())
-    assert ("No Kubernetes service leads to door" in err) == ("Feed" in lines)
+    assert ("network" in err) == ("Feed" in lines)
+    if "Feed" in lines:
+        expect(lines_with("network", err))
 
 
 @pytest.mark.parametrize(
-    ("table", "lines", "config", "says"),
+    ("table", "lines", "config"),
     [
-        ("service.audit", "", "", "takes no service. Did you mean services?"),
-        (
-            "services.audit",
-            "",
-            "",
-            "[tool.sequencer.services.audit] in pyproject.toml: the field entrypoints is",
+        pytest.param("service.audit", "", "", id="unknown table"),
+        pytest.param("services.audit", "", "", id="no entrypoints"),
+        pytest.param("services.audit", "=", "", id="no TOML"),
+        pytest.param("services.my_audit", 'entrypoints = ["more:Audit"]', "", id="name"),
+        pytest.param("services.audit", 'entrypoints = ["./more.py:Audit"]', "", id="path as entrypoint"),
+        pytest.param("services.audit", 'entrypoints = ["less:Audit"]', "", id="no module"),
+        pytest.param("services.audit", 'entrypoints = ["more:Close"]', "", id="no state machine"),
+        pytest.param(
+            "services.audit", 'entrypoints = ["more:Audit", "more:Feed"]', "", id="gateway among others"
         ),
-        ("services.audit", "=", "", "pyproject.toml cannot be read"),
-        ("services.my_audit", 'entrypoints = ["more:Audit"]', "", "'my_audit' cannot be the name"),
-        ("services.audit", 'entrypoints = ["./more.py:Audit"]', "", "Write module:Class"),
-        ("services.audit", 'entrypoints = ["less:Audit"]', "", "There is no module 'less'"),
-        ("services.audit", 'entrypoints = ["more:Close"]', "", "is not a state machine"),
-        ("services.audit", 'entrypoints = ["more:Audit", "more:Feed"]', "", "the only entrypoint"),
-        ("services.audit", 'entrypoints = ["more:Audit"]\nnetwork = {port = 9000}', "", "takes no network"),
-        (
+        pytest.param(
             "services.audit",
-            'entrypoints = ["more:Audit"]\nclientSchemas = [103]',
+            'entrypoints = ["more:Audit"]\nnetwork = {port = 9000}',
             "",
-            "cash-book emits schema 103",
+            id="network of a service",
         ),
-        (
-            "services.audit",
-            'entrypoints = ["more:Audit"]\nclientSchemas = [7]',
-            "",
-            "no entrypoint handles schema 7",
+        pytest.param(
+            "services.audit", 'entrypoints = ["more:Audit"]\nclientSchemas = [103]', "", id="emitted schema"
         ),
-        (
-            "services.audit",
-            'entrypoints = ["more:Audit"]\nresources = {cpu = true}',
-            "",
-            "resources.cpu must be a text or",
+        pytest.param(
+            "services.audit", 'entrypoints = ["more:Audit"]\nclientSchemas = [7]', "", id="unhandled schema"
         ),
-        ("services.audit", 'entrypoints = ["more:Second"]', "", "set version to 2 or more"),
-        ("readers.report", 'entrypoint = "more:Audit"', "", "is not a reader"),
-        ("readers.report", REPORT + "config = {databse = ''}", "", "missing required field `database`"),
-        ("readers.report", REPORT + "config = 'lost.toml'", "", "lost.toml cannot be read"),
-        ("gateways.door", 'entrypoint = "more:Door"', "", 'Add config = "door.toml"'),
-        ("gateways.door", 'entrypoint = "more:Door"\nconfig = {port = "a"}', "", "gateways.door]"),
-        ("services.copy", 'entrypoints = ["cash_book:CashBook"]', "", "and so does cash-book"),
-        ("services.door", 'entrypoints = ["more:Door"]', "", 'Add configFile = "door.toml"'),
-        ("services.door", DOOR.replace("Door", "Feed"), "", "takes no configFile"),
-        ("services.door", DOOR.replace("door.toml", "lost.toml"), "", "lost.toml cannot be read"),
-        ("services.door", DOOR, "port = 'http'", "door.toml: Expected `int`"),
-        ("services.door", DOOR, "port = 80", "from 1024 to 65535"),
-        ("services.door", DOOR, f"port = {METRICS_PORT}", "serves its metrics at port"),
-        ("services.door", DOOR, "host = '127.0.0.1'", 'Set host = "0.0.0.0" in door.toml'),
+        pytest.param(
+            "services.audit", 'entrypoints = ["more:Audit"]\nresources = {cpu = true}', "", id="cpu"
+        ),
+        pytest.param("services.audit", 'entrypoints = ["more:Second"]', "", id="version"),
+        pytest.param("readers.report", 'entrypoint = "more:Audit"', "", id="no reader"),
+        pytest.param("readers.report", REPORT + "config = {databse = ''}", "", id="config of a reader"),
+        pytest.param("readers.report", REPORT + "config = 'lost.toml'", "", id="no file of a reader"),
+        pytest.param("gateways.door", 'entrypoint = "more:Door"', "", id="gateway without config"),
+        pytest.param(
+            "gateways.door", 'entrypoint = "more:Door"\nconfig = {port = "a"}', "", id="config of a gateway"
+        ),
+        pytest.param("services.copy", 'entrypoints = ["cash_book:CashBook"]', "", id="same output"),
+        pytest.param("services.door", 'entrypoints = ["more:Door"]', "", id="no configFile"),
+        pytest.param("services.door", DOOR.replace("Door", "Feed"), "", id="needless configFile"),
+        pytest.param("services.door", DOOR.replace("door.toml", "lost.toml"), "", id="no file of a gateway"),
+        pytest.param("services.door", DOOR, "port = 'http'", id="wrong file"),
+        pytest.param("services.door", DOOR, "port = 80", id="low port"),
+        pytest.param("services.door", DOOR, f"port = {METRICS_PORT}", id="port of the metrics"),
+        pytest.param("services.door", DOOR, "host = '127.0.0.1'", id="loopback"),
     ],
 )
-def test_a_project_that_would_fail_on_kubernetes_is_refused(printed, table, lines, config, says):
+def test_a_project_that_would_fail_on_kubernetes_is_refused(printed, table, lines, config):
     add(table, lines)
     Path("door.toml").write_text(config)
     out, err = printed(code=ExitCode.CONFIGURATION)
-    assert (out, says in err) == ("", True), err
+    assert out == ""
+    # A line number would depend on the length of a new project's file.
+    expect(re.sub(r"line \d+", "line #", err.splitlines()[-1]), numbers=True)
 
 
 @pytest.mark.parametrize(
-    ("table", "line", "says"),
+    ("table", "line"),
     [
-        ("services.audit", 'env = {A = "1"}', "env must be a list of tables with the fields name, value"),
-        ("services.audit", 'env = [{name = "A", value = 1}]', "env[0].value must be a text, not 1."),
-        (
-            "services.audit",
-            'env = [{name = "A"}, {name = "A"}]',
-            "env must not have two items with the same name",
-        ),
-        ("services.audit", 'env = [{name = "SEQUENCER_CLUSTER"}]', "env[0] is invalid: env must not set"),
-        ("services.audit", 'replicas = "3"', "replicas must be an integer, not '3'."),
-        ("services.audit", "replicas = true", "replicas must be an integer, not True."),
-        ("services.audit", "replicas = -1", "replicas must be at least 0."),
-        ("services.audit", "replicas = 1\nagree = 2", "agree must not exceed replicas."),
-        ("services.audit", 'resources = {cpus = "1"}', "resources takes no cpus. Did you mean cpu?"),
-        ("services.audit", 'state = {type = "Claim"}', "state.size is required"),
-        ("services.main", "", "metadata.name must not be the cluster's name"),
-        ("cluster", "replica = 3", "this table takes no replica. Did you mean replicas?"),
+        pytest.param("services.audit", 'env = {A = "1"}', id="env as table"),
+        pytest.param("services.audit", 'env = [{name = "A", value = 1}]', id="number in env"),
+        pytest.param("services.audit", 'env = [{name = "A"}, {name = "A"}]', id="variable twice"),
+        pytest.param("services.audit", 'env = [{name = "SEQUENCER_CLUSTER"}]', id="reserved variable"),
+        pytest.param("services.audit", 'replicas = "3"', id="text as replicas"),
+        pytest.param("services.audit", "replicas = true", id="boolean as replicas"),
+        pytest.param("services.audit", "replicas = -1", id="negative replicas"),
+        pytest.param("services.audit", "replicas = 1\nagree = 2", id="agree"),
+        pytest.param("services.audit", 'resources = {cpus = "1"}', id="unknown resource"),
+        pytest.param("services.audit", 'state = {type = "Claim"}', id="claim without size"),
+        pytest.param("services.main", "", id="name of the cluster"),
+        pytest.param("cluster", "replica = 3", id="unknown field of the cluster"),
     ],
 )
-def test_a_resource_that_the_api_server_would_refuse_names_table_and_field(printed, table, line, says):
+def test_a_resource_that_the_api_server_would_refuse_names_table_and_field(printed, table, line):
     add(table, line if table == "cluster" else f'entrypoints = ["more:Audit"]\n{line}')
     out, err = printed(code=ExitCode.CONFIGURATION)
-    assert (out, f"[tool.sequencer.{table}] in pyproject.toml: {says}" in err) == ("", True), err
+    assert (out, f"[tool.sequencer.{table}]" in err) == ("", True)
+    expect(err.splitlines()[-1], numbers=True)
 
 
 def test_a_project_without_tables_is_told_what_to_add(printed):
     Path("pyproject.toml").write_text("[project]\n")
     assert "[tool.sequencer.services.NAME]" in printed(code=ExitCode.CONFIGURATION).err
     Path("pyproject.toml").unlink()
-    assert "There is no pyproject.toml here" in printed(code=ExitCode.CONFIGURATION).err
+    expect(printed(code=ExitCode.CONFIGURATION).err)
 
 
 def test_the_image_must_name_one_build(printed):
     for image in ("books", "localhost:5000/books", "books:latest", "", "books:1 ", "books:"):
-        assert "a tag of its own" in printed(image=image, code=ExitCode.CONFIGURATION).err
+        expect(printed(image=image, code=ExitCode.CONFIGURATION).err)
     for image in ("localhost:5000/a/books:1.0-rc_1", "books@sha256:" + "0a" * 32, "books:latest@sha256:0a"):
         assert specs(printed(image=image).out)["cash-book"]["image"] == image
 
@@ -426,15 +435,14 @@ def test_output_of_children_and_of_c_at_the_import_stays_out_of_the_yaml(printed
 
 
 @pytest.mark.parametrize(
-    ("line", "is_variable"),
-    [("import os; os.environ['NO_SUCH_PASSWORD']", True), ("import json; json.loads('')", False)],
+    "line",
+    ["import os; os.environ['NO_SUCH_PASSWORD']", "import json; json.loads('')"],
+    ids=["variable", "other error"],
 )
-def test_an_error_in_a_library_names_the_line_of_the_project(printed, line, is_variable):
+def test_an_error_in_a_library_names_the_line_of_the_project(printed, line):
     add("services.feed", 'entrypoints = ["more:Feed"]')
     Path("more.py").write_text(f"\n{line}\n")
-    said = " ".join(printed(code=ExitCode.CONFIGURATION).err.split())
-    assert "more.py, line 2)" in said
-    assert ("without the Secrets" in said) == is_variable
+    expect(printed(code=ExitCode.CONFIGURATION).err, numbers=True)
 
 
 def test_a_fraction_of_a_cpu_becomes_a_quantity(printed):
@@ -449,6 +457,7 @@ def test_a_fraction_of_a_cpu_becomes_a_quantity(printed):
         ("${PORT}", "env = [{name = 'PORT', value = '9000'}]"),
         ("${PORT}", "network.port = 9000"),
     ],
+    ids=["default", "env", "network"],
 )
 def test_variables_of_this_host_do_not_reach_the_manifest_of_a_gateway(printed, monkeypatch, port, table):
     monkeypatch.setenv("PORT", "7777")
@@ -459,4 +468,4 @@ def test_variables_of_this_host_do_not_reach_the_manifest_of_a_gateway(printed, 
     assert specs(out)["door"]["network"] == {"port": 9000}
     assert port in specs(out)["door"]["config"]
     assert "swordfish" not in out + err
-    assert "fix need PASSWORD" in err
+    expect(lines_with("PASSWORD", err))

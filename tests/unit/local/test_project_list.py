@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from sequencer._problems import problem_of
 from sequencer._project import _SPEC_FIELDS, EdgeEntry, read_project, read_types
 from sequencer._text._variables import expand_variables
 from sequencer.backup import SnapshotFacts, SnapshotStore
@@ -28,6 +29,7 @@ from sequencer.state_machine.sent_messages import sent_schemas
 from sequencer.testing import MemoryLog
 from sequencer.types import service_id
 from sequencer_operator.api.service import StateMachineServiceSpec
+from support.expected import expect, expect_error
 from support.machines import chain
 from support.shown_output import ROOT
 
@@ -60,42 +62,29 @@ def test_the_known_fields_are_those_of_the_resource():
 
 
 @pytest.mark.parametrize(
-    ("table", "lines", "says"),
+    ("table", "lines"),
     [
-        (
-            "reader.a",
-            "",
-            "[tool.sequencer] in pyproject.toml: this table takes no reader. Did you mean readers?",
-        ),
-        (
-            "services.a",
-            "entrypoint = 'a:A'",
-            "services.a] in pyproject.toml: this table takes no entrypoint. Did",
-        ),
-        ("services.a", "client_schemas = [1]", "Did you mean clientSchemas?"),
-        ("services.a", "zzz = 1", "Its fields: agree, args,"),
-        (
-            "services.a",
-            "entrypoints = 'a:A'",
-            "the field entrypoints is invalid: Expected `array`, got `str`",
-        ),
-        ("services.a", "entrypoints = []", "the field entrypoints is invalid"),
-        ("services.a", "entrypoints = ['a.A']", "Write module:Class"),
-        ("services.a", "entrypoints = ['a:A']\nstart = 'beginning'", "Write 'registration' or 'history'"),
-        ("services.A_b", "", "[tool.sequencer.services.A_b] in pyproject.toml: 'A_b' cannot be the name"),
-        ("gateways", "entrypoint = 'a:A'", "gateways.entrypoint is not a table"),
-        ("gateways.a", "entrypoints = ['a:A']", "Did you mean entrypoint?"),
-        ("readers.a", "", "the field entrypoint is missing"),
-        ("readers.a", "entrypoint = 'a:A'\nneeds = 'A'", "the field needs is invalid"),
-        ("readers.stock", "entrypoint = 'a:A'", "[tool.sequencer.services.stock] has the same name"),
-        ("programs.a", "command = 'uvicorn web:app'", "the field command is invalid"),
+        pytest.param("reader.a", "", id="unknown table"),
+        pytest.param("services.a", "entrypoint = 'a:A'", id="entrypoint of a service"),
+        pytest.param("services.a", "client_schemas = [1]", id="snake case"),
+        pytest.param("services.a", "zzz = 1", id="unknown field"),
+        pytest.param("services.a", "entrypoints = 'a:A'", id="text as entrypoints"),
+        pytest.param("services.a", "entrypoints = []", id="no entrypoints"),
+        pytest.param("services.a", "entrypoints = ['a.A']", id="no colon"),
+        pytest.param("services.a", "entrypoints = ['a:A']\nstart = 'beginning'", id="start"),
+        pytest.param("services.A_b", "", id="name"),
+        pytest.param("gateways", "entrypoint = 'a:A'", id="no table"),
+        pytest.param("gateways.a", "entrypoints = ['a:A']", id="entrypoints of a gateway"),
+        pytest.param("readers.a", "", id="no entrypoint"),
+        pytest.param("readers.a", "entrypoint = 'a:A'\nneeds = 'A'", id="text as needs"),
+        pytest.param("readers.stock", "entrypoint = 'a:A'", id="same name"),
+        pytest.param("programs.a", "command = 'uvicorn web:app'", id="text as command"),
     ],
 )
-def test_an_error_names_the_table_and_the_field(shop, table, lines, says):
+def test_an_error_names_the_table_and_the_field(shop, table, lines):
     prepend(f"[tool.sequencer.{table}]\n{lines}")
-    with pytest.raises(ConfigError) as caught:
+    with expect_error(ConfigError):
         read_project()
-    assert says in str(caught.value)
     assert read_types() == ["messages"]
     assert run(["dev"]) == ExitCode.CONFIGURATION
     assert not Path(".sequencer").exists()
@@ -104,8 +93,10 @@ def test_an_error_names_the_table_and_the_field(shop, table, lines, says):
 def test_variables_are_expanded_as_in_a_shell():
     variables = {"A": "1", "EMPTY": ""}
     assert expand_variables("${A} ${A:-2} ${B:-3} ${EMPTY:-4} <${EMPTY}> $A", variables) == "1 1 3 4 <> $A"
-    with pytest.raises(ConfigError, match="B is not set"):
+    with pytest.raises(ConfigError) as raised:
         expand_variables("${B}", variables)
+    problem = problem_of(raised.value)
+    assert (problem.code, problem.facts) == ("variable_not_set", {"variable": "B"})
 
 
 VALUES = st.recursive(
@@ -140,13 +131,13 @@ def test_a_test_chooses_its_services_and_the_settings_of_a_reader(shop, capsys):
     log.publish(sys.modules["messages"].Billed(7, 5))
     assert capsys.readouterr().out == "From test: order 7 costs 5 cents.\n"
     assert log.reader("receipts") is reader
-    with pytest.raises(MisuseError, match="the services are: orders"):
+    with expect_error(MisuseError):
         log.service("stock")
-    with pytest.raises(MisuseError, match="running already"):
+    with expect_error(MisuseError):
         log.reader("receipts", sender="other")
-    with pytest.raises(ConfigError, match="Did you mean stock"):
+    with expect_error(ConfigError):
         MemoryLog.from_project(services=["stok"])
-    with pytest.raises(ConfigError, match="Pass its directory"):
+    with expect_error(ConfigError):
         MemoryLog.from_project("missing")
 
 
@@ -157,7 +148,7 @@ def test_lint_checks_all_services_or_the_named_ones(shop, capsys):
     assert capsys.readouterr().out.count("billing.py:") >= 1
     assert run(["lint", "orders", "stock"]) == ExitCode.OK
     assert run(["lint", "order"]) == ExitCode.CONFIGURATION
-    assert "Did you mean orders?" in capsys.readouterr().err
+    expect(capsys.readouterr().err)
 
 
 @pytest.mark.parametrize(
@@ -194,20 +185,19 @@ def refusing(emission):
 
 def test_every_tool_refuses_two_services_with_one_output(shop, capsys):
     refusing("refused = Refused('poor'); ctx.emit(refused)")
-    says = "it emits Refused (schema 307), and so does orders"
     for command in (["lint"], ["manifests", "--image=shop:1"]):
         assert run(command) == ExitCode.CONFIGURATION
-        assert says in " ".join(capsys.readouterr().err.split())
-    with pytest.raises(ConfigError, match="and so does orders"):
+        expect(capsys.readouterr().err, numbers=True)
+    with expect_error(ConfigError):
         MemoryLog.from_project()
 
 
 def test_the_log_of_a_project_takes_a_schema_only_from_its_owner(shop):
     refusing("ctx.emit(*[Refused('poor')])")
     log, messages = MemoryLog.from_project(), sys.modules["messages"]
-    with pytest.raises(RejectedError, match=r"a client cannot send Billed .* leave out billing"):
+    with expect_error(RejectedError):
         log.publish(messages.Billed(1, 1))
-    with pytest.raises(RejectedError, match=r"billing cannot send Refused .* belongs to service orders"):
+    with expect_error(RejectedError):
         log.publish(messages.Order("tea", 1))
 
 
@@ -258,5 +248,5 @@ def test_dev_takes_one_service_and_one_gateway_by_their_names(shop):
     prepend('[tool.sequencer.gateways.front]\nentrypoint = "door:Door"\nconfig.port = 1')
     planned, _ = plan_run(None, DevService(machines=["stock"]), DevGateway(gateway="front"))
     assert planned.entries == (read_project().service("stock"), *read_project().gateways)
-    with pytest.raises(ConfigError, match="Its gateways: front"):
+    with expect_error(ConfigError):
         plan_run(None, None, DevGateway(gateway="door"))

@@ -9,6 +9,7 @@ from sequencer.backup import LogArchive, StoredCluster, summarize
 from sequencer.monitoring.doctor import Check, diagnose
 from sequencer.monitoring.doctor._probes import _probe_store
 from sequencer.service import open_replica
+from support.expected import expect
 from support.machines.bank import SERVICE, Bank, Till
 from support.stepped.backup import Backup
 from support.stepped.cluster import SteppedCluster
@@ -81,7 +82,8 @@ def test_a_check_of_the_archiver_that_crashes_or_hangs_does_not_read_as_fine(tmp
     meanwhile = []
     monkeypatch.setattr(StoredCluster, "has_core", hang)
     archiver.check.check()
-    assert not meanwhile[0].is_restorable and "has not ended" in meanwhile[0].obstacle
+    assert not meanwhile[0].is_restorable
+    expect(meanwhile[0].obstacle)
 
 
 def test_a_probe_that_crashes_is_a_finding(tmp_path, monkeypatch):

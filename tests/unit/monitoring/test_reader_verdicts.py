@@ -4,6 +4,7 @@ from uuid import UUID
 
 import msgspec
 import pytest
+from sequencer._problems import problem_of
 from sequencer.admin import Admin, ClusterStatus, Connection, NodeReport, Reaction
 from sequencer.cli.output import Output
 from sequencer.cli.reader import orders
@@ -12,6 +13,7 @@ from sequencer.errors import FailedError
 from sequencer.local._verdict_watch import VerdictWatch
 from sequencer.node.performance_metrics import performance_metrics
 from sequencer.node.status import NodeStatus
+from support.expected import expect
 
 NOW = 10**6 * 10**9
 COPY = {
@@ -48,57 +50,50 @@ def cluster(*, led_s=600, retention=None, **changes):
 
 
 @pytest.mark.parametrize(
-    ("status", "state", "said"),
+    ("status", "state"),
     [
-        (cluster(reported_ns=ago(100)), "ok", ""),
-        (cluster(waiting_ns=ago(5)), "ok", ""),
+        pytest.param(cluster(reported_ns=ago(100)), "ok", id="idle"),
+        pytest.param(cluster(waiting_ns=ago(5)), "ok", id="waits a little"),
         # The reader may have finished that message since its report.
-        (cluster(waiting_ns=ago(9), reported_ns=ago(8)), "ok", ""),
-        (cluster(waiting_ns=ago(10)), "reader_lagging", "Reader report is 9 s behind."),
-        (cluster(reported_ns=ago(200)), "unknown", "is 3 min old"),
-        (cluster(waiting_ns=ago(60), reported_ns=ago(20)), "unknown", "is 20 s old"),
-        (cluster(reported_ns=0), "unknown", "has not begun"),
-        (cluster(state="stopped", rewind=8, ordered=8, ordered_ns=ago(0.5)), "unknown", "has not begun"),
-        (
-            cluster(state="retrying", problem="OSError"),
-            "reader_retrying",
-            "report tries again after a failure: OSE",
+        pytest.param(cluster(waiting_ns=ago(9), reported_ns=ago(8)), "ok", id="may have finished"),
+        pytest.param(cluster(waiting_ns=ago(10)), "reader_lagging", id="lags"),
+        pytest.param(cluster(reported_ns=ago(200)), "unknown", id="old idle report"),
+        pytest.param(cluster(waiting_ns=ago(60), reported_ns=ago(20)), "unknown", id="old busy report"),
+        pytest.param(cluster(reported_ns=0), "unknown", id="no report"),
+        pytest.param(
+            cluster(state="stopped", rewind=8, ordered=8, ordered_ns=ago(0.5)), "unknown", id="ordered"
         ),
-        (
+        pytest.param(cluster(state="retrying", problem="OSError"), "reader_retrying", id="retries"),
+        pytest.param(
             cluster(state="retrying", waiting_ns=ago(30), reported_ns=ago(25)),
             "reader_retrying",
-            "is 30 s behind, and tries",
+            id="retries and lags",
         ),
-        (
-            cluster(state="stopped", problem="No table", problem_at=96),
-            "reader_stopped",
-            "at position 96: No table.",
+        pytest.param(
+            cluster(state="stopped", problem="No table", problem_at=96), "reader_stopped", id="stopped"
         ),
-        (
-            cluster(**GONE, vacant_ns=ago(9)),
-            "reader_absent",
-            "has no active instance, and holds 3.0 MiB of log.",
-        ),
-        (cluster(**GONE, held_from=None), "reader_absent", "has no active instance."),
-        (
+        pytest.param(cluster(**GONE, vacant_ns=ago(9)), "reader_absent", id="absent with a hold"),
+        pytest.param(cluster(**GONE, held_from=None), "reader_absent", id="absent"),
+        pytest.param(
             cluster(**GONE, state="stopped", problem="No table", problem_at=96),
             "reader_absent",
-            "Its last instance has stopped at position 96: No table.",
+            id="absent after a stop",
         ),
-        (cluster(**GONE, vacant_ns=ago(1)), "unknown", "No instance has taken"),
-        (cluster(**GONE, led_s=1), "unknown", "No instance has taken"),
-        (cluster(holder_name=""), "unknown", "No instance has taken"),
-        (cluster(**GONE, reported_ns=0, ordered_ns=ago(1)), "unknown", "No instance has taken"),
-        (cluster(**GONE, reported_ns=0, ordered_ns=ago(9)), "reader_absent", "has never run"),
-        (cluster(retention=COPY, state="stopped"), "reader_off", "waits until this copy is activated."),
-        (cluster(retention=DRILL), "reader_off", "does not run in a drill."),
-        (cluster(retention=COPY | {"is_replaced": True}), "reader_off", "this cluster is closed."),
+        pytest.param(cluster(**GONE, vacant_ns=ago(1)), "unknown", id="just left"),
+        pytest.param(cluster(**GONE, led_s=1), "unknown", id="new leader"),
+        pytest.param(cluster(holder_name=""), "unknown", id="no holder"),
+        pytest.param(cluster(**GONE, reported_ns=0, ordered_ns=ago(1)), "unknown", id="just announced"),
+        pytest.param(cluster(**GONE, reported_ns=0, ordered_ns=ago(9)), "reader_absent", id="never ran"),
+        pytest.param(cluster(retention=COPY, state="stopped"), "reader_off", id="copy"),
+        pytest.param(cluster(retention=DRILL), "reader_off", id="drill"),
+        pytest.param(cluster(retention=COPY | {"is_replaced": True}), "reader_off", id="replaced"),
     ],
 )
-def test_a_reader_is_judged_by_its_newest_report(status, state, said):
+def test_a_reader_is_judged_by_its_newest_report(status, state):
     (reader,) = status.readers()
     assert reader.state == state
-    assert said in (reader.verdict.text if reader.verdict else reader.why_unknown)
+    if state != "ok":
+        expect(reader.verdict.text if reader.verdict else reader.why_unknown, numbers=True)
     assert status.verdicts() == ([reader.verdict] if reader.verdict else [])
     series = {one.name: one.samples for one in performance_metrics(status.leader)}
     assert [one.labels["kind"] for one in series["sequencer_reader_verdict"]] == [state] * bool(
@@ -110,7 +105,8 @@ def test_a_reader_is_judged_by_its_newest_report(status, state, said):
 def test_the_remedy_of_a_stopped_reader_becomes_advice_for_this_cluster():
     problem = "Paid in v1.2 has failed. Twice. Fix it, or run `sequencer reader skip report 96`. Take care."
     (verdict,) = cluster(state="stopped", problem=problem).verdicts(" --profile prod")
-    assert verdict.text == "Reader report has stopped: Paid in v1.2 has failed. Twice."
+    assert verdict.text.endswith(" Paid in v1.2 has failed. Twice.")
+    expect(verdict.text)
     assert verdict.advice == "Fix it, or run `sequencer reader skip report 96 --profile prod`. Take care."
     assert (verdict.problem.code, verdict.problem.facts) == ("reader_stopped", {"reader": "report"})
     assert [step.words for step in verdict.problem.steps] == ["reader skip report 96"]
@@ -136,17 +132,16 @@ def test_dev_advises_for_its_own_directory_and_not_about_readers_that_it_starts(
 
 
 def test_the_status_says_that_a_cluster_is_a_copy_or_a_drill():
-    assert "is a restored copy of cluster old." in headlines(cluster(retention=COPY))[1]
+    expect(headlines(cluster(retention=COPY))[1])
     assert "`sequencer backup activate --profile a`" in headlines(cluster(retention=COPY), " --profile a")[1]
-    assert "is a drill" in headlines(cluster(retention=DRILL))[1]
+    expect(headlines(cluster(retention=DRILL))[1])
     assert len(headlines(cluster())) == 1
 
 
 def test_an_order_in_a_drill_promises_no_instance(capsys):
     (reader,) = cluster(retention=DRILL).readers()
     orders._print(Reaction(order=88, outcome="inactive", reader=reader), "", None, 1, Output.TEXT)
-    text = capsys.readouterr().out
-    assert "does not run in a drill" in text and "the next one" not in text
+    expect(capsys.readouterr().out)
 
 
 def test_a_source_is_never_rebuilt():
@@ -154,5 +149,6 @@ def test_a_source_is_never_rebuilt():
         def leader(self, **_):
             return cluster(is_source=True).leader
 
-    with pytest.raises(FailedError, match="a second time"):
+    with pytest.raises(FailedError) as raised:
         Fixed(Connection(admin_endpoints=("127.0.0.1:1",))).reader("report").rebuild()
+    assert problem_of(raised.value).code == "rebuild_of_source"

@@ -11,6 +11,7 @@ from sequencer.monitoring.exporter import ReportCollector
 from sequencer.monitoring.log_metrics import LogFigures
 from sequencer.monitoring.replica_metrics import read_hosts
 from sequencer.monitoring.report import Reporter
+from support.expected import expect
 from support.logs.builder import LogBuilder
 
 METRICS = """
@@ -40,7 +41,7 @@ def test_replicas_are_in_the_report_and_among_its_metrics() -> None:
     collector.report = report = Reporter(window_s=10).report(
         figures.look(2.0), ClusterStatus(()), hosts, [], 2.0
     )
-    assert any("echo skipped 3 messages that it could not decode" in line for line, _ in headlines(report))
+    expect("\n".join(line for line, _ in headlines(report) if "echo" in line), numbers=True)
     lines = generate_latest(registry).decode().splitlines()
     assert 'sequencer_log_bad_inputs{replica="2",service="echo"} 3.0' in lines
     assert 'sequencer_log_processing_mean_seconds{replica="1",schema="17",service="echo"} 0.002' in lines

@@ -9,6 +9,7 @@ import msgspec
 import pytest
 from rich.console import Console
 from sequencer._native import Frame
+from sequencer._problems import problem_of
 from sequencer.cli.frames import to_json, to_text
 from sequencer.cli.times import parse_within
 from sequencer.cli.trace_view import notes, to_tree
@@ -20,6 +21,7 @@ from sequencer.monitoring.tree import Ended, Hop, Trace
 from sequencer.state_machine.message_types import MessageTypes
 from sequencer.state_machine.notices import Notice, TimerNotice
 from sequencer.types import FrameKind, Position
+from support.expected import expect
 from support.logs.builder import LogBuilder
 
 RISK, MATCHING = 7, 9
@@ -109,7 +111,8 @@ def test_causes_lead_back_to_the_first(log: LogBuilder) -> None:
     assert (found.root.after_cause_ns, found.root.after_root_ns) == (201_000, 0)
     assert found.causes[0].after_root_ns == -301_000
     text = " ".join(notes(found, 10.0))
-    assert f"No effects up to the end of the log at {log.end}." in text
+    assert str(log.end) in text
+    expect(text)
 
 
 def test_a_trace_says_why_it_ended(log: LogBuilder) -> None:
@@ -131,8 +134,10 @@ def test_causes_that_are_gone_are_said_to_be(log: LogBuilder) -> None:
     assert found.causes == [] and found.causes_note == f"The log begins at {accepted}"
     with pytest.raises(FailedError, match="No frame begins at 80"):
         traced(log, 80)
-    with pytest.raises(FailedError, match=f"No frame begins at {log.end}"):
+    with pytest.raises(FailedError) as raised:
         traced(log, log.end)
+    problem = problem_of(raised.value)
+    assert (problem.code, problem.facts) == ("no_frame", {"position": log.end})
 
 
 def test_a_long_line_of_causes_is_cut(log: LogBuilder) -> None:
@@ -156,8 +161,9 @@ def test_messages_are_decoded_by_the_classes_of_a_module(log: LogBuilder) -> Non
     with console.capture() as captured:
         console.print(to_tree(found))
     assert "Answer(number=4, count=1)" in captured.get()
-    with pytest.raises(ConfigError, match="no module"):
+    with pytest.raises(ConfigError) as raised:
         load_types(["no_such_module_anywhere"])
+    assert problem_of(raised.value).code == "no_entrypoint"
 
 
 def test_a_heartbeat_of_a_gateway_is_named(log):

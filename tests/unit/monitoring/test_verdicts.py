@@ -22,6 +22,7 @@ from sequencer.monitoring.log_metrics import LogFigures
 from sequencer.monitoring.report import Reporter
 from sequencer.node.metrics import NodeCollector, make_registry, render
 from sequencer.node.status import NodeStatus
+from support.expected import expect
 from support.logs.builder import LogBuilder
 from support.verdicts import CLOCK, SLOWING, disk, figures, judged, slowing, well
 
@@ -88,11 +89,9 @@ def metrics(tree):
 
 
 def test_status_prints_each_verdict_with_advice_for_this_cluster(monkeypatch, capsys):
-    assert status(monkeypatch, capsys, slowing()).splitlines()[-3:] == [
-        SLOWING["text"],
-        "  -> Watch it with `sequencer top --node 127.0.0.1:1`, and measure it with `sequencer bench --sweep`.",
-        "Keeping up: quiet.",
-    ]
+    text, *rest = status(monkeypatch, capsys, slowing()).splitlines()[-3:]
+    assert text == SLOWING["text"]
+    expect("\n".join(rest), numbers=True)
     found = msgspec.json.decode(status(monkeypatch, capsys, slowing(), "-o", "json"))
     assert [one["handler"] for one in found["verdicts"]] == ["Auctions.bid"]
     assert [one["state"] for one in found["figures"]] == ["slowing_handler", "ok"]
@@ -106,7 +105,9 @@ def test_the_steps_of_a_node_count_and_not_its_sentences():
     step = {"purpose": "To see the input", "command": "trace", "arguments": ["8"]}
     problem = {"code": "slowing_handler", "text": SLOWING["text"], "steps": [step]}
     (verdict,) = cluster(slowing(problem=problem)).verdicts(" --profile prod")
-    assert verdict.advice == "To see the input, run `sequencer trace 8 --profile prod`."
+    assert (
+        verdict.advice.startswith(step["purpose"]) and "`sequencer trace 8 --profile prod`" in verdict.advice
+    )
 
 
 def test_top_names_handlers_and_does_not_call_a_quiet_service_behind(capsys):
@@ -131,10 +132,15 @@ def test_top_takes_the_lag_from_the_leader(capsys):
     assert (quiet.lag_s, quiet.backlog) == (9.0, 40) and quiet.lag_bytes > 0
 
 
+def sentences_of(text):
+    """Return the sentences of a view, which come before its tables."""
+    return text.partition("\n\n")[0]
+
+
 def test_top_does_not_ask_whether_a_deleted_service_keeps_up(capsys):
     tree = judged([], [figures(7, "auctions")])
     tree["services"][1] |= {"is_deleted": True, "connected": []}
-    assert "It is unknown" not in top(capsys, tree)[1]
+    expect(sentences_of(top(capsys, tree)[1]))
 
 
 def test_top_calls_a_deleted_service_deleted(capsys):
@@ -172,10 +178,9 @@ def test_doctor_reports_each_verdict_once():
 
 @pytest.mark.parametrize("tree", [RELEASED, FRESH], ids=["released leader", "new leader"])
 def test_without_evidence_everything_says_unknown(tree, monkeypatch, capsys):
-    text = status(monkeypatch, capsys, tree)
-    assert "It is unknown whether auctions, quiet keep up." in text and "Keeping up" not in text
+    expect(status(monkeypatch, capsys, tree).splitlines()[-1])
     report, text = top(capsys, tree)
-    assert "It is unknown whether auctions, quiet keep up." in text
+    expect(sentences_of(text))
     # The log proves that `auctions` has caught up, and nothing about `quiet`.
     assert [(one.state, one.lag_s) for one in report.services] == [("unknown", 0), ("unknown", None)]
     assert doctor(tree) == [("unknown", "not_judged")] * 2

@@ -20,6 +20,7 @@ from sequencer.node.health_log import SILENCE_S_MAX
 from sequencer.node.metrics import NodeCollector, make_registry
 from sequencer.node.saved_state import read_saved_state
 from starlette.testclient import TestClient
+from support.expected import expect
 from support.fakes.node import DATA, FakeNode, status_tree
 from support.stepped.cluster import SteppedCluster
 
@@ -93,7 +94,7 @@ def test_a_removal_takes_its_lease_from_the_query(client: TestClient, cluster: S
     assert client.delete("/v1/members/2", params=stale).json()["kind"] == "stale_epoch"
     response = client.delete("/v1/members/2?session=7&epoch=2")
     assert response.status_code == 400
-    assert "Send all three, or none" in response.json()["message"]
+    expect(response.json()["message"])
     assert [(one.id, str(one.data)) for one in cluster.status().members[1:]] == [(2, DATA[1])]
     assert client.delete("/v1/members/2", params=lease).status_code == 200
     assert [one.id for one in cluster.status().members] == [1]

@@ -7,6 +7,7 @@ import asyncio
 import contextlib
 import http.client
 import logging
+import re
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -25,6 +26,7 @@ from sequencer.hosting._probes import serve_probes
 from sequencer.node.access import Access
 from sequencer.node.config_file import parse_config
 from sequencer.node.process import bind_admin, serve
+from support.expected import expect, expect_error
 from support.fakes.node import CLUSTER, DATA, FakeNode
 from support.processes.dev_cluster import sequencer, wait_for
 
@@ -73,31 +75,32 @@ class Authority:
 CA = Authority()
 LEAP_DAY = datetime(2024, 2, 29, 23, 59, 58, tzinfo=UTC)
 FLAWS_OF_ALL = [
-    (CA, {"begin": LEAP_DAY - DAY, "end": LEAP_DAY}, "expired at 2024-02-29 23:59:58 UTC"),
-    (CA, {"begin": DAY / 24}, "is not valid until"),
-    (CA, {"is_ca": True}, "is marked as a CA"),
-    (CA, {"usages": [SERVER]}, "lacks the extended key usage clientAuth"),
-    (CA, {"digest": hashes.SHA512()}, "unsupported algorithm"),
-    (Authority(key=ec.generate_private_key(ec.SECP521R1())), {}, "unsupported algorithm"),
+    pytest.param(CA, {"begin": LEAP_DAY - DAY, "end": LEAP_DAY}, id="expired"),
+    pytest.param(CA, {"begin": DAY / 24}, id="not valid yet"),
+    pytest.param(CA, {"is_ca": True}, id="CA"),
+    pytest.param(CA, {"usages": [SERVER]}, id="no clientAuth"),
+    pytest.param(CA, {"digest": hashes.SHA512()}, id="SHA-512"),
+    pytest.param(Authority(key=ec.generate_private_key(ec.SECP521R1())), {}, id="P-521"),
 ]
 FLAWS_OF_MEMBERS = [
-    (CA, {"usages": [CLIENT]}, "lacks the extended key usage serverAuth"),
-    (Authority("other"), {"trusts": CA}, "no CA in ca.crt has issued"),
-    (Authority(), {"trusts": CA}, "no CA in ca.crt has issued"),
+    pytest.param(CA, {"usages": [CLIENT]}, id="no serverAuth"),
+    pytest.param(Authority("other"), {"trusts": CA}, id="other CA"),
+    pytest.param(Authority(), {"trusts": CA}, id="other CA of the same name"),
 ]
 
 
-@pytest.mark.parametrize(("issuer", "fields", "why"), FLAWS_OF_ALL + FLAWS_OF_MEMBERS)
-def test_a_node_neither_starts_with_it_nor_takes_it_as_a_renewal(tmp_path, caplog, issuer, fields, why):
+@pytest.mark.parametrize(("issuer", "fields"), FLAWS_OF_ALL + FLAWS_OF_MEMBERS)
+def test_a_node_neither_starts_with_it_nor_takes_it_as_a_renewal(tmp_path, caplog, issuer, fields):
     access, applied = Access(CA.write(tmp_path, "members.main")), []
     before = access.tls
     issuer.write(tmp_path, "members.main", **fields)
-    with pytest.raises(ConfigError, match=f"tls.crt cannot be used for TLS: .*{why}"):
+    with expect_error(ConfigError, numbers="end" in fields):
         Access(str(tmp_path))
     for _ in range(2):
         access.refresh(applied.append)
     assert (access.tls, applied) == (before, [])
-    assert [why in one.facts["why"] for one in caplog.records if one.levelno == logging.ERROR] == [True]
+    (logged,) = (one.facts["why"] for one in caplog.records if one.levelno == logging.ERROR)
+    expect(logged, numbers="end" in fields)
     CA.write(tmp_path, "members.main")
     access.refresh(applied.append)
     assert len(applied) == 1
@@ -111,14 +114,15 @@ def test_a_refused_node_has_not_initialised_its_directory(tmp_path):
         encoding="utf-8",
     )
     done = sequencer("node", "--init", "--stop-with-stdin", "--config", str(tmp_path / "node.toml"))
-    assert (done.returncode, "expired" in done.stderr) == (ExitCode.CONFIGURATION, True)
+    assert done.returncode == ExitCode.CONFIGURATION
+    expect(done.stderr.splitlines()[-1])
     assert not (tmp_path / "data").exists()
 
 
-@pytest.mark.parametrize(("issuer", "fields", "why"), FLAWS_OF_ALL)
-def test_programs_do_not_start_with_it(tmp_path, monkeypatch, capsys, issuer, fields, why):
+@pytest.mark.parametrize(("issuer", "fields"), FLAWS_OF_ALL)
+def test_programs_do_not_start_with_it(tmp_path, monkeypatch, capsys, issuer, fields):
     monkeypatch.setenv("SEQUENCER_TLS_DIR", issuer.write(tmp_path, "desk.main", **fields))
-    with pytest.raises(ConfigError, match=why):
+    with expect_error(ConfigError, numbers="end" in fields):
         serve_probes(CollectorRegistry(), {}, "127.0.0.1:0")
     for command in (
         ["status", "--node", "127.0.0.1:9"],
@@ -126,11 +130,11 @@ def test_programs_do_not_start_with_it(tmp_path, monkeypatch, capsys, issuer, fi
         ["subscribe", "--connect", "127.0.0.1:9", "--cluster", CLUSTER],
     ):
         assert run(command) == ExitCode.CONFIGURATION
-        assert why in " ".join(capsys.readouterr().err.split())
+        expect(capsys.readouterr().err, numbers="end" in fields)
 
 
-@pytest.mark.parametrize(("issuer", "fields", "_why"), FLAWS_OF_MEMBERS)
-def test_a_client_needs_no_server_usage_and_need_not_trust_its_own_ca(tmp_path, issuer, fields, _why):
+@pytest.mark.parametrize(("issuer", "fields"), FLAWS_OF_MEMBERS)
+def test_a_client_needs_no_server_usage_and_need_not_trust_its_own_ca(tmp_path, issuer, fields):
     assert Tls(issuer.write(tmp_path, "desk.main", **fields), is_server=False).domain == "main"
 
 
@@ -158,7 +162,7 @@ def test_emptied_rules_remove_no_identity(tmp_path, caplog):
     (tmp_path / "access.toml").write_bytes(b"")
     access.refresh(lambda _: None)
     assert "desk" in access.rules.identities
-    assert "write the line [identities]" in caplog.records[-1].facts["why"]
+    expect(caplog.records[-1].facts["why"])
     (tmp_path / "access.toml").write_bytes(b"[identities]")
     access.refresh(lambda _: None)
     assert "desk" not in access.rules.identities
@@ -240,21 +244,22 @@ def ask(tmp_path):
     return lambda step: asyncio.run(serve_during(step))
 
 
-@pytest.mark.parametrize("command", [["status"], ["leader", "transfer"]])
+@pytest.mark.parametrize("command", [["status"], ["leader", "transfer"]], ids=" ".join)
 @pytest.mark.parametrize(
-    ("issuer", "fields", "why"),
+    ("issuer", "fields"),
     [
-        (Authority("other"), {"trusts": CA}, "refuses this program's certificate: no CA that it trusts"),
-        (CA, {"begin": timedelta(minutes=4)}, "not valid yet by its clock"),
-        (Authority("other"), {}, "its certificate, or a CA in ca.crt, is invalid here"),
+        pytest.param(Authority("other"), {"trusts": CA}, id="program of another CA"),
+        pytest.param(CA, {"begin": timedelta(minutes=4)}, id="program not valid yet"),
+        pytest.param(Authority("other"), {}, id="node of another CA"),
     ],
 )
 def test_commands_say_who_refuses_which_certificate(
-    tmp_path, monkeypatch, capsys, ask, command, issuer, fields, why
+    tmp_path, monkeypatch, capsys, ask, command, issuer, fields
 ):
     monkeypatch.setenv("SEQUENCER_TLS_DIR", issuer.write(tmp_path / "desk", "desk.main", **fields))
     assert ask(lambda address: run([*command, "--node", address])) == ExitCode.FAILED
-    assert why in " ".join(capsys.readouterr().err.split())
+    # The words of OpenSSL depend on its version.
+    expect(re.sub(r" \(.*\)", "", capsys.readouterr().err))
 
 
 def test_an_admin_client_ignores_the_case_of_the_domain_and_a_bad_renewal(tmp_path, ask):

@@ -4,6 +4,7 @@ Input: handwritten TOML texts; real files only where paths or files are tested.
 """
 
 import json
+import re
 from pathlib import Path
 
 import msgspec
@@ -20,6 +21,7 @@ from sequencer.node.config_check import (
     split_address,
 )
 from sequencer.node.config_file import config_to_json, config_to_toml, parse_config, read_admin_token
+from support.expected import expect_error
 from support.fakes.node import CLUSTER, DATA
 
 SMALLEST = f"""
@@ -160,7 +162,7 @@ def test_fields_that_do_not_fit_together_are_refused(text: str, path: str) -> No
 def test_the_buffer_that_the_message_names_is_enough() -> None:
     with pytest.raises(ConfigError) as caught:
         parse_config(INSECURE + "[limits]\nbuffer_bytes = 16777216")
-    named = next(word for word in str(caught.value).partition("at least")[2].split() if word.isdigit())
+    (named,) = set(re.findall(r"\d+", str(caught.value))) - {"16777216"}
     assert parse_config(f"{INSECURE}[limits]\nbuffer_bytes = {named}").limits.buffer_bytes == int(named)
 
 
@@ -210,10 +212,10 @@ def test_the_native_node_gets_every_field_but_those_of_the_python_process() -> N
 def test_the_admin_token_is_read_and_must_be_long(tmp_path: Path) -> None:
     token = tmp_path / "token"
     config = msgspec.structs.replace(parse_config(INSECURE), admin_token_file=str(token))
-    with pytest.raises(ConfigError, match="cannot be read"):
+    with expect_error(ConfigError):
         read_admin_token(config)
     token.write_text("short\n", encoding="ascii")
-    with pytest.raises(ConfigError, match="at least 32"):
+    with expect_error(ConfigError, numbers=True):
         read_admin_token(config)
     token.write_text(32 * "x" + "\n", encoding="ascii")
     assert read_admin_token(config) == 32 * "x"

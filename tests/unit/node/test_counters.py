@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from sequencer.counters import Counters, CountersError, decode_counters, is_counting, read_counters
+from support.expected import expect_error
 from support.fakes.node import encode_counters
 
 
@@ -27,24 +28,24 @@ def test_a_file_without_counters_is_fine() -> None:
 
 
 @pytest.mark.parametrize(
-    ("data", "said"),
+    "data",
     [
-        (b"", "not a counters file"),
-        (b"SEQCNTR1", "not a counters file"),
-        (b"X" + encode_counters({"turns": 1})[1:], "not a counters file"),
-        (encode_counters({"turns": 1}, version=2), "version 2"),
-        (encode_counters({"turns": 1})[:-1], "too few"),
+        pytest.param(b"", id="empty"),
+        pytest.param(b"SEQCNTR1", id="only the magic"),
+        pytest.param(b"X" + encode_counters({"turns": 1})[1:], id="other magic"),
+        pytest.param(encode_counters({"turns": 1}, version=2), id="version"),
+        pytest.param(encode_counters({"turns": 1})[:-1], id="cut"),
     ],
 )
-def test_other_content_is_refused_with_the_path(data: bytes, said: str, tmp_path: Path) -> None:
+def test_other_content_is_refused_with_the_path(data: bytes, tmp_path: Path) -> None:
     (tmp_path / "counters").write_bytes(data)
-    with pytest.raises(CountersError, match=said) as caught:
+    with expect_error(CountersError, numbers=True) as caught:
         read_counters(tmp_path)
     assert caught.value.path == tmp_path / "counters"
 
 
 def test_a_directory_without_the_file_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(CountersError, match="pass the data directory"):
+    with expect_error(CountersError):
         read_counters(tmp_path)
 
 

@@ -10,7 +10,6 @@ import http.client
 import json
 import logging
 import os
-import re
 import signal
 import socket
 import threading
@@ -27,6 +26,7 @@ from sequencer.node.health_log import SILENCE_S_MAX, Watch, changes
 from sequencer.node.logs import LineFormatter
 from sequencer.node.process import NodeEndedError, bind_admin, serve
 from sequencer.node.status import Clock, NodeStatus, decode_status
+from support.expected import expect, expect_error
 from support.fakes.node import CLUSTER, DATA, FakeNode, status_tree
 from support.processes.dev_cluster import wait_for
 
@@ -103,9 +103,9 @@ def test_the_end_of_its_input_stops_it() -> None:
 
 
 def test_a_node_that_ends_by_itself_is_a_failure() -> None:
-    for why, said in (("the disk failed", "the disk failed"), ("", "without a request")):
+    for why in ("the disk failed", ""):
         node = FakeNode()
-        with pytest.raises(NodeEndedError, match=said):
+        with expect_error(NodeEndedError):
             live(node, wait_until_served, lambda _, node=node, why=why: node.end(why))  # type: ignore[misc]  # defaults
         assert node.stops == []
 
@@ -133,11 +133,7 @@ def test_the_watch_tells_silence_from_an_answer(caplog: pytest.LogCaptureFixture
         node.tree = status_tree()
         watch.look()
         assert watch.is_alive()
-    assert [record.message for record in caplog.records] == [
-        "the leader changed",
-        "the event loop does not respond",
-        "the event loop responds again",
-    ]
+    expect("\n".join(caplog.messages))
 
 
 def test_a_fault_in_the_evidence_leaves_the_node_alive_and_without_verdicts() -> None:
@@ -154,29 +150,22 @@ def test_changes_are_told_once() -> None:
         return json.dumps(status_tree(**more)).encode()
 
     before = decode_status(status())
-    for more, said in (
-        ({}, []),
-        ({"term": 4}, ["the leader changed"]),
-        ({"disk": {"free_bytes": 1, "is_low": True}}, ["the disk has reached its reserve"]),
-        ({"disk": {"free_bytes": 1, "is_filling": True}}, ["the log will fill the disk"]),
-        (
-            {"claim": {"term": 1, "position": 64, "damaged": False}},
-            ["this node may have lost acknowledged bytes"],
-        ),
-        ({"members": status_tree()["members"][:2]}, ["the members changed"]),
+    assert list(changes(before, decode_status(status()))) == []
+    for more in (
+        {"term": 4},
+        {"disk": {"free_bytes": 1, "is_low": True}},
+        {"disk": {"free_bytes": 1, "is_filling": True}},
+        {"claim": {"term": 1, "position": 64, "damaged": False}},
+        {"members": status_tree()["members"][:2]},
     ):
         after = decode_status(status(**more))
-        found = [change.message for change in changes(before, after)]
-        assert len(found) == len(said)
-        assert all(text.startswith(start) for text, start in zip(found, said, strict=True))
+        (change,) = changes(before, after)
+        expect(change.message)
         assert list(changes(after, after)) == []
 
 
-@pytest.mark.parametrize(
-    ("field", "said"),
-    [("held_back_ns", "is 8 h behind .* in 3 days"), ("ahead_ns", "is 8 h ahead .* in 3 days")],
-)
-def test_a_clock_that_is_off_is_logged_once_and_so_is_its_return(field, said, caplog):
+@pytest.mark.parametrize("field", ["held_back_ns", "ahead_ns"])
+def test_a_clock_that_is_off_is_logged_once_and_so_is_its_return(field, caplog):
     node, now_s = FakeNode(), 0.0
     evidence = Evidence(node, reserve_bytes=0, clock=lambda: now_s)
     right = decode_status(node.status())
@@ -188,12 +177,9 @@ def test_a_clock_that_is_off_is_logged_once_and_so_is_its_return(field, said, ca
             now_s += 10
             evidence.add(status)
     begins, ends = caplog.records
-    assert (begins.levelno, ends.message, ends.facts["kind"]) == (
-        logging.WARNING,
-        "a verdict ends",
-        "clock_off",
-    )
-    assert re.search(said, f"{begins.facts['text']} {begins.facts['advice']}")
+    assert (begins.levelno, ends.facts["kind"]) == (logging.WARNING, "clock_off")
+    expect(ends.message)
+    expect(f"{begins.facts['text']} {begins.facts['advice']}", numbers=True)
     (shown,) = ClusterStatus((NodeReport("http://node-1:7401", off),)).verdicts()
     assert shown.text == begins.facts["text"]
 
@@ -211,13 +197,14 @@ def test_a_log_record_is_one_line_of_pairs() -> None:
 
 def test_a_node_is_alive_and_not_ready_while_it_opens_its_log(caplog: pytest.LogCaptureFixture) -> None:
     node = FakeNode()
-    may_open, tries = threading.Event(), 0
+    is_opening, may_open, tries = threading.Event(), threading.Event(), 0
 
     def start() -> FakeNode:
         nonlocal tries
         tries += 1
         if tries < 3:
             raise UnavailableError("no room for the new file", retry_after_s=1.0)
+        is_opening.set()
         assert may_open.wait(20)
         return node
 
@@ -227,15 +214,14 @@ def test_a_node_is_alive_and_not_ready_while_it_opens_its_log(caplog: pytest.Log
             # Retry until the port is open.
             with contextlib.suppress(ConnectionRefusedError):
                 connection.connect()
-        for path, status, said in (
-            ("healthz", 200, "ok"),
-            ("readyz", 503, "The node is not ready"),
-            ("v1/status", 503, "The node is not ready"),
-        ):
-            connection.request("GET", f"/{path}")
-            answer = connection.getresponse()
-            text = answer.read().decode()
-            assert (answer.status, said in text) == (status, True), text
+        # Once a try has failed, the answers give its reason.
+        for why in ("", "no room for the new file"):
+            for path, status, said in (("healthz", 200, "ok"), ("readyz", 503, why), ("v1/status", 503, why)):
+                connection.request("GET", f"/{path}")
+                answer = connection.getresponse()
+                text = answer.read().decode()
+                assert (answer.status, said in text) == (status, True), text
+            assert is_opening.wait(20)
         connection.close()
         may_open.set()
 
@@ -253,7 +239,8 @@ def test_a_node_is_alive_and_not_ready_while_it_opens_its_log(caplog: pytest.Log
             await asyncio.wait_for(served, 20)
 
     asyncio.run(do())
-    assert [record.message for record in caplog.records].count("the log cannot be opened yet") == 1
+    reasons = [getattr(record, "facts", {}).get("why") for record in caplog.records]
+    assert reasons.count("no room for the new file") == 1
 
 
 def test_what_opening_refuses_for_good_ends_the_process() -> None:

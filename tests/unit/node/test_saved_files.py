@@ -1,12 +1,14 @@
 """Mistakes in a node's files and addresses, also invisible and huge ones, are refused with a sentence."""
 
 import pytest
+from sequencer._problems import problem_of
 from sequencer._project import read_types
 from sequencer.admin._connection import read_secret
 from sequencer.admin.endpoint import AdminClient, read_token
 from sequencer.errors import ConfigError, FailedError
 from sequencer.node.access import parse_rules
 from sequencer.node.config_file import parse_config, read_config
+from support.expected import expect_error
 from support.fakes.node import CLUSTER, DATA
 
 CONFIG = f'cluster = "{CLUSTER}"\nnode = 1\ndata = "{DATA[0]}"\ndirectory = "d"\nlisten = "127.0.0.1:0"\n'
@@ -14,40 +16,38 @@ CONFIG = f'cluster = "{CLUSTER}"\nnode = 1\ndata = "{DATA[0]}"\ndirectory = "d"\
 
 @pytest.mark.parametrize("parse", [parse_config, parse_rules])
 @pytest.mark.parametrize(
-    ("text", "why"),
+    "text",
     [
-        ("a = 1\nnode =\u00a01", r"line 2, column 7.*U\+00A0 \(no-break space\)"),
-        ("a = \u201cb\u201d", "left double quotation mark"),
-        ("a = ", "end of document"),
-        ("a = " + "[" * 5000 + "]" * 5000, "nested more than 100 levels"),
-        ("a." * 200 + "a = 1", "nested more than 100 levels"),
+        pytest.param("a = 1\nnode =\u00a01", id="space"),
+        pytest.param("a = \u201cb\u201d", id="quotes"),
+        pytest.param("a = ", id="end"),
+        pytest.param("a = " + "[" * 5000 + "]" * 5000, id="arrays"),
+        pytest.param("a." * 200 + "a = 1", id="keys"),
     ],
-    ids=["space", "quotes", "end", "arrays", "keys"],
 )
-def test_toml_is_refused_with_its_cause(parse, text, why):
-    with pytest.raises(ConfigError, match=why):
+def test_toml_is_refused_with_its_cause(parse, text):
+    with expect_error(ConfigError, numbers=True):
         parse(text)
 
 
 @pytest.mark.parametrize(
-    ("line", "why"),
+    "line",
     [
-        ('durability = "FSYNC"', 'Write one of "fsync", "memory"'),
-        (
-            'credentials = [{name = "a", role = "Peer"}]',
-            r'credentials\[0\].role: .* Write one of .*"peer"',
-        ),
+        pytest.param('durability = "FSYNC"', id="durability"),
+        pytest.param('credentials = [{name = "a", role = "Peer"}]', id="role"),
     ],
 )
-def test_a_wrong_choice_lists_the_right_ones(line, why):
-    with pytest.raises(ConfigError, match=why):
+def test_a_wrong_choice_lists_the_right_ones(line):
+    with expect_error(ConfigError, numbers=True):
         parse_config(CONFIG + line)
 
 
-@pytest.mark.parametrize(("content", "why"), [(b"\r\n", "it is empty"), (b"one\ntwo\n", "in one line")])
-def test_a_token_that_no_header_can_carry_is_refused(tmp_path, content, why):
+@pytest.mark.parametrize(
+    "content", [pytest.param(b"\r\n", id="empty"), pytest.param(b"one\ntwo\n", id="two lines")]
+)
+def test_a_token_that_no_header_can_carry_is_refused(tmp_path, content):
     (tmp_path / "token").write_bytes(content)
-    with pytest.raises(FailedError, match=why):
+    with expect_error(FailedError):
         read_token(tmp_path / "token")
 
 
@@ -55,7 +55,7 @@ def test_a_token_that_no_header_can_carry_is_refused(tmp_path, content, why):
 def test_a_huge_file_is_refused(tmp_path, read):
     with (tmp_path / "huge").open("wb") as file:
         file.truncate(17 << 20)
-    with pytest.raises((ConfigError, FailedError), match="more than 16 MiB"):
+    with expect_error((ConfigError, FailedError), numbers=True):
         read(tmp_path / "huge")
 
 
@@ -63,12 +63,13 @@ def test_a_huge_file_is_refused(tmp_path, read):
     "address", ["127.0.0.1:99999", "m:X", "[/x]", "a" * 64, "\udcff", "a b:1", "ftp://a"]
 )
 def test_a_wrong_admin_address_is_refused(address):
-    with pytest.raises(FailedError, match="not the address of an admin endpoint"):
+    with pytest.raises(FailedError) as raised:
         AdminClient(address)
+    assert problem_of(raised.value).code == "invalid_address"
 
 
 def test_a_project_file_that_is_nested_too_deeply_is_refused(tmp_path, monkeypatch):
     (tmp_path / "pyproject.toml").write_text("a = " + "[" * 5000 + "]" * 5000, encoding="utf-8")
     monkeypatch.chdir(tmp_path)
-    with pytest.raises(ConfigError, match="nested more than 100 levels"):
+    with expect_error(ConfigError, numbers=True):
         read_types()

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+from sequencer._problems import problem_of
 from sequencer.errors import ConfigError, CorruptionError
 from sequencer.object_store import ObjectStore, Sealing, new_key
 from sequencer.object_store._sealing import PART_BYTES
@@ -38,8 +39,9 @@ def test_keys_are_replaced_one_after_another(tmp_path: Path) -> None:
     assert [both.read(name) for name in ("plain", "old", "new")] == [b"before", b"data", b"data"]
     assert store_in(tmp_path, TWO).read("new") == b"data"
     for keys in ((TWO,), ()):
-        with pytest.raises(ConfigError, match="encrypted with the key"):
+        with pytest.raises(ConfigError) as raised:
             store_in(tmp_path, *keys).read("old")
+        assert (raised.value.path, bool(raised.value.key_id)) == ("SEQUENCER_STORE_KEY", True)
 
 
 def test_changed_and_exchanged_data_is_noticed(tmp_path: Path) -> None:
@@ -66,5 +68,6 @@ def test_keys_come_from_the_environment(tmp_path: Path, monkeypatch: pytest.Monk
     ObjectStore(str(tmp_path)).create("one", b"data")
     assert (tmp_path / "one").read_bytes().startswith(b"SQSEALED")
     monkeypatch.setenv("SEQUENCER_STORE_KEY", "too-short")
-    with pytest.raises(ConfigError, match="contains a word that is no key"):
+    with pytest.raises(ConfigError) as raised:
         ObjectStore(str(tmp_path))
+    assert problem_of(raised.value).code == "wrong_store_key"

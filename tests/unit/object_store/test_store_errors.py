@@ -15,6 +15,7 @@ from sequencer._problems import problem_of
 from sequencer.errors import ConfigError, NotAuthorizedError, UnavailableError
 from sequencer.object_store import ObjectStore, _bucket
 from sequencer_operator.certificates import issue, new_authority
+from support.expected import expect, expect_error
 
 NOBODY = "http://127.0.0.1:9"
 
@@ -66,24 +67,24 @@ def environment(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("status", "code", "kind", "advice"),
+    ("status", "code", "kind"),
     [
-        (400, "ExpiredToken", UnavailableError, ""),
-        (503, "SlowDown", UnavailableError, ""),
-        (403, "RequestTimeTooSkewed", UnavailableError, "clock"),
-        (403, "SignatureDoesNotMatch", NotAuthorizedError, "AWS_SECRET_ACCESS_KEY"),
-        (404, "NoSuchBucket", ConfigError, "the bucket does not exist"),
-        (400, "AuthorizationHeaderMalformed", ConfigError, "region="),
-        (501, "NotImplemented", ConfigError, "conditional writes"),
+        pytest.param(400, "ExpiredToken", UnavailableError, id="token"),
+        pytest.param(503, "SlowDown", UnavailableError, id="slow down"),
+        pytest.param(403, "RequestTimeTooSkewed", UnavailableError, id="clock"),
+        pytest.param(403, "SignatureDoesNotMatch", NotAuthorizedError, id="signature"),
+        pytest.param(404, "NoSuchBucket", ConfigError, id="bucket"),
+        pytest.param(400, "AuthorizationHeaderMalformed", ConfigError, id="region"),
+        pytest.param(501, "NotImplemented", ConfigError, id="conditional writes"),
     ],
 )
-def test_an_error_keeps_its_code_and_reason(status, code, kind, advice):
+def test_an_error_keeps_its_code_and_reason(status, code, kind):
     with serving(lambda _: (status, code, "It&apos;s\n\x1bso.")) as server:
         store = ObjectStore(server.url)
         for request in (lambda: store.create("a", b""), lambda: store.read("a"), lambda: store.list("a")):
             with pytest.raises(kind, match=f"{status} .*: {code}: It's so.*") as error:
                 request()
-            assert advice in str(error.value)
+            expect(error.value)
 
 
 @pytest.mark.parametrize(
@@ -160,11 +161,11 @@ def test_a_wrong_variable_is_named_when_the_store_is_opened(monkeypatch, variabl
 
 
 def test_a_dead_server_and_missing_credentials_differ(monkeypatch):
-    with pytest.raises(UnavailableError, match=f"{NOBODY} gives no valid answer .*Connection refused"):
+    with pytest.raises(UnavailableError, match=f"{NOBODY} .*Connection refused"):
         ObjectStore(f"s3://books?endpoint={NOBODY}").read("a")
     monkeypatch.delenv("AWS_ACCESS_KEY_ID")
     monkeypatch.delenv("AWS_SECRET_ACCESS_KEY")
-    with pytest.raises(UnavailableError, match=r"has no credentials.*Set AWS_ACCESS_KEY_ID"):
+    with expect_error(UnavailableError):
         ObjectStore(f"s3://books?endpoint={NOBODY}").read("a")
 
 
@@ -177,16 +178,16 @@ def test_a_private_ca_is_named_and_can_be_trusted(tmp_path, monkeypatch):
     tls.load_cert_chain(tmp_path / "server.pem")
     with serving(tls=tls) as server:
         url = f"s3://books?endpoint=https://localhost:{server.server_port}"
-        with pytest.raises(ConfigError, match=r"certificate .* unknown CA. Set AWS_CA_BUNDLE"):
+        with expect_error(ConfigError):
             ObjectStore(url).create("a", b"1")
         monkeypatch.setenv("AWS_CA_BUNDLE", str(tmp_path / "ca.pem"))
         assert ObjectStore(url).create("a", b"1") == b"1"
-        with pytest.raises(ConfigError, match=r"certificate .* another name"):
+        with expect_error(ConfigError):
             ObjectStore(url.replace("localhost", "127.0.0.1")).read("a")
 
 
 def test_a_name_that_no_object_can_have_is_refused():
-    with pytest.raises(ConfigError, match="the name is invalid"):
+    with expect_error(ConfigError):
         ObjectStore(f"s3://books?endpoint={NOBODY}").list("clusters/\x1b")
 
 
@@ -205,5 +206,5 @@ def test_azure_and_google_take_their_variables_without_line_ends(monkeypatch):
 
 def test_a_rare_variable_that_breaks_the_request_is_an_error_too(monkeypatch):
     monkeypatch.setenv("AWS_TOKEN", "a\nb")
-    with pytest.raises(ConfigError, match="environment variables"):
+    with expect_error(ConfigError):
         ObjectStore(f"s3://books?endpoint={NOBODY}").read("a")

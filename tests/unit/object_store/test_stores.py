@@ -12,6 +12,7 @@ from sequencer.cli.connection import ConnectionOptions
 from sequencer.errors import ConfigError, NotAuthorizedError, StorageError, UnavailableError
 from sequencer.object_store import Location, ObjectStore
 from sequencer.object_store._sealing import PART_BYTES
+from support.expected import expect_error
 
 
 @pytest.mark.parametrize(
@@ -35,37 +36,37 @@ def test_a_url_names_a_store(url: str, parsed: tuple[object, ...], shown: str) -
 
 
 @pytest.mark.parametrize(
-    ("url", "why"),
+    "url",
     [
-        ("ftp://a", "not the URL of an object store"),
-        ("s3:///b", "contains no bucket"),
-        ("file://host/b", "three slashes"),
-        ("s3://key:hidden@a/b", "contains credentials"),
-        ("s3://a/b?secret_access_key=hidden", "unknown option 'secret_access_key'"),
-        ("gs://a?region=b", "has no options"),
-        ("", "is empty"),
-        (" s3://a/b", "a space at an end"),
-        ("s3://a/b\r", "invisible character"),
+        "ftp://a",
+        "s3:///b",
+        "file://host/b",
+        "s3://key:hidden@a/b",
+        "s3://a/b?secret_access_key=hidden",
+        "gs://a?region=b",
+        "",
+        " s3://a/b",
+        "s3://a/b\r",
         *(
-            (url, "not the URL of an object store")
+            url
             for url in ("s3:a/b", "s3:/a/b", "s3//a", "file:/a", "s3:key:hidden@a", "a/b?region=c", "s3://[a")
         ),
-        ("$BACKUPS/a", "begin with ./"),
-        ("~nobody-of-that-name/a", "begin with ./"),
-        ("file:///C#/a", "Write %23"),
-        ("file:///why?", "%3F"),
-        ("s3://a/b#c", "Write %23"),
-        ("file:///a,file:///b", "several stores"),
-        ("/a,/b", "several stores"),
-        ("/a;s3://key:hidden@b", "several stores"),
-        ("file:///a%00b", "invisible character"),
-        ("s3://host:9000/a", "follow a question mark"),
-        ("s3://a/b&region=c", "follow a question mark"),
-        ("s3://a?region=b&region=c", "an option twice"),
-        ("s3://a?region=", "no region"),
-        ("s3://a?region=b%0A", "no region"),
+        "$BACKUPS/a",
+        "~nobody-of-that-name/a",
+        "file:///C#/a",
+        "file:///why?",
+        "s3://a/b#c",
+        "file:///a,file:///b",
+        "/a,/b",
+        "/a;s3://key:hidden@b",
+        "file:///a%00b",
+        "s3://host:9000/a",
+        "s3://a/b&region=c",
+        "s3://a?region=b&region=c",
+        "s3://a?region=",
+        "s3://a?region=b%0A",
         *(
-            (f"s3://a?endpoint={endpoint}", "Write http://")
+            f"s3://a?endpoint={endpoint}"
             for endpoint in (
                 "127.0.0.1:9",
                 "",
@@ -77,8 +78,8 @@ def test_a_url_names_a_store(url: str, parsed: tuple[object, ...], shown: str) -
         ),
     ],
 )
-def test_a_wrong_url_is_explained_without_its_secrets(url: str, why: str) -> None:
-    with pytest.raises(ConfigError, match=why) as error:
+def test_a_wrong_url_is_explained_without_its_secrets(url: str) -> None:
+    with expect_error(ConfigError, numbers=True) as error:
         Location.parse(url)
     assert "hidden" not in str(error.value)
     assert error.value.path == "store"
@@ -106,11 +107,11 @@ def test_objects_are_written_once_listed_read_and_deleted(tmp_path: Path) -> Non
 def test_missing_and_truncated_objects_are_errors(tmp_path: Path) -> None:
     store = ObjectStore(f"file://{tmp_path}")
     store.create("one", b"123")
-    with pytest.raises(StorageError, match="has no object two"):
+    with expect_error(StorageError):
         list(store.download("two", 3))
-    with pytest.raises(StorageError, match="has 3 bytes instead of 4"):
+    with expect_error(StorageError, numbers=True):
         list(store.download("one", 4))
-    with pytest.raises(StorageError, match="the file does not exist"):
+    with expect_error(StorageError):
         store.upload("two", tmp_path / "two")
     assert store.list("nothing") == []
 
@@ -134,20 +135,20 @@ def test_a_space_in_the_variable_makes_no_second_store(monkeypatch):
         monkeypatch.setenv("SEQUENCER_STORE", value)
         return [Location.parse(url).folder for url in ConnectionOptions().stores()]
 
-    with pytest.raises(ConfigError, match="Write %20"):
+    with expect_error(ConfigError, numbers=True):
         stores("file:///My Backups/main")
     assert stores("file:///My%20Backups/main /other") == ["/My Backups/main", "/other"]
 
 
 def test_only_a_write_creates_the_directory(tmp_path):
     path = tmp_path / "new" / "store"
-    with pytest.raises(ConfigError, match="the directory does not exist"):
+    with expect_error(ConfigError):
         ObjectStore(str(path), must_exist=True)
     store = ObjectStore(str(path))
     assert (store.list("a"), store.read("a/b"), list(tmp_path.iterdir())) == ([], None, [])
     store.create("a/b", b"1")
     assert ObjectStore(str(path), must_exist=True).read("a/b") == b"1"
-    with pytest.raises(ConfigError, match="a/b is not a directory"):
+    with expect_error(ConfigError):
         ObjectStore(str(path / "a/b/c"))
 
 
@@ -171,18 +172,18 @@ def test_a_power_loss_at_any_sync_leaves_the_object_whole_or_absent(tmp_path, mo
 
 
 @pytest.mark.parametrize(
-    ("number", "kind", "text"),
+    ("number", "kind"),
     [
-        (errno.EROFS, NotAuthorizedError, "the store is read-only"),
-        (errno.EACCES, NotAuthorizedError, "Permission denied"),
-        (errno.ENOSPC, UnavailableError, "No space left"),
+        pytest.param(errno.EROFS, NotAuthorizedError, id="EROFS"),
+        pytest.param(errno.EACCES, NotAuthorizedError, id="EACCES"),
+        pytest.param(errno.ENOSPC, UnavailableError, id="ENOSPC"),
     ],
 )
-def test_a_failed_write_leaves_nothing_and_says_whether_to_retry(tmp_path, monkeypatch, number, kind, text):
+def test_a_failed_write_leaves_nothing_and_says_whether_to_retry(tmp_path, monkeypatch, number, kind):
     def fail(*_):
         raise OSError(number, os.strerror(number))
 
     monkeypatch.setattr(os, "fsync", fail)
-    with pytest.raises(kind, match=text):
+    with expect_error(kind):
         ObjectStore(str(tmp_path)).create("one", b"1")
     assert list(tmp_path.iterdir()) == []

@@ -105,7 +105,9 @@ def test_a_slow_query_is_named_by_its_outermost_function_and_its_innermost_line(
     first, second = turn()
     assert (first.inside, second.inside) == ("", peek.__qualname__)
     assert second.where == f"test_onlooker.py:{search.__code__.co_firstlineno + 2}"
-    assert "peek` has kept it" in explain_stall(window_of(second), 1).why
+    stall = explain_stall(window_of(second), 1)
+    assert (stall.handler, [step.command for step in stall.steps]) == (peek.__qualname__, [""])
+    assert "peek`" in stall.why
 
 
 def test_the_sample_of_a_replica_with_tables_counts_the_rows_of_a_switch():
@@ -125,7 +127,9 @@ def test_a_stall_names_the_one_state_machine_that_runs():
     sample = ReplicaSample(
         version=1, replica=1, run=1, position=0, running="Book.bid + Fees.charge", inside="Fees.charge"
     )
-    assert explain_stall(window_of(sample), 1).why.startswith("`Fees.charge` has been running")
+    stall = explain_stall(window_of(sample), 1)
+    assert ("`Fees.charge`" in stall.why, "Book.bid" in stall.why) == (True, False)
+    assert stall.steps[0].command == "trace"
 
 
 def window_of(sample):

@@ -3,6 +3,7 @@
 import pytest
 from sequencer.node.status import decode_status
 from sequencer.performance import VerdictKind as Kind
+from support.expected import expect
 from support.queue_model import BID, CANCEL, FOREIGN, FRAME_BYTES, GIB, STEP_S, Model, Replica
 
 
@@ -74,8 +75,7 @@ def test_the_verdict_stays_while_the_handler_is_slow_and_ends_when_it_is_fast_ag
     model.costs[BID] = 0.002
     model.run(25)
     began_s = model.now_s
-    text = only(model.run(1000)).text
-    assert text.startswith("In auctions, `Auctions.bid` takes 2 ms, 2.0 times as long as 1")
+    expect(only(model.run(1000)).text, numbers=True)
     assert all(verdicts for at_s, verdicts in model.seen if at_s >= began_s)
     model.costs[BID] = 0.001
     assert model.run(15).verdicts == ()
@@ -142,12 +142,10 @@ def test_an_overload_is_a_growing_backlog_and_then_lag_and_names_the_slowed_hand
     assert {handler for _, handler in model.kinds()} == {"Auctions.bid"}
     verdict, (service,) = only(model.performance), model.performance.services
     assert verdict.is_critical
-    assert verdict.text.startswith(
-        "auctions is 9.4 s behind and falling back; `Auctions.bid` takes 49.1 ms, 49 times as"
-    )
+    expect(verdict.text, numbers=True)
     assert service.backlog == pytest.approx(sum(one[2] for one in model.replicas[1].queue), rel=0.15)
     model.rates[BID] = 2
-    assert "behind but catching up" in only(model.run(9)).text
+    expect(only(model.run(9)).text)
     assert only(model.run(20)).kind == Kind.SLOWING_HANDLER
 
 
@@ -181,15 +179,13 @@ def test_lag_without_a_core_does_not_blame_a_handler():
         replica.speed = 0.05
     verdict = only(model.run(20))
     assert (verdict.kind, verdict.handler) == (Kind.LAGGING, "")
-    assert "waits for a core 95 % of the time" in verdict.text
+    expect(verdict.text, numbers=True)
 
 
 def test_a_handler_that_waits_instead_of_computing_is_named():
     model = Model()
     model.rates[BID], model.costs[BID], model.computing = 2, 0.9, 0.001
-    assert only(model.run(20)).text.endswith(
-        "; `Auctions.bid` runs most of the time, but waits instead of computing."
-    )
+    expect(only(model.run(20)).text)
 
 
 def test_a_service_that_needs_nearly_a_whole_core_is_busy_after_a_minute():
@@ -209,14 +205,8 @@ def test_a_stuck_service_is_named_within_five_seconds_of_one_input(how, seed):
         replica.is_halted = how == "halted"
     model.publish(BID)
     verdict = only(model.run(5))
-    words = {
-        "endless": "`Auctions.bid` has been running",
-        "paused": "silent",
-        "killed": "no replica",
-        "halted": "halted",
-    }
     assert (verdict.kind, verdict.is_critical) == (Kind.STUCK, True)
-    assert words[how] in verdict.text
+    expect(verdict.text)
     assert only(model.run(60)).kind == Kind.STUCK
 
 
@@ -270,8 +260,8 @@ def test_nothing_is_fine_without_evidence():
     for replica in model.replicas.values():
         replica.is_sampling = False
     model.rates[BID] = 10
-    assert "have not arrived yet" in model.run(1).services[0].why_unknown
-    assert "older than 0.3.0: 1, 2" in model.run(10).services[0].why_unknown
+    expect(model.run(1).services[0].why_unknown)
+    expect(model.run(10).services[0].why_unknown, numbers=True)
     model.steps += 60
     assert model.evidence.performance(decode_status(model.node.status())) is None
 
@@ -296,20 +286,20 @@ def test_canaries_and_diverged_replicas_do_not_hide_a_stuck_service():
 
 
 @pytest.mark.parametrize(
-    ("change", "words"),
+    "change",
     [
-        ({"factor": 2.6}, "is slow: `Auctions.bid` takes 2.6 ms there"),
-        ({"speed": 0.1}, "behind and falling back, and the others are not; replica 2 waits for a core"),
-        ({"factor": 1e9}, "is stuck, and the others are not"),
-        ({"is_sampling": False}, "has been silent"),
+        pytest.param({"factor": 2.6}, id="slow handler"),
+        pytest.param({"speed": 0.1}, id="no core"),
+        pytest.param({"factor": 1e9}, id="stuck"),
+        pytest.param({"is_sampling": False}, id="silent"),
     ],
 )
-def test_one_slow_replica_has_a_verdict_of_its_own(change, words):
+def test_one_slow_replica_has_a_verdict_of_its_own(change):
     model = busy_model(noise=0.01)
     vars(model.replicas[2]).update(change)
     verdict = only(model.run(40))
     assert (verdict.replica, verdict.is_critical) == (2, False)
-    assert words in verdict.text
+    expect(verdict.text, numbers=True)
     assert {kind for kind, _ in model.kinds()} == {Kind.SLOW_REPLICA}
 
 
@@ -326,10 +316,7 @@ def test_a_service_that_has_lost_one_of_two_agreeing_replicas_stays_stuck_althou
     began_s = model.now_s
     verdict = only(model.run(30, lambda: model.service.update(applied=model.end)))
     assert all(verdicts for at_s, verdicts in model.seen if at_s >= began_s)
-    assert (
-        "replica 2 is not connected, and it needs 2 that agree; its oldest input has waited for 3"
-        in verdict.text
-    )
+    expect(verdict.text, numbers=True)
 
 
 def test_the_answers_of_another_replica_do_not_hide_the_lag_of_a_silent_one():
@@ -358,12 +345,8 @@ def grow(model, bytes_per_s):
 def test_a_growing_state_is_named_with_its_attribute_until_it_stops_growing():
     model = Model()
     text = only(model.run(200, grow(model, 2**20))).text
-    assert "grows by 3.5 GiB per hour, so it will reach its limit of 4.0 GiB in about 64 min" in text
-    assert ("`Auctions.bids` has 19," in text, "Auctions.ids" in text, "Auctions.fees" in text) == (
-        True,
-        True,
-        False,
-    )
+    expect(text, numbers=True)
+    assert [f"Auctions.{name}" in text for name in ("bids", "ids", "fees")] == [True, True, False]
     assert model.run(60).verdicts == ()
 
 
@@ -372,7 +355,7 @@ def test_the_forecast_of_a_growing_state_counts_the_copy_of_the_process():
     for replica in model.replicas.values():
         replica.copy_share = 1.0
     text = only(model.run(200, grow(model, 2**20))).text
-    assert "limit of 4.0 GiB in about 30 min, in a snapshot or a switch, which needs 49" in text
+    expect(text, numbers=True)
 
 
 def test_slow_growth_and_one_step_are_no_verdict():
@@ -384,10 +367,14 @@ def test_slow_growth_and_one_step_are_no_verdict():
 
 
 @pytest.mark.parametrize(
-    ("is_log", "may_grow_bytes", "words"),
-    [(True, 2**60, "the log takes"), (False, 2**60, "other files take"), (True, GIB, None)],
+    ("is_log", "may_grow_bytes", "fills"),
+    [
+        pytest.param(True, 2**60, True, id="log"),
+        pytest.param(False, 2**60, True, id="other files"),
+        pytest.param(True, GIB, False, id="trimmed log"),
+    ],
 )
-def test_a_disk_that_will_be_full_is_named_unless_trims_stop_the_log(is_log, may_grow_bytes, words):
+def test_a_disk_that_will_be_full_is_named_unless_trims_stop_the_log(is_log, may_grow_bytes, fills):
     model = Model(replicas=0)
     model.log_may_grow_bytes = may_grow_bytes
 
@@ -396,18 +383,18 @@ def test_a_disk_that_will_be_full_is_named_unless_trims_stop_the_log(is_log, may
         model.end += 2**20 * is_log
 
     verdicts = model.run(320, fill).verdicts
-    if words is None:
+    if not fills:
         assert verdicts == ()
     else:
-        assert verdicts[0].text.startswith(
-            f"The disk of node 1 will be full in about 3 h: {words} 35.2 GiB per hour"
-        )
+        assert (verdicts[0].kind, verdicts[0].is_log_the_cause) == (Kind.DISK_FILLING, is_log)
+        expect(verdicts[0].text, numbers=True)
 
 
 def test_a_clock_that_is_off_is_named():
     model = Model()
     model.status = {"clock": {"held_back_ns": 60 * 10**9}}
-    assert only(model.run(1)).text.startswith("The log's clock is 60 s behind that of node 1")
+    problem = only(model.run(1)).problem
+    assert (problem.code, problem.facts) == ("clock_off", {"node": 1, "ahead_s": -60})
 
 
 def test_a_node_that_has_lost_the_leadership_judges_no_service():

@@ -41,7 +41,7 @@ def test_a_growing_state_is_named_with_its_attribute():
     *_, (_, _, found) = replay("growing", every=50)
     (verdict,) = found.verdicts
     assert verdict.kind == "growing_state"
-    assert "`Auctions.bids` has" in verdict.text
+    assert "`Auctions.bids`" in verdict.text
 
 
 def test_each_endless_handler_is_named():

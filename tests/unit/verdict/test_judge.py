@@ -13,6 +13,7 @@ from sequencer.verdict import HandledSchema, ReplicaReport, Terms, Verdict, judg
 from sequencer.verdict.service_facts import advised_steps
 from sequencer.verdict.switch_record import plan_switch
 from sequencer_operator.node_answers import verdict_facts
+from support.expected import expect
 
 ROUND = Round(request=800, epoch=5, position=800, digest=7, export_s=1, transfer_s=2, convert_s=3)
 DEPOSIT = HandledSchema(id=401, name="Deposit", version=2)
@@ -89,54 +90,88 @@ def test_a_ready_version_has_its_pause_and_a_record_that_is_bound_to_epoch_and_c
 
 
 @pytest.mark.parametrize(
-    ("service", "words"),
+    ("service", "code"),
     [
-        (view(active()), "active already"),
-        (view(active(), standby(2), reports=None), "active already"),
-        (view(active(), standby(2), standby(3), silent=[3]), "replica 3 of version 3 sends no reports"),
-        (view(active(), standby(2), silent=[1]), "replica 1 of version 2 sends no reports"),
-        (view(active(), standby(2), standby(9, 1), silent=[9]), "replica 9 of version 1 sends no reports"),
-        (view(active(), standby(2), stale=[2]), "last report 60 s ago"),
-        (view(active(), standby(2), stale=[1]), "too few replicas of version 2"),
-        (view(standby(2)), "too few replicas of version 2"),
-        (view(active(), standby(2), diverged=[1]), "too few replicas of version 2"),
-        (view(active(methods=()), standby(2)), "replica 1 cannot hand over"),
-        (view(active(), standby(2, replicas=2)), "only 1 of 2 replicas"),
-        (view(active(), active(5), standby(2), agree=2), "2 are needed"),
-        (view(active(), standby(2), standby(2)), "the same number"),
-        (view(active(), standby(2), standby(3, code="other")), "differ in their code"),
-        (view(active(), standby(2), standby(3, methods=())), "not all canaries"),
-        (view(active(), standby(2, methods=())), "a state of their own"),
-        (view(active(), standby(2, epoch=4)), "up to epoch 5"),
-        (view(active(), standby(2, canary=None)), "compared nothing"),
-        (view(active(), standby(2, rounds=[])), "not rehearsed"),
-        (view(active(), standby(2, rounds=[replace(ROUND, age_s=121)])), "not rehearsed"),
-        (view(active(), standby(2, rounds=[replace(ROUND, epoch=4)])), "not rehearsed"),
-        (view(active(), standby(2, rounds=[replace(ROUND, method="in_process")])), "not rehearsed"),
-        (view(active(), standby(2), standby(3, rounds=[replace(ROUND, request=900)])), "not rehearsed"),
-        (view(active(), standby(2), standby(3, rounds=[replace(ROUND, digest=8)])), "state differently"),
-        (
-            view(active(), standby(2), standby(3, rounds=[ROUND, replace(ROUND, request=900, problem="no")])),
-            "no",
+        pytest.param(view(active()), "already_active", id="no canary"),
+        pytest.param(view(active(), standby(2), reports=None), "already_active", id="released leader"),
+        pytest.param(
+            view(active(), standby(2), standby(3), silent=[3]), "report_missing", id="silent canary"
         ),
-        (view(active(), standby(2, rounds=[replace(ROUND, lost=["Till.held"])])), "would lose Till.held"),
-        (view(active(), standby(2, found=DIFFERING)), "1 messages get other answers"),
-        (view(active(), standby(2), objections=objection()), "has found 4 differences"),
-        (view(active(), standby(2), withdrawn=[{"version": 3}]), "was withdrawn"),
-        (view(active(), standby(2, schemas=OLD_READER)), "would skip acknowledged messages"),
-        (view(active(), standby(2), switch=PENDING), "is pending"),
-        (view(active(), standby(2), until=96), "has not ended its epoch"),
-        (view(active(), standby(2), cluster_version=2), "the cluster has version 2"),
-        (
+        pytest.param(view(active(), standby(2), silent=[1]), "report_missing", id="silent active replica"),
+        pytest.param(
+            view(active(), standby(2), standby(9, 1), silent=[9]), "report_missing", id="silent old replica"
+        ),
+        pytest.param(view(active(), standby(2), stale=[2]), "report_missing", id="stale canary"),
+        pytest.param(view(active(), standby(2), stale=[1]), "no_handover", id="stale active replica"),
+        pytest.param(view(standby(2)), "no_handover", id="no active replica"),
+        pytest.param(view(active(), standby(2), diverged=[1]), "no_handover", id="diverged"),
+        pytest.param(view(active(methods=()), standby(2)), "no_handover", id="active replica without method"),
+        pytest.param(view(active(), standby(2, replicas=2)), "too_few_replicas", id="unseen replica"),
+        pytest.param(
+            view(active(), active(5), standby(2), agree=2), "too_few_replicas", id="too few to agree"
+        ),
+        pytest.param(view(active(), standby(2), standby(2)), "replicas_unlike", id="same number"),
+        pytest.param(
+            view(active(), standby(2), standby(3, code="other")), "replicas_unlike", id="other code"
+        ),
+        pytest.param(view(active(), standby(2), standby(3, methods=())), "no_method", id="mixed methods"),
+        pytest.param(view(active(), standby(2, methods=())), "no_method", id="own state"),
+        pytest.param(view(active(), standby(2, epoch=4)), "report_missing", id="old epoch"),
+        pytest.param(view(active(), standby(2, canary=None)), "not_comparing", id="no comparison"),
+        pytest.param(view(active(), standby(2, rounds=[])), "not_rehearsed", id="no round"),
+        pytest.param(
+            view(active(), standby(2, rounds=[replace(ROUND, age_s=121)])), "not_rehearsed", id="old round"
+        ),
+        pytest.param(
+            view(active(), standby(2, rounds=[replace(ROUND, epoch=4)])),
+            "not_rehearsed",
+            id="round of an old epoch",
+        ),
+        pytest.param(
+            view(active(), standby(2, rounds=[replace(ROUND, method="in_process")])),
+            "not_rehearsed",
+            id="round of another method",
+        ),
+        pytest.param(
+            view(active(), standby(2), standby(3, rounds=[replace(ROUND, request=900)])),
+            "not_rehearsed",
+            id="no common round",
+        ),
+        pytest.param(
+            view(active(), standby(2), standby(3, rounds=[replace(ROUND, digest=8)])),
+            "conversions_differ",
+            id="other digest",
+        ),
+        pytest.param(
+            view(active(), standby(2), standby(3, rounds=[ROUND, replace(ROUND, request=900, problem="no")])),
+            "conversion_failed",
+            id="later round fails",
+        ),
+        pytest.param(
+            view(active(), standby(2, rounds=[replace(ROUND, lost=["Till.held"])])), "would_lose", id="loss"
+        ),
+        pytest.param(view(active(), standby(2, found=DIFFERING)), "answers_differ", id="other answers"),
+        pytest.param(view(active(), standby(2), objections=objection()), "objection", id="objection"),
+        pytest.param(
+            view(active(), standby(2), withdrawn=[{"version": 3}]), "version_withdrawn", id="withdrawn"
+        ),
+        pytest.param(view(active(), standby(2, schemas=OLD_READER)), "would_skip_messages", id="old schema"),
+        pytest.param(view(active(), standby(2), switch=PENDING), "switch_unfinished", id="pending switch"),
+        pytest.param(view(active(), standby(2), until=96), "switch_unfinished", id="open epoch"),
+        pytest.param(view(active(), standby(2), cluster_version=2), "not_finalized", id="cluster version"),
+        pytest.param(
             view(active(environment="a"), standby(2, environment="b", methods=("frame_continued",))),
-            "other packages",
+            "no_method",
+            id="other packages",
         ),
     ],
 )
-def test_one_fault_prevents_the_promotion(service, words):
+def test_one_fault_prevents_the_promotion(service, code):
     found = verdict(service)
     assert not found.is_ready
-    assert words in "; ".join(found.unmet)
+    (problem,) = (one for one in found.problems if one.code == code)
+    # Several faults share a code, and their texts name the replicas and the numbers.
+    expect(problem.text, numbers=True)
     sent = msgspec.json.decode(msgspec.json.encode(found), type=Verdict)
     assert [one.text for one in sent.problems] == [f"{one}." for one in found.unmet]
     # A released leader sends only the texts.
@@ -192,20 +227,21 @@ def test_no_option_waives_more_than_it_names(service, arguments):
 
 
 @pytest.mark.parametrize(
-    ("history", "version", "words"),
+    ("history", "version", "code"),
     [
         ([switch(2, 1)], 1, None),
         ([switch(2, 1), switch(2, 2), switch(3, 2, "void")], 1, None),
         ([switch(3, 1), switch(1, 3), switch(2, 1)], 1, None),
-        ([switch(2, 1), switch(3, 2), switch(2, 3)], 3, "has returned to version 2 already"),
-        ([], 0, "names no version before version 2"),
+        ([switch(2, 1), switch(3, 2), switch(2, 3)], 3, "already_returned"),
+        ([], 0, "no_earlier_version"),
     ],
 )
-def test_a_rollback_returns_to_the_version_that_the_log_names_whatever_it_answers(history, version, words):
+def test_a_rollback_returns_to_the_version_that_the_log_names_whatever_it_answers(history, version, code):
     old = standby(2, 1, found=DIFFERING, schemas=OLD_READER)
     found = verdict(view(active(), old, standby(3), history=history), rollback=True)
     assert (found.version, found.kind) == (version, "rollback")
-    assert words in found.unmet[0] if words else found.is_ready
+    assert [(one.code, one.facts["active"]) for one in found.problems] == ([(code, 2)] if code else [])
+    assert found.is_ready == (code is None)
     if found.is_ready:
         assert plan_switch(found, Terms(), agree=1, image="", previous_image="").schemas == ((401, 1),)
 
@@ -235,7 +271,7 @@ def test_the_advice_names_the_option_that_accepts_a_finding(found, flag, gates):
 def test_a_canary_whose_copy_of_the_old_code_differs_is_advised_to_do_without_it():
     found = verdict(view(active(), standby(2, previous=(2,), found={"control": "the copy differs"})))
     (advice,) = found.advice
-    assert "neither --previous nor --recompute" in advice
+    expect(advice)
     assert "canary start MODULE:CLASS --name till --version 3" in advice
 
 
@@ -244,20 +280,24 @@ def test_old_code_returns_in_the_active_replicas_only_if_it_has_had_their_packag
     history = [switch(2, 1) | {"method": method}]
     found = verdict(view(active(previous=(1,)), history=history), rollback=True)
     assert found.run_by == run_by
-    assert ("Start a replica with the code of version 1" in " ".join(found.advice)) == (run_by is None)
+    steps = [step for one in found.problems for step in one.steps]
+    starts = [step.words for step in steps if step.command == "service canary start"]
+    assert any("--name till --version 1 " in one for one in starts) == (run_by is None)
 
 
 def test_a_rollback_names_a_replica_with_its_own_state_only_if_it_needs_that_replica():
     service = view(active(), standby(2, 1), standby(3, 1, methods=()), history=[switch(2, 1)])
     assert verdict(service, rollback=True).is_ready
     found = verdict(service, rollback=True, replicas=2)
-    assert found.unmet[0].endswith("a state of their own, and take no other: 3")
-    assert found.advice[0].startswith("Stop them")
+    assert (found.problems[0].code, found.problems[0].facts["replicas"]) == ("no_method", [3])
+    expect(found.advice[0])
 
 
 def test_a_version_that_recomputes_needs_consent_to_skip_past_messages():
     service = view(active(), standby(2, rounds=[], found={"unreadable": 3}, methods=("frame_recomputed",)))
-    assert "would lose past messages" in verdict(service).unmet[0]
+    problem = verdict(service).problems[0]
+    assert problem.code == "would_lose"
+    expect(problem.text)
     assert verdict(service, may_lose=("*",)).is_ready
 
 
@@ -291,9 +331,10 @@ def test_a_rollback_names_the_messages_that_the_older_code_would_skip():
     found = verdict(
         view(active(), standby(2, 1, schemas=OLD_READER), schemas=emitted), rollback=True, may_lose=("*",)
     )
-    assert "would skip acknowledged messages" in found.unmet[0]
+    assert found.problems[0].code == "would_skip_messages"
     found = verdict(view(active(), standby(2, 1, schemas=())), rollback=True)
-    assert found.unmet == ("version 1 would lose future messages of type Deposit",)
+    assert (found.version, [one.code for one in found.problems]) == (1, ["would_lose"])
+    assert found.problems[0].facts["lost"] == ["future messages of type Deposit"]
 
 
 def test_the_code_of_a_finding_reaches_the_operator():
@@ -309,6 +350,7 @@ def test_the_code_of_a_finding_reaches_the_operator():
         ("so it would skip acknowledged messages", "future messages of type A", [], False),
         ("so it would skip acknowledged messages", "future messages of type A", None, True),
     ],
+    ids=["named", "not named", "released"],
 )
 def test_the_words_of_a_way_back_count_only_from_a_released_replica(
     obstacle, lost, of_messages, is_about_messages
@@ -326,7 +368,8 @@ def test_the_words_of_a_way_back_count_only_from_a_released_replica(
     service = view(active(previous=(1,), canary=canary), history=[switch(2, 1) | {"method": "in_process"}])
     first, loss = verdict(service, rollback=True).problems
     assert first.code == ("would_skip_messages" if is_about_messages else "no_return")
-    assert bool(first.steps) == loss.advice().startswith("Keep the handlers") == is_about_messages
+    assert bool(first.steps) == is_about_messages
+    expect(loss.advice())
 
 
 @pytest.mark.parametrize(("broken", "blamed"), [(["Till.a"], ["Till.a"]), ([], []), (None, ["Till.b"])])

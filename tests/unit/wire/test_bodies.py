@@ -3,7 +3,6 @@
 from pathlib import Path
 
 import msgspec
-import pytest
 from sequencer import FrameKind, Position, Term
 from sequencer._native import Frame, decode_frames, encode_frame, encode_record, encode_version
 from sequencer._records._bodies import (
@@ -26,6 +25,7 @@ from sequencer._records._bodies import (
 )
 from sequencer.errors import FailedError
 from sequencer.state_machine import Diverged
+from support.expected import expect_error
 
 VECTORS = Path(__file__).parents[2] / "data" / "wire" / "bodies.json"
 
@@ -118,5 +118,5 @@ def test_only_a_cluster_version_frame_of_version_0_holds_a_typed_record() -> Non
 
 
 def test_a_body_that_cannot_be_read_gives_no_made_up_value() -> None:
-    with pytest.raises(FailedError, match="0x0102 of a progress frame"):
+    with expect_error(FailedError, numbers=True):
         read_digest(b"\x01\x02")

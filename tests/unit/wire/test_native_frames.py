@@ -16,6 +16,7 @@ from sequencer import (
     UnsupportedError,
     _native,
 )
+from support.expected import expect_error
 
 START = Position(0)
 AT = Position(72)
@@ -90,7 +91,7 @@ def test_frame_kinds_are_those_of_the_crate(number: int) -> None:
     ],
 )
 def test_damage_is_corruption_and_names_the_position(data: bytes, at: Position, previous_term: Term) -> None:
-    with pytest.raises(CorruptionError, match=f"position {at}") as caught:
+    with pytest.raises(CorruptionError, match=rf"\b{at}\b") as caught:
         _native.decode_frames(data, at=at, previous_term=previous_term)
     assert caught.value.position == at
 
@@ -114,12 +115,12 @@ def test_the_largest_payload_fits_and_one_byte_more_does_not() -> None:
 
 
 def test_a_frame_belongs_to_a_term() -> None:
-    with pytest.raises(RejectedError, match="Term 0"):
+    with expect_error(RejectedError, numbers=True):
         _native.encode_frame(FrameKind.MESSAGE, b"", at=AT, term=Term(0))
 
 
 def test_terms_rise() -> None:
-    with pytest.raises(RejectedError, match="Term 3 cannot follow term 3"):
+    with expect_error(RejectedError, numbers=True):
         _native.encode_new_term(at=AT, term=TERM, previous_term=TERM, leader=NodeId(1), timestamp_ns=0)
 
 
@@ -129,9 +130,9 @@ def test_a_new_term_has_an_encoder_of_its_own() -> None:
 
 
 def test_a_frame_ends_within_the_positions() -> None:
-    with pytest.raises(RejectedError, match="position"):
+    with expect_error(RejectedError):
         _native.encode_frame(FrameKind.MESSAGE, b"", at=Position(2**64 - 8), term=TERM)
-    with pytest.raises(RejectedError, match="position"):
+    with expect_error(RejectedError):
         _native.decode_frames(MESSAGE, at=Position(2**64 - 8), previous_term=TERM)
 
 

@@ -43,6 +43,7 @@ from sequencer.archiving import ArchiveReports
 from sequencer.errors import TooLargeError
 from sequencer.node.service_view import SwitchOutcome, decode_view, record_command, skip_command, view_command
 from sequencer.types import FrameKind, Position, Term
+from support.expected import expect_error
 from support.stepped.cluster import SteppedCluster
 from support.stepped.requester import Requester
 
@@ -93,7 +94,7 @@ def test_every_record_of_switches_has_a_value_with_the_same_fields():
 def test_an_explanation_is_shortened_and_any_other_long_text_is_refused():
     void = read_frame(frame_of(encode(Void(request=8, reason=VoidReason.FAILED, text="x" + "é" * 999))))
     assert void.text == "x" + "é" * (TEXT_BYTES_MAX // 2 - 1)
-    with pytest.raises(ValueError, match=r"image .* more than 1,024 bytes"):
+    with expect_error(ValueError, numbers=True):
         encode(ActiveImage(epoch=1, image="x" * (TEXT_BYTES_MAX + 1)))
 
 
