@@ -13,12 +13,15 @@ import os
 import sys
 import time
 from collections import Counter
+from functools import partial
 from importlib import import_module
 
-from life import kept_histories
+from life import kept_histories, planting
 from life.search import play_for, workers
 
 _SHOWN_MAX = 3
+_SEEDS_PER_COMMIT = 100_000
+"""The Makefile multiplies the number of the commit by this, to get the first seed."""
 
 
 def main(suite="life"):
@@ -71,9 +74,7 @@ def main(suite="life"):
             command = f"make {target} FIRST={one.seed} LIFE='--steps={steps}"
             print(f"Repeat it with: {command}'")
             print(f"Make it a named test with: {command} --keep=what-must-hold'\n", flush=True)
-        planted, missed = _plant(
-            suite, wishes.mutations, slice(wishes.first % wishes.plant_every, None, wishes.plant_every), each
-        )
+        planted, missed = _plant(suite, wishes.mutations, share_of(wishes.first, wishes.plant_every), each)
     counts = sum((one.counts for one in outcomes), Counter())
     for name, count in sorted(counts.items()):
         print(f"{count:9}  {name}")
@@ -90,18 +91,23 @@ def main(suite="life"):
     return int(bool(failed or missed))
 
 
+def share_of(first, every):
+    """Return the slice of the mutations that a run plants. Consecutive commits take turns, as do consecutive seeds."""
+    return slice(sum(divmod(first, _SEEDS_PER_COMMIT)) % every, None, every)
+
+
 def _plant(suite, names, share, each):
     """Return how many mutations were planted, and how many of them were missed."""
     if names is None:
         return 0, 0
-    mutations = import_module(f"{suite}.mutations")
-    names, missed = (names or list(mutations.MUTATIONS))[share], 0
-    for name, (outcome, is_hint) in zip(names, each(mutations.hunt, names), strict=True):
+    mutations = import_module(f"{suite}.mutations").MUTATIONS
+    names, missed = (names or list(mutations))[share], 0
+    for name, outcome in zip(names, each(partial(planting.hunt, suite), names), strict=True):
         missed += outcome is None
         if outcome is None:
-            print(f"MISSED  {name}: none of {mutations.SEEDS} histories breaks a property", flush=True)
+            print(f"MISSED  {name}: no history breaks a property", flush=True)
         else:
-            note = "" if is_hint else "; make it the hint in mutations.py"
+            note = "" if outcome.seed == mutations[name].hint else "; make it the hint in mutations.py"
             print(f"found   {name}: seed {outcome.seed} breaks '{outcome.broken}'{note}", flush=True)
     return len(names), missed
 

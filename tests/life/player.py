@@ -222,6 +222,7 @@ class Player:
                 self.properties.consents.add(release.version)
             result = self._order(partial(give, flags), release.version)
             advised = [one for one in CONSENTS if one in result.text and one not in flags]
+            self.counts.update(f"advised: {one}" for one in advised)
             # The old start script may have `--recompute`, which the advised command lacks.
             is_absent = attempt > 2 and release.recomputes and _ABSENT.format(release.version) in result.text
             if ("use neither --previous" in result.text or is_absent) and self.site.is_synchronous:

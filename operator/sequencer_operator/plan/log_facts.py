@@ -101,6 +101,7 @@ class LoggedService:
     def last_switch(self) -> LoggedSwitch | None:
         """Switch that has made the present code active. A forced promotion of the active version changes no code."""
         changes = [one for one in self.history if one.outcome == "converted" and one.version != one.continues]
+        # fault: operator-returns-to-the-first-version
         return changes[-1] if changes and changes[-1].version == self.version else None
 
     @property

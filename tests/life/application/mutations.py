@@ -1,119 +1,77 @@
-"""Faults by which an application once lost cents, planted again. `life.mutations` describes the method.
+"""Faults by which an application once lost cents, planted again by `life.planting`.
 
 The engine and the client are in Rust, and have no switches for faults. Their faults are planted in the Python code
 that calls them.
 """
 
-from functools import partial
-
-from life import mutations
-from life.application.search import play
-from life.application.steps import plan
-from life.mutations import _mutation
-
-SEEDS = mutations.SEEDS
-
-_MACHINE, _SERVICE = "sequencer.state_machine", "sequencer.service"
-_CONTEXT, _CALLS = f"{_MACHINE}._running_context:RunningContext", "sequencer.client._calls"
+from life.planting import Mutation, always, borrow, insert, omit, replace, returns
 
 MUTATIONS = {
     # Messages.
-    "unhandled-input-is-dropped-silently": _mutation(
-        5, "garbage|skip", (f"{_SERVICE}._host:Host.begin", "not self.kernel.knows_strict", "True")
-    ),
-    "invalid-output-is-committed": _mutation(
-        7, "rare|long", (f"{_CONTEXT}._learn", "Decoder(struct).decode", "len")
-    ),
-    "unread-output-is-passed": _mutation(
-        14,
-        "release (field|narrower)",
-        (f"{_MACHINE}._runner:Runner.wants_notice", "", "return True"),
-        ("sequencer.catalogue.contract:conflicts", "", "return []"),
+    "unhandled-input-is-dropped-silently": Mutation(always(True), hint=5, needs="garbage|skip"),
+    "invalid-output-is-committed": Mutation(replace("decode = _", "decode = len"), hint=7, needs="rare|long"),
+    "unread-output-is-passed": Mutation(
+        returns(True), returns([]), hint=14, needs="release (field|narrower)"
     ),
     # Timers.
-    "timers-of-a-frame-share-their-ids": _mutation(
-        51,
-        "crowd",
-        (
-            f"{_CONTEXT}.new_id",
-            "if made is None:",
-            "seen = globals().setdefault('_seen', {}).setdefault(self, [])\n"
-            "    seen.append(self.position)\n"
-            "    if seen[-1025:-1024] == [self.position]:",
+    "timers-of-a-frame-share-their-ids": Mutation(
+        borrow("_[_.position]"),
+        replace(
+            "made = context.take()",
+            "from life.planting import NOTES\n"
+            "made, seen = context.take(), NOTES.setdefault(context, [])\n"
+            "seen.append(context.position)\n"
+            "if seen[-1025:-1024] == [context.position]: made = None",
         ),
+        hint=51,
+        needs="crowd",
     ),
-    "far-timer-halts": _mutation(43, "far", (f"{_CONTEXT}.schedule", "min(at, _NEVER_NS)", "at")),
-    "skip-names-no-timer": _mutation(
-        15,
-        "rare later.*rare later",
-        ("sequencer.admin._service:Service.skip", "sequence=timer or 0", "sequence=0"),
-    ),
+    "far-timer-halts": Mutation(omit(), hint=43, needs="far"),
+    "skip-names-no-timer": Mutation(replace("_ or 0", "0"), hint=15, needs="rare later.*rare later"),
     # Snapshots.
-    "renamed-attribute-is-dropped": _mutation(
-        20,
-        r"attribute\+forgotten",
-        (f"{_MACHINE}._loading:load_state", "_load(running, body)", "[*_load(running, body)][:0]"),
+    "renamed-attribute-is-dropped": Mutation(
+        replace("load(running, body)", "[*load(running, body)][:0]"), hint=20, needs=r"attribute\+forgotten"
     ),
-    "unsaved-snapshot-is-a-success": _mutation(
-        1, "fill_disk", ("sequencer.admin._service_snapshot:_await_saves", "", "return snapshot")
-    ),
-    "full-disk-ends-the-replica": _mutation(
-        1,
-        "fill_disk",
-        (
-            f"{_SERVICE}._saving._snapshot_writer:SnapshotWriter._finish_writing",
-            "(StorageError, MemoryError)",
-            "MemoryError",
-        ),
-    ),
+    "unsaved-snapshot-is-a-success": Mutation(always(True), hint=1, needs="fill_disk"),
+    "full-disk-ends-the-replica": Mutation(replace("(_, other)", "other"), hint=1, needs="fill_disk"),
     # Tables.
-    "conversion-ahead-misses-a-removal": _mutation(
-        20,
-        "attribute",
-        (
-            f"{_MACHINE}._table_conversion:read_ahead",
-            "known.rows.apply(part.rows)",
-            "known.rows.apply(target.fill(_entries(part, target.rows, target.shape, None)))",
+    "conversion-ahead-misses-a-removal": Mutation(
+        replace(
+            "rows.apply(changes)", "written = type(changes)(); written.apply(changes); rows.apply(written)"
         ),
+        hint=20,
+        needs="attribute",
     ),
     # In a round, the canary itself would notice it.
-    "row-is-migrated-twice-at-the-switch": _mutation(
-        82,
-        "attribute",
-        (
-            f"{_SERVICE}._switching._held_tables:HeldTables._load",
-            "if is_head:",
-            f"from {_MACHINE}._table_conversion import _migrated\n"
-            "    for it in (one.table.reading for one in loaded.tables if not is_round):\n"
-            "        if it and it.via:\n"
-            "            it.rows.apply(_migrated(it.target.keep(it.target.make(it.rows)), it.via, []).rows)\n"
-            "    if is_head:",
+    "row-is-migrated-twice-at-the-switch": Mutation(
+        replace(
+            "loaded = run(unpack, is_round)(data, known)",
+            "from life.planting import NOTES\n"
+            "loaded = run(unpack, is_round)(data, known)\n"
+            "NOTES['is_switch'] = not is_round",
         ),
+        replace(
+            "found = migrate(rows, via, lost)",
+            "from life.planting import NOTES\n"
+            "found = migrate(migrate(rows, via, lost) if NOTES.get('is_switch') else rows, via, lost)",
+        ),
+        replace(
+            "known = earlier",
+            "from life.planting import NOTES\nknown = None if NOTES.get('is_switch') else earlier",
+        ),
+        hint=82,
+        needs="attribute",
     ),
-    "link-is-applied-to-the-wrong-tables": _mutation(
-        20,
-        "attribute",
-        ("sequencer.hosting.exports:LoggedExport.unpack", "tables = known[1]", "pass"),
-        (f"{_MACHINE}._links:load_export", "table.summary != one.whole", "False"),
-    ),
+    "link-is-applied-to-the-wrong-tables": Mutation(omit(), always(False), hint=20, needs="attribute"),
     # Ways out.
-    "divergence-needs-the-whole-past": _mutation(
-        233,
-        "rule",
-        ("sequencer.admin._service_health:_describe_divergence", "[*remedies, again]", "[again]"),
-    ),
+    "divergence-needs-the-whole-past": Mutation(replace("[*_, again]", "[again]"), hint=233, needs="rule"),
     # Calls.
-    "only-the-last-calls-survive-a-reconnect": _mutation(
-        19,
-        "burst",
-        (
-            "sequencer.client._session_state:SessionState._on_disconnected",
-            "",
-            "for one in [*self.calls.waiting][:-16]: self.calls.on_ended(one, None, 'position_unknown', None)",
-        ),
+    "only-the-last-calls-survive-a-reconnect": Mutation(
+        borrow("_(waiting)"),
+        borrow("end(_, _, _, _)"),
+        insert("for one in [*waiting][:-16]: end(one, None, 'position_unknown', None)"),
+        hint=19,
+        needs="burst",
     ),
-    "call-ignores-its-notice": _mutation(57, "skip|rare", (f"{_CALLS}:Route.read_notice", "", "return None")),
+    "call-ignores-its-notice": Mutation(returns(None), hint=57, needs="skip|rare"),
 }
-
-planted = partial(mutations.planted, mutations=MUTATIONS)
-hunt = partial(mutations.hunt, mutations=MUTATIONS, plan=plan, play=play)

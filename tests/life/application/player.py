@@ -224,6 +224,7 @@ class Player:
         for words in dice.choice(ways):
             self._follow(name, health["version"], self._own_words(words), attempt, "--no-check-code" in text)
         if any(_CONVERTS_OTHERWISE in unit.process.error for unit in self.site.of(name, self.active(name))):
+            self.counts["advice: restore the migration"] += 1
             images = self.site.images[name, self.active(name)]
             if (mended := replace(images[-1], migration=images[0].migration)) not in images:
                 images.append(mended)

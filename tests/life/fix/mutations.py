@@ -1,267 +1,147 @@
-"""Faults of a FIX gateway, planted in the way of `life.mutations`. A focused history must find each one."""
+"""Faults of a FIX gateway, planted by `life.planting`. A variant of a focused history must find each one."""
 
-from functools import partial
-from typing import NamedTuple
-
-from life import mutations
-from life.fix.search import play
-from life.fix.steps import VARIANTS, focused_seed
-
-SEEDS = VARIANTS
-
-_ACCEPTOR = "sequencer.fix._acceptor:Acceptor"
-_CONNECTION = "sequencer.fix._connection:Connection"
-_DUTIES = "sequencer.fix._duties:Duties"
-_FILES = "sequencer.fix._day_files:DayFiles"
-_PUBLISHER = "sequencer.fix._publisher:Publisher"
-_REJECTS = "sequencer.fix._rejects:Rejects"
-_STATE = "sequencer.fix._state:FixState"
-
-
-class Mutation(NamedTuple):
-    """A fault, the history that finds it, and the variant with which the search begins."""
-
-    focus: str
-    hint: int
-    edits: tuple
-
-
-def _mutation(focus, hint, *edits):
-    return Mutation(focus, hint, tuple(mutations.Edit(*one) for one in edits))
-
+from life.fix.steps import focused_seed
+from life.planting import Mutation, always, borrow, insert, omit, replace, returns
 
 MUTATIONS = {
     # Each outgoing number is a frame first.
-    "reply-leaves-before-its-frame": _mutation(
-        "orders",
-        0,
-        (
-            f"{_CONNECTION}._on_message",
-            "",
-            "if message['Symbol'] == 'refused':\n"
-            "    entry = self._state.next_out, 1, self._clocks()[0], *self._session.refusal(0, 'No such symbol.')\n"
-            "    self._session.write(entry, self._clocks())",
-        ),
+    "reply-leaves-before-its-frame": Mutation(
+        borrow("write(_, _)"),
+        borrow("_(next_out)"),
+        borrow("clocks()"),
+        replace("reject = made", "reject = made; write((next_out, 1, clocks()[0], *reject), clocks())"),
+        hint=focused_seed("orders", 0),
     ),
-    "gateway-speaks-without-its-lease": _mutation(
-        "lease", 0, (f"{_CONNECTION}.send", " or not self._acceptor.link.may_speak", "")
-    ),
-    "absent-counterparty-gets-no-numbers": _mutation(
-        "orders", 0, (f"{_STATE}._send", "", "if not session.is_logged_on: return")
+    "gateway-speaks-without-its-lease": Mutation(always(False, 3), hint=focused_seed("lease", 0)),
+    "absent-counterparty-gets-no-numbers": Mutation(
+        borrow("_.is_logged_on, _ = False, _"),
+        insert("if not session.is_logged_on: return", "session.changes[-1]"),
+        hint=focused_seed("orders", 0),
     ),
     # An incoming number counts with its command.
-    "mark-counts-without-its-command": _mutation(
-        "refusals",
-        2,
-        (f"{_STATE}._announce", "", "if mark.next_in: self.sessions[mark.name].next_in = mark.next_in"),
+    "mark-counts-without-its-command": Mutation(
+        borrow("_.expected = _.stated"),
+        insert("session.expected = mark.stated or session.expected", "_(session, _, _, mark.received, _, _)"),
+        hint=focused_seed("refusals", 2),
     ),
-    "publishing-goes-on-behind-a-refusal": _mutation(
-        "refusals", 2, (f"{_PUBLISHER}._is_intact", "", "return not self._barrier")
+    "publishing-goes-on-behind-a-refusal": Mutation(always(False), hint=focused_seed("refusals", 2)),
+    "session-stays-ahead-of-the-log": Mutation(returns(None), hint=focused_seed("refusals", 2)),
+    "session-returns-before-the-probe": Mutation(
+        borrow("settle()"), replace("_(_)", "settle()"), hint=focused_seed("refusals", 5)
     ),
-    "session-stays-ahead-of-the-log": _mutation("refusals", 2, (f"{_CONNECTION}.rewind", "", "return")),
-    "session-returns-before-the-probe": _mutation(
-        "refusals", 5, (f"{_PUBLISHER}.tick", "self.probe(now_ns)", "self.settle()")
-    ),
-    "cancel-has-no-grace": _mutation("absence", 0, (f"{_DUTIES}._has_come", "", "return True")),
-    "cancel-is-repeated": _mutation("absence", 0, (f"{_STATE}._count", "session.left_ns = None", "pass")),
-    "cancel-never-comes": _mutation("absence", 0, (f"{_DUTIES}._cancel", "", "return")),
-    "connection-outlives-an-interlude": _mutation(
-        "interlude", 0, (f"{_ACCEPTOR}.on_batch_end", "self.link.other_acts", "False")
-    ),
-    "warm-gateway-counts-records-in-flight": _mutation(
-        "lease", 4, (f"{_ACCEPTOR}.tick", "self.publisher.forget()", "pass")
-    ),
-    "stop-of-the-gateway-counts-as-a-burst": _mutation(
-        "stopped gateway", 1, (f"{_CONNECTION}._pause", "self._ticked_ns", "self._clocks()[1]")
+    "cancel-has-no-grace": Mutation(returns(True), hint=focused_seed("absence", 0)),
+    "cancel-is-repeated": Mutation(omit(), hint=focused_seed("absence", 0)),
+    "cancel-never-comes": Mutation(returns(None), hint=focused_seed("absence", 0)),
+    "connection-outlives-an-interlude": Mutation(always(False), hint=focused_seed("interlude", 0)),
+    "warm-gateway-counts-records-in-flight": Mutation(omit(), hint=focused_seed("lease", 4)),
+    "stop-of-the-gateway-counts-as-a-burst": Mutation(
+        borrow("_ = now"), replace("paused = _", "paused = now"), hint=focused_seed("stopped gateway", 1)
     ),
     # An order that its service does not handle gets one reject.
-    "notice-gets-no-reject": _mutation("notices", 0, (f"{_REJECTS}._session_of", "", "return None")),
-    "next-gateway-repeats-a-reject": _mutation(
-        "notices", 0, (f"{_STATE}.apply_record", "and record.settles and", "and False and")
+    "notice-gets-no-reject": Mutation(returns(None), hint=focused_seed("notices", 0)),
+    "next-gateway-repeats-a-reject": Mutation(always(False), hint=focused_seed("notices", 0)),
+    "reject-in-flight-is-repeated": Mutation(omit(), hint=focused_seed("slow notices", 2)),
+    "dropped-reject-counts-as-published": Mutation(returns(None), hint=focused_seed("notices", 6)),
+    "any-service-rejects-an-order": Mutation(
+        replace("answering(_, schema, answers)", "answering({}, schema, answers)"),
+        hint=focused_seed("notices", 0),
     ),
-    "reject-in-flight-is-repeated": _mutation(
-        "slow notices", 2, (f"{_REJECTS}._settle", "self._published_to = position", "")
+    "late-notice-loses-its-order": Mutation(
+        insert("return max(command, checked_at)", "checked_at > command"), hint=focused_seed("notices", 0)
     ),
-    "dropped-reject-counts-as-published": _mutation("notices", 6, (f"{_REJECTS}.rewind", "", "return")),
-    "any-service-rejects-an-order": _mutation(
-        "notices", 0, ("sequencer.fix._rejects:Rejects._judge", "answering(services,", "answering({},")
-    ),
-    "late-notice-loses-its-order": _mutation(
-        "notices", 0, (f"{_REJECTS}._position_before", "", "return max(command, self._facts.checked_at)")
-    ),
-    "trimmed-order-blocks-the-rejects": _mutation(
-        "trimmed notices", 0, (f"{_REJECTS}._gather", 'error.reason != "trimmed"', "True")
-    ),
-    "halted-service-gets-orders": _mutation("halt", 0, ("sequencer.fix._halts:Halts.tick", "", "return")),
+    "trimmed-order-blocks-the-rejects": Mutation(always(True, 1), hint=focused_seed("trimmed notices", 0)),
+    "halted-service-gets-orders": Mutation(returns(None), hint=focused_seed("halt", 0)),
     # Everything that decides numbers is in the log.
-    "changed-mapping-is-not-noticed": _mutation(
-        "altered code", 1, (f"{_STATE}._check", "stated not in (None, session.checked_digest)", "False")
+    "changed-mapping-is-not-noticed": Mutation(always(False), hint=focused_seed("altered code", 1)),
+    "failed-report-is-skipped": Mutation(omit(), hint=focused_seed("failing mapping", 0)),
+    "snapshot-is-saved-in-doubt": Mutation(
+        replace("None if _ else saved", "saved"), hint=focused_seed("failing mapping", 1)
     ),
-    "failed-report-is-skipped": _mutation(
-        "failing mapping", 0, (f"{_STATE}._doubt", "", "if error is not None: return")
-    ),
-    "snapshot-is-saved-in-doubt": _mutation(
-        "failing mapping",
-        1,
-        ("sequencer.fix._gateway:FixGateway.snapshot", "", "return msgspec.msgpack.encode(self._facts)"),
-    ),
-    "state-depends-on-the-classes-of-the-code": _mutation(
-        "old code", 0, (f"{_STATE}.apply", "", "self.facts.time_ns = message.timestamp_ns")
+    "state-depends-on-the-classes-of-the-code": Mutation(
+        borrow("time = stamp"), insert("time = stamp"), hint=focused_seed("old code", 0)
     ),
     # A reset loses no report, and lets no order run again.
-    "order-runs-behind-the-logout": _mutation(
-        "logout", 1, (f"{_CONNECTION}.log_out", "self._is_leaving = True", "")
+    "order-runs-behind-the-logout": Mutation(omit(), hint=focused_seed("logout", 1)),
+    "reset-discards-unsent-reports": Mutation(
+        borrow("_(_.next_out)"),
+        replace("_[session.name]", "session.next_out"),
+        hint=focused_seed("end of a period", 1),
     ),
-    "reset-discards-unsent-reports": _mutation(
-        "end of a period", 1, (f"{_ACCEPTOR}.remainder", "", "return Remainder(session.next_out)")
+    "logon-counts-as-a-resend": Mutation(
+        borrow("_(number)"),
+        insert("delivered = number", "_ >= delivered"),
+        hint=focused_seed("absent reset", 1),
     ),
-    "logon-counts-as-a-resend": _mutation(
-        "absent reset",
-        1,
-        (f"{_CONNECTION}.on_opened", "", "self._acceptor.delivered_below[self._name] = number"),
+    "one-sided-reset-is-not-noticed": Mutation(returns(None), hint=focused_seed("one-sided reset", 0)),
+    "late-reset-needs-a-person": Mutation(always(True, 2, 2), hint=focused_seed("one-sided reset", 0)),
+    "skipped-reports-are-not-noticed": Mutation(returns(None), hint=focused_seed("one-sided reset", 3)),
+    "gap-fill-counts-before-the-hold": Mutation(always(False), hint=focused_seed("crowded reset", 0)),
+    "resend-precedes-its-request-in-the-log": Mutation(always(False), hint=focused_seed("cut resend", 5)),
+    "request-for-unsent-reports-is-forgotten": Mutation(
+        always(False, 3, 3), hint=focused_seed("cut resend", 5)
     ),
-    "one-sided-reset-is-not-noticed": _mutation(
-        "one-sided reset", 0, (f"{_CONNECTION}._hold_unless_reset", "", "return")
+    "report-leaves-before-a-number-counts": Mutation(returns(False), hint=focused_seed("early report", 2)),
+    "second-reset-leaves-the-doubt": Mutation(returns(None), hint=focused_seed("second reset", 0)),
+    "end-of-a-period-counts-as-new-hours": Mutation(always(True, 2), hint=focused_seed("late terms", 0)),
+    "buffers-count-as-delivered": Mutation(
+        borrow("_(next_out)"),
+        replace("below, guard = _, own", "below, guard = next_out, own"),
+        hint=focused_seed("deaf end", 0),
     ),
-    "late-reset-needs-a-person": _mutation(
-        "one-sided reset",
-        0,
-        ("sequencer.fix._reset_guard:logon_obstacle", "session.held_for and is_reset", "False"),
+    "closed-socket-gets-the-reports": Mutation(
+        borrow("_(next_out)"),
+        insert("delivered = next_out", "_ >= delivered"),
+        hint=focused_seed("abandoned logon", 0),
     ),
-    "skipped-reports-are-not-noticed": _mutation(
-        "one-sided reset", 3, ("sequencer.fix._reset_guard:ResetGuard.on_logon", "", "return")
+    "logout-counts-as-a-proof": Mutation(
+        borrow("_(next_out)"),
+        borrow("_ >= delivered"),
+        insert("if is_parting: delivered = next_out", "_ if is_parting else _"),
+        hint=focused_seed("deaf logout", 1),
     ),
-    "gap-fill-counts-before-the-hold": _mutation(
-        "crowded reset", 0, (f"{_CONNECTION}.work", "self._guard.awaits_request", "False")
-    ),
-    "resend-precedes-its-request-in-the-log": _mutation(
-        "cut resend", 5, (f"{_CONNECTION}._write_stored", "self._guard.delays_resend and", "False and")
-    ),
-    "request-for-unsent-reports-is-forgotten": _mutation(
-        "cut resend",
-        5,
-        ("sequencer.fix._reset_guard:ResetGuard._is_unshown", "state.has_asked_for_unsent", "False"),
-    ),
-    "report-leaves-before-a-number-counts": _mutation(
-        "early report", 2, ("sequencer.fix._reset_guard:ResetGuard.keeps_back", "", "return False")
-    ),
-    "second-reset-leaves-the-doubt": _mutation(
-        "second reset", 0, ("sequencer.fix._reset_guard:ResetGuard.on_reset", "", "return")
-    ),
-    "end-of-a-period-counts-as-new-hours": _mutation(
-        "late terms", 0, (f"{_ACCEPTOR}.on_record", " and now_ns < record.ends_ns", "")
-    ),
-    "buffers-count-as-delivered": _mutation(
-        "deaf end", 0, (f"{_CONNECTION}._note_proof", "self._session.delivered_below", "self._state.next_out")
-    ),
-    "closed-socket-gets-the-reports": _mutation(
-        "abandoned logon",
-        0,
-        (f"{_CONNECTION}.on_opened", "", "self._acceptor.delivered_below[self._name] = self._state.next_out"),
-    ),
-    "logout-counts-as-a-proof": _mutation(
-        "deaf logout",
-        1,
-        (
-            f"{_CONNECTION}.connection_lost",
-            "",
-            "if self._session.is_parting: self._acceptor.delivered_below[self._name] = self._state.next_out",
-        ),
-    ),
-    "rebuilt-part-ends-within-a-frame": _mutation(
-        "small parts", 3, ("sequencer.fix._repair:_Rebuild._apply", "self._reach(message.position + 1)", "")
-    ),
-    "orders-of-the-day-before-run-again": _mutation(
-        "one-sided reset", 1, ("sequencer.fix._reset_guard:ResetGuard.is_old", "", "return False")
-    ),
-    "repair-lacks-carried-reports": _mutation(
-        "absent reset",
-        0,
-        ("sequencer.fix._repair:_Rebuild.__init__", " + bool(it.carried)", ""),
+    "rebuilt-part-ends-within-a-frame": Mutation(omit(), hint=focused_seed("small parts", 3)),
+    "orders-of-the-day-before-run-again": Mutation(returns(False), hint=focused_seed("one-sided reset", 1)),
+    "repair-lacks-carried-reports": Mutation(
+        replace("position + _", "position"), hint=focused_seed("absent reset", 0)
     ),
     # After a restore, no session continues by itself.
-    "restore-skips-no-numbers": _mutation(
-        "restore", 0, (f"{_STATE}._skip_lost_history", "restore.skipped", "0")
+    "restore-skips-no-numbers": Mutation(replace("_ + more", "more"), hint=focused_seed("restore", 0)),
+    "lost-restores-are-not-counted": Mutation(always(1), hint=focused_seed("two restores", 2)),
+    "restore-holds-no-session": Mutation(
+        replace("_ = by_restore = True", "by_restore = True"), hint=focused_seed("restore", 0)
     ),
-    "lost-restores-are-not-counted": _mutation(
-        "two restores", 2, ("sequencer.fix._facts:last_restore", " * restores", "")
+    "lost-orders-run-again": Mutation(replace("(_, 0)", "(0, 0)"), hint=focused_seed("restore", 2)),
+    "repeated-report-has-no-flag": Mutation(always(False), hint=focused_seed("restore", 0)),
+    "lost-session-begins-anew": Mutation(
+        replace("restore = facts.newest", "restore = type(facts)().newest"),
+        hint=focused_seed("lost session", 7),
     ),
-    "restore-holds-no-session": _mutation("restore", 0, (f"{_STATE}.on_restore", "session.is_held = ", "")),
-    "lost-orders-run-again": _mutation(
-        "restore", 2, (f"{_STATE}._skip_lost_history", "restore.time_ns", "0")
-    ),
-    "repeated-report-has-no-flag": _mutation(
-        "restore", 0, (f"{_STATE}._send", "0 < message.cause < change.restored_at", "False")
-    ),
-    "lost-session-begins-anew": _mutation(
-        "lost session", 7, (f"{_STATE}._agree", "self.facts.restore", "Facts().restore")
-    ),
-    "lost-day-begins-anew": _mutation(
-        "lost period", 16, (f"{_STATE}._apply_to", "if has_begun_before", "if False")
-    ),
+    "lost-day-begins-anew": Mutation(always(False), hint=focused_seed("lost period", 16)),
     # A resent message has its original content.
-    "gap-fill-passes-missing-messages": _mutation(
-        "lost files",
-        0,
-        (
-            f"{_CONNECTION}._on_missing",
-            "",
-            "self._session.write((number, 1, self._clocks()[0], b'', b''), self._clocks())\n"
-            "return self._continue_in(0)",
-        ),
+    "gap-fill-passes-missing-messages": Mutation(
+        borrow("write(_, clocks)"),
+        borrow("continue_in(_)"),
+        replace("_(number, _)", "write((number, 1, clocks[0], b'', b''), clocks); continue_in(0)"),
+        hint=focused_seed("lost files", 0),
     ),
-    "resend-has-the-time-of-now": _mutation(
-        "orders",
-        0,
-        (f"{_CONNECTION}._write_stored", "write(entry, ", "write((*entry[:2], clocks[0], *entry[3:]), "),
+    "resend-has-the-time-of-now": Mutation(
+        replace("write(entry, clocks)", "write((*entry[:2], clocks[0], *entry[3:]), clocks)"),
+        hint=focused_seed("orders", 0),
     ),
-    "rebuilt-files-are-not-checked": _mutation(
-        "altered code",
-        2,
-        (
-            f"{_FILES}._follow",
-            "(number + count, digest) == self.trusted[1:]",
-            "number + count == self.trusted.number",
-        ),
+    "rebuilt-files-are-not-checked": Mutation(
+        replace("(number, _) == trusted[1:]", "number == trusted[1]"), hint=focused_seed("altered code", 2)
     ),
-    "repair-ignores-changes-of-terms": _mutation(
-        "lost files",
-        2,
-        ("sequencer.fix._repair:_Rebuild._reach", "", "self._state.change = lambda *_: None"),
-    ),
-    "repair-stops-at-a-lost-history": _mutation(
-        "lost history", 1, ("sequencer.fix._repair:_repair", 'error.reason == "trimmed"', "True")
-    ),
+    "repair-ignores-changes-of-terms": Mutation(omit(), hint=focused_seed("lost files", 2)),
+    "repair-stops-at-a-lost-history": Mutation(always(True, 2, 1), hint=focused_seed("lost history", 1)),
     # A slow counterparty has a cursor, not a queue.
-    "slow-reader-gets-a-queue": _mutation("slow reader", 0, (f"{_CONNECTION}.pause_writing", "", "return")),
-    "reset-socket-gets-bytes": _mutation(
-        "breaks", 4, (f"{_CONNECTION}.send", " or self._transport.is_closing()", "")
-    ),
+    "slow-reader-gets-a-queue": Mutation(returns(None), hint=focused_seed("slow reader", 0)),
+    "reset-socket-gets-bytes": Mutation(always(False, 2), hint=focused_seed("breaks", 4)),
     # Passwords and failed logons never enter the log.
-    "password-enters-the-log": _mutation(
-        "orders",
-        0,
-        (
-            f"{_CONNECTION}.data_received",
-            "",
-            "if self._publisher.is_ready: self._publisher.publish(Step(self._name, self.id, 'plain', 0, 0, data, ()))",
-        ),
+    "password-enters-the-log": Mutation(
+        borrow("_.publish(step(name, own, kind, _, _, _, _))"),
+        borrow("_ and _ and publisher.is_ready"),
+        insert("if publisher.is_ready: publisher.publish(step(name, own, kind, 0, 0, data, ()))", "_(data)"),
+        hint=focused_seed("orders", 0),
     ),
-    "wrong-password-gets-an-answer": _mutation(
-        "stranger", 0, ("sequencer.fix._admission:objection", "", "return ''")
-    ),
+    "wrong-password-gets-an-answer": Mutation(returns(""), hint=focused_seed("stranger", 0)),
 }
-
-planted = partial(mutations.planted, mutations=MUTATIONS)
-
-
-def hunt(name):
-    """Return the first history that breaks a property only with the fault, and whether it is that of the hint."""
-    focus, hint, _ = MUTATIONS[name]
-    for variant in dict.fromkeys((hint, *range(SEEDS))):
-        with planted(name):
-            outcome = play(seed := focused_seed(focus, variant))
-        # An error in the planted code itself proves nothing.
-        if outcome.broken and 'File "mutated' not in outcome.text and not play(seed).broken:
-            return outcome, variant == hint
-    return None, False

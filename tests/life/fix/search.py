@@ -16,7 +16,7 @@ from life.edges.ground import Ground
 from life.edges.sources import parsed_once
 from life.fix.history import History
 from life.fix.process import Port
-from life.fix.steps import plan
+from life.fix.steps import VARIANTS, plan
 from life.search import _MEMORY, Outcome
 from life.story import Story, Violation
 
@@ -26,6 +26,12 @@ def play(seed, kept=None, *, tells=False):
     setting, steps = plan(seed)
     kept = tuple(range(len(steps))) if kept is None else tuple(kept)
     return play_steps(setting, [steps[index] for index in kept], tells=tells)._replace(kept=kept)
+
+
+def seeds_like(seed):
+    """Return the seeds of all variants of a focused history."""
+    first = seed + (-1 - seed) % VARIANTS
+    return range(first, first - VARIANTS, -1)
 
 
 def play_steps(setting, steps, *, tells=False):

@@ -377,6 +377,7 @@ class History(Player):
         truth = read_truth(self.ground, name)
         cut_off = (truth.images.keys() & truth.roster) - truth.well if "former address" in said else set()
         lost = [str(one) for one in sorted(truth.without_data | truth.misplaced | cut_off)]
+        crowded = conditions_of(resource).get("ZoneRedundant", {}).get("facts", {}).get("member")
         # Only a member that the majority still needs is left to a person.
         if (step := re.search(r"delete statefulset ([\w-]+)`", said)) and DIVERGING in truth.images.values():
             self._tell(f"StatefulSet {step[1]} is deleted")
@@ -388,10 +389,8 @@ class History(Player):
             self.add_node()
         elif lost and asked not in lost and "kubectl sequencer replace" in said:
             self._patch(resource, metadata={"annotations": {REPLACE_ANNOTATION: lost[0]}})
-        elif (move := re.search(r"another zone, run `kubectl sequencer replace \D*(\d+)", said)) and move[
-            1
-        ] != asked:
-            self._patch(resource, metadata={"annotations": {REPLACE_ANNOTATION: move[1]}})
+        elif crowded and str(crowded) != asked:
+            self._patch(resource, metadata={"annotations": {REPLACE_ANNOTATION: str(crowded)}})
         elif "change spec.restart" in said and (name, resource["spec"]["image"]) in self.ground.crash_loops:
             self._patch(resource, spec={"restart": f"again-{next(self._numbers)}"})
         elif "apply it again to get free ports" in said:

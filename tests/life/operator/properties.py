@@ -145,14 +145,14 @@ def _of_quorum(condition, truth, listed, operation):
 
 
 def _of_success(operation, truth):
-    if (image := re.fullmatch(r"All members run (.*)\.", operation["message"])) and (
-        {truth.images[one] for one in truth.roster & truth.images.keys()} - {image[1]}
-    ):
+    is_of_members = operation["type"] in ("Replace", "Scale")
+    images = {truth.images[one] for one in truth.roster & truth.images.keys()}
+    if not is_of_members and images - {operation["image"]}:
         yield "Succeeded, but a member runs another image", 0
     if operation["type"] == "Upgrade" and operation["image"] in BAD_IMAGES:
         yield "Succeeded, but the image is bad", 0
-    count = re.fullmatch(r"The cluster has (\d+) members?\.", operation["message"])
-    if count and int(count[1]) != len(truth.voters):
+    # Only the message has the number of members.
+    if is_of_members and str(len(truth.voters)) not in re.findall(r"\d+", operation["message"]):
         yield "Succeeded, but the cluster has another number of members", 0
 
 

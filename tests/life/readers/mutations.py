@@ -1,131 +1,100 @@
-"""Faults of the host of readers, planted in the way of `life.mutations`. The histories must find each one."""
+"""Faults of the host of readers, planted by `life.planting`. The histories must find each one."""
 
-from functools import partial
-
-from life import mutations
-from life.readers.history import plan
-from life.readers.search import play
-
-SEEDS = mutations.SEEDS
-
-_DELIVERER = "sequencer.reading._delivering:Deliverer"
-_RESUME = "sequencer.reading._resume"
-_TURN = "sequencer.reading._turn:Turn"
-_FLIGHT = "sequencer.reading._calling_out:_Flight"
-_CALLS = "sequencer.reader.dispatch:Pass"
-
-
-def _mutation(hint, needs, *edits):
-    return mutations.Mutation(hint, needs, tuple(mutations.Edit(*one) for one in edits))
-
+from life.planting import Mutation, always, borrow, insert, omit, replace, returns
 
 MUTATIONS = {
     # The target fences.
-    "stale-instance-claims": _mutation(
-        18,
-        "pause_in_request",
-        (f"{_DELIVERER}._claim", "await turn.confirm()\n    cluster", "cluster"),
-        (f"{_RESUME}:resume", "stored.token > token or stored.position > facts.end", "False"),
-        (f"{_TURN}.keep", "await self.confirm()", "await asyncio.sleep(1); await self.confirm()"),
+    "stale-instance-claims": Mutation(
+        omit(),
+        always(False),
+        insert("await __import__('asyncio').sleep(1)"),
+        hint=18,
+        needs="pause_in_request",
     ),
-    "unclear-commit-is-repeated": _mutation(
-        1,
-        "lost_answers",
-        (
-            f"{_DELIVERER}._deliver",
-            "except StopReading:",
-            "except ConnectionResetError:\n"
-            "            await sink.commit(sink.effects, await sink.read_checkpoint(), new)\n"
-            "        except StopReading:",
+    "unclear-commit-is-repeated": Mutation(
+        borrow("_(_.read_checkpoint)"),
+        replace(
+            "await call(sink.commit, effects, old, new)",
+            "try: await call(sink.commit, effects, old, new)\n"
+            "except ConnectionResetError: await sink.commit(effects, await sink.read_checkpoint(), new)",
         ),
+        hint=1,
+        needs="lost_answers",
     ),
-    "effects-of-a-failed-batch-stay": _mutation(
-        1,
-        "poison",
-        (f"{_DELIVERER}._call_handlers", "sink.effects = []", "sink.effects = getattr(sink, 'effects', [])"),
+    "effects-of-a-failed-batch-stay": Mutation(
+        replace("effects = []", "try: effects\nexcept AttributeError: effects = []"), hint=1, needs="poison"
     ),
     # The cursor.
-    "cursor-moves-before-the-effect": _mutation(
-        5,
-        "outage",
-        (
-            f"{_DELIVERER}._deliver",
-            "",
-            "turn.advance(anchor[1], self.dispatcher.pass_from(checkpoint).after(anchor).to_text().encode())",
+    "cursor-moves-before-the-effect": Mutation(
+        borrow("_.advance(_, _.to_text().encode())"),
+        borrow("_.after(anchor)"),
+        insert(
+            "turn.advance(anchor[1], begin(checkpoint).after(anchor).to_text().encode())",
+            "begin(checkpoint, _(turn.facts.skips))",
         ),
+        hint=5,
+        needs="outage",
     ),
-    "cursor-stays-at-the-last-message": _mutation(
-        1, "", (f"{_DELIVERER}._drain", "if not is_due or", "if True or")
-    ),
-    "checkpoint-passes-waiting-messages": _mutation(
-        1, "pay", (f"{_DELIVERER}._drain", "inputs[-1][:3]", "backlog.inputs[-1][:3]")
+    "cursor-stays-at-the-last-message": Mutation(always(True), hint=1),
+    "checkpoint-passes-waiting-messages": Mutation(
+        borrow("waiting[:_]"), replace("_[-1][:3]", "waiting[-1][:3]"), hint=1, needs="pay"
     ),
     # Restores and rebuilds.
-    "sink-ahead-goes-on": _mutation(
-        4,
-        "restore",
-        (f"{_RESUME}:_check_effects", "", "return"),
-        (f"{_RESUME}:resume", "anchor=stored.last", "anchor=None"),
-        (f"{_RESUME}:_over_gaps", "anchor=checkpoint.last", "anchor=None"),
+    "sink-ahead-goes-on": Mutation(
+        returns(None),
+        replace("copy(old, a=position, anchor=_)", "copy(old, a=position, anchor=None)"),
+        replace("copy(old, a=position, anchor=_)", "copy(old, a=position, anchor=None)"),
+        hint=4,
+        needs="restore",
     ),
-    "idle-sink-counts-as-ahead": _mutation(
-        14, "restore", (f"{_RESUME}:_check_effects", "stored.last[1] > shared", "stored.position > shared")
+    "idle-sink-counts-as-ahead": Mutation(always(True, 2), hint=14, needs="restore"),
+    "another-restore-counts-as-an-ancestor": Mutation(
+        replace("(*_, *other)", "other"), hint=173, needs="restore"
     ),
-    "another-restore-counts-as-an-ancestor": _mutation(
-        173, "restore", (f"{_RESUME}:_shared_end", "(*one, *other)", "other")
+    "rebuild-is-done-twice": Mutation(returns(False), hint=11, needs="rebuild"),
+    "old-cluster-repeats-a-rebuild": Mutation(
+        borrow("is_foreign and _"),
+        replace("is_new or is_due", "is_new or is_foreign or is_due"),
+        hint=65,
+        needs="rebuild.*restore",
     ),
-    "rebuild-is-done-twice": _mutation(11, "rebuild", (f"{_RESUME}:_includes_rewind", "", "return False")),
-    "old-cluster-repeats-a-rebuild": _mutation(
-        65,
-        "rebuild.*restore",
-        (
-            f"{_RESUME}:resume",
-            "_includes_rewind(stored, facts)",
-            "(stored.cluster == cluster and _includes_rewind(stored, facts))",
-        ),
-    ),
-    "rebuild-is-missed": _mutation(14, "rebuild", (f"{_RESUME}:_includes_rewind", "", "return True")),
-    "lost-target-goes-on-at-the-cursor": _mutation(
-        22,
-        "lose_target",
-        (f"{_RESUME}:resume", "Checkpoint.from_text(facts.data).since if facts.data else cursor", "cursor"),
+    "rebuild-is-missed": Mutation(returns(True), hint=14, needs="rebuild"),
+    "lost-target-goes-on-at-the-cursor": Mutation(
+        replace("_ if _ else cursor", "cursor"), hint=22, needs="lose_target"
     ),
     # Poisoned messages.
-    "outage-counts-as-poison": _mutation(
-        20, "outage", ("sequencer.reading._remedies:is_outage", "", "return False")
-    ),
-    "first-of-the-batch-is-blamed": _mutation(
-        3, "poison", (f"{_DELIVERER}._blame", "len(suspects) > 1", "False")
-    ),
-    "undecodable-message-is-skipped": _mutation(
-        11, "poison", (f"{_CALLS}.calls", "at not in skips", "at not in skips and item[-1] != b'\\xc1'")
+    "outage-counts-as-poison": Mutation(returns(False), hint=20, needs="outage"),
+    "first-of-the-batch-is-blamed": Mutation(always(False), hint=3, needs="poison"),
+    "undecodable-message-is-skipped": Mutation(
+        replace(
+            "yield handler, decode(item), delivery",
+            "if item[-1] != b'\\xc1': yield handler, decode(item), delivery",
+        ),
+        hint=11,
+        needs="poison",
     ),
     # Results.
-    "cursor-passes-an-open-call": _mutation(
-        8, "hang", (f"{_FLIGHT}.result_of", "await self._requests[item[AT]]", "")
-    ),
-    "timeout-gives-no-result": _mutation(
-        8, "hang", (f"{_FLIGHT}._settle", "await self._publish(call.unknown_for(request), delivery)", "")
-    ),
-    "deadline-counts-from-the-delivery": _mutation(
-        8, "", (f"{_FLIGHT}._left_s", "", "return call.deadline_ns / 1e9")
-    ),
-    "refused-result-is-dropped": _mutation(
-        15, "full_log", (f"{_FLIGHT}._publish", "problem, wait_s =", "return; problem, wait_s =")
-    ),
-    "calls-have-no-limit": _mutation(8, "hang", (f"{_FLIGHT}._settle", "await self._places.acquire()", "")),
+    "cursor-passes-an-open-call": Mutation(omit(), hint=8, needs="hang"),
+    "timeout-gives-no-result": Mutation(omit(), hint=8, needs="hang"),
+    "deadline-counts-from-the-delivery": Mutation(replace("_ + deadline - _", "deadline"), hint=8),
+    "refused-result-is-dropped": Mutation(returns(None), hint=15, needs="full_log"),
+    "calls-have-no-limit": Mutation(omit(), hint=8, needs="hang"),
     # Keys.
-    "outputs-of-one-cause-share-a-key": _mutation(1, "pay", (f"{_CALLS}.calls", "sequence if", "1 if")),
-    "key-is-the-position": _mutation(4, "restore", (f"{_CALLS}.calls", "kind == _OUTPUT", "False")),
-    "key-lacks-the-cause": _mutation(
-        4, "restore", (f"{_CALLS}.calls", "source, cause, schema_id", "source, 0, schema_id")
+    "outputs-of-one-cause-share-a-key": Mutation(
+        replace("_ if is_output else 0", "1 if is_output else 0"), hint=1, needs="pay"
     ),
-    "key-depends-on-the-start": _mutation(
-        109,
-        "restore",
-        (f"{_CALLS}.calls", "kind == _OUTPUT", "kind == _OUTPUT and cause >= self._checkpoint.since"),
+    "key-is-the-position": Mutation(replace("_ if _ else 0", "0"), hint=4, needs="restore"),
+    "key-lacks-the-cause": Mutation(
+        replace("delivery(a, b, c, _, d, e)", "delivery(a, b, c, 0, d, e)"), hint=4, needs="restore"
+    ),
+    "key-depends-on-the-start": Mutation(
+        borrow("_.since if _ else _"),
+        borrow("_(checkpoint, a=_, b=_, c=_)"),
+        replace(
+            "delivery(a, b, c, cause, d, sequence if is_output else 0)",
+            "delivery(a, b, c, cause, d, sequence if is_output and cause >= checkpoint.since else 0)",
+        ),
+        hint=109,
+        needs="restore",
     ),
 }
-
-planted = partial(mutations.planted, mutations=MUTATIONS)
-hunt = partial(mutations.hunt, mutations=MUTATIONS, plan=plan, play=play)

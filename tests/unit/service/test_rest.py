@@ -5,7 +5,7 @@ import random
 
 import msgspec
 import pytest
-from life.mutations import Edit, Mutation, planted
+from life.planting import planted
 from sequencer.state_machine import Context, Moment, StateMachine, answers, handles, message, on_timer
 from sequencer.types import FrameKind
 from support.machines.bank import SERVICE, Bank
@@ -125,22 +125,21 @@ def test_no_input_timer_or_query_waits_for_a_rest_or_a_tick(scene, seed):
 
 
 @pytest.mark.parametrize(
-    ("method", "old", "new", "finding"),
+    ("fault", "finding"),
     [
-        ("turn", "self._schemas))", "[]))", "an input has waited"),
-        ("turn", "self._service, timer_ns", "self._service, 2**63", "an input has waited"),
-        ("end", "self._native.rest(None)", "pass", "has waited"),
-        ("report_timer", "position, timer_ns)", "position, 2**63)", "a tick was missing"),
+        ("rest-misses-its-schemas", "an input has waited"),
+        ("rest-misses-its-timer", "an input has waited"),
+        ("rest-never-ends", "has waited"),
+        ("leader-learns-of-no-timer", "a tick was missing"),
     ],
 )
-def test_these_histories_find_a_planted_fault(scene, method, old, new, finding):
+def test_these_histories_find_a_planted_fault(scene, fault, finding):
     def search():
         stage = scene()
         for seed in range(10):
             play(stage, seed)
 
-    fault = Mutation(0, "", (Edit(f"sequencer.service._rest:Rest.{method}", old, new),))
-    with planted("", {"": fault}), pytest.raises(AssertionError, match=finding):
+    with planted(fault), pytest.raises(AssertionError, match=finding):
         search()
 
 

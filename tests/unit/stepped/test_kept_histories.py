@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 from life import kept_histories
 from life.__main__ import main
-from life.readers import mutations
+from life.planting import mutation, planted
 from life.search import HISTORIES_PER_PROCESS, play_for, workers
 from sequencer.service._unread_parts import UnreadParts
 
@@ -43,8 +43,8 @@ def test_the_printed_command_makes_a_test_that_fails_until_the_fault_is_fixed(tm
     monkeypatch.setattr(kept_histories, "FOLDER", tmp_path)
     monkeypatch.setattr("life.search._prepare", lambda: None)
     name = "outputs-of-one-cause-share-a-key"
-    with mutations.planted(name):
-        monkeypatch.setattr(sys, "argv", ["life", "--first", str(mutations.MUTATIONS[name].hint)])
+    with planted(name):
+        monkeypatch.setattr(sys, "argv", ["life", "--first", str(mutation(name).hint)])
         assert main("life.readers") == 1
         printed = capsys.readouterr().out
         seed, options = re.search(

@@ -1,10 +1,12 @@
-"""The machinery of `make life`: a seed repeats its history, a failure shrinks, and all mutations fit the product."""
+"""The machinery of `make life`: a seed repeats its history, and a failure shrinks."""
 
 import ast
+import re
 from pathlib import Path
 
 import pytest
-from life import mutations, oracle, search
+from life import oracle, search
+from life.planting import mutation, planted
 from life.steps import Setting, parse, plan
 
 
@@ -236,7 +238,10 @@ def test_replicas_that_restart_during_a_rollback_do_not_delay_it(ambush):
     # missed the request for the rehearsal.
     outcome = search.play_steps(*history(f"deploy:schema, promote:insist, {ambush}, rollback"), tells=True)
     assert not outcome.broken and "now: lose disk" in outcome.story
-    assert "version 1 answers all messages" in outcome.story, outcome.story
+    ordered = outcome.story.partition("$ sequencer service canary rollback")[2].partition("the end: advice")[
+        0
+    ]
+    assert re.search(r"converted epoch=3 .*version=1 ", ordered) and "(exit code" not in ordered, ordered
 
 
 @pytest.mark.parametrize(
@@ -258,10 +263,13 @@ def test_a_recomputed_state_whose_log_is_gone_needs_consent_and_has_a_way_back(f
     words = f"trim, deploy:equal, promote:insist, deploy:fee+recompute, trim, promote:insist, {fault}"
     outcome = search.play_steps(*history(words, **setting), tells=True)
     assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
-    assert ("would lose the log from which" in outcome.story) == (not has_store)
+    assert bool(outcome.counts["advised: --may-lose"]) == (not has_store)
     is_lost = not (has_store or fault.startswith("wait"))
     assert ("$ sequencer service rewind" in outcome.story) == is_lost, outcome.story
-    assert ("inish the rewind" in outcome.story) == fault.endswith("rewind"), outcome.story
+    # The status advises a rewind unless one has begun, and the take-over that finishes it.
+    advised = outcome.story.partition("the end: advice")[2]
+    assert ("$ sequencer service rewind" in advised) == (is_lost and not fault.endswith("rewind")), advised
+    assert ("$ sequencer service take-over" in advised) == is_lost, advised
 
 
 def test_the_status_advises_no_take_over_before_the_log_has_reached_the_switch():
@@ -289,19 +297,13 @@ def test_the_same_seed_gives_the_same_log(is_kubernetes):
 
 def test_a_failing_history_shrinks_to_a_story_that_fails_in_the_same_way():
     name = "expectation-hides-long-text"
-    with mutations.planted(name):
-        found = search.play(mutations.MUTATIONS[name].hint)
+    with planted(name):
+        found = search.play(mutation(name).hint)
         short = search.shrink(found, tries=6)
         assert short.broken == found.broken == search.play(short.seed, short.kept).broken != ""
     assert len(short.kept) < len(found.kept)
     assert "deploy wrong long text" in short.story and "$ " in short.story
     assert search.play(short.seed, short.kept).broken == ""
-
-
-def test_each_mutation_fits_the_product():
-    for name in mutations.MUTATIONS:
-        with mutations.planted(name):
-            pass
 
 
 def test_the_oracle_imports_nothing_of_the_product():

@@ -1,10 +1,10 @@
-"""Histories of the application: the oracle refuses wrong books, a seed repeats its log, and the mutations fit."""
+"""Histories of the application: the oracle refuses wrong books, and a seed repeats its log."""
 
 import ast
 from pathlib import Path
 
 import pytest
-from life.application import mutations, oracle, search
+from life.application import oracle, search
 from life.application.oracle import ACCEPTED, AUDIT, NOTED, PAID, PAY, WALLETS, Books, Entry, Payment
 from life.application.steps import Setting, parse
 from life.story import Violation
@@ -41,7 +41,7 @@ def test_code_that_breaks_the_contract_does_not_pass_its_check_at_a_halt():
     setting = Setting(900333, replicas=2, checks_code=True, first_edit="narrower output")
     outcome = search.play_steps(setting._replace(frames_per_event=(None, 1, 3)), steps)
     assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
-    assert "Keep reading Pay" not in outcome.story
+    assert "--accept-conflict" not in outcome.story
 
 
 def test_the_status_advises_the_consent_if_the_only_agreeing_replica_has_stopped():
@@ -65,7 +65,7 @@ def test_a_replica_that_halts_at_its_start_leaves_the_unanswered_inputs_to_the_n
 def test_a_build_that_has_lost_the_migration_of_its_base_says_what_an_empty_disk_needs():
     outcome = search.play(97001203, (1, 3, 4, 9), tells=True)
     assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
-    assert "Put the `@migrates` methods back" in outcome.story
+    assert outcome.counts["advice: restore the migration"]
 
 
 def books_after(*outputs, excuse="", sent=(("cents", 100),)):
@@ -123,12 +123,6 @@ def test_the_same_seed_gives_the_same_log():
     first, again = search.play(27), search.play(27)
     assert (first.broken, first.log) == ("", again.log)
     assert first.counts["bookings"] > 0
-
-
-def test_each_mutation_fits_the_product():
-    for name in mutations.MUTATIONS:
-        with mutations.planted(name):
-            pass
 
 
 def test_the_oracle_imports_nothing_of_the_product():

@@ -6,7 +6,6 @@ import pytest
 from life.edges.ground import Ground
 from life.fix import search as fix
 from life.fix.steps import Setting, Step
-from life.readers import mutations
 from life.readers import search as readers
 
 
@@ -31,9 +30,3 @@ def test_a_seed_repeats_the_history_of_a_reader():
     first, second = (readers.play(4, tells=True) for _ in range(2))
     assert first.counts["step: restore"]
     assert (first.story, first.log) == (second.story, second.log)
-
-
-def test_each_mutation_of_readers_fits_the_product():
-    for name in mutations.MUTATIONS:
-        with mutations.planted(name):
-            pass

@@ -1,10 +1,11 @@
-"""The machinery of `make life-backups`: a seed repeats its history, a failure shrinks, and all mutations fit."""
+"""The machinery of `make life-backups`: a seed repeats its history, and a failure shrinks."""
 
 import ast
 from pathlib import Path
 
 import pytest
-from life.backups import family, mutations, search
+from life.backups import family, search
+from life.planting import mutation, planted
 
 
 @pytest.mark.parametrize("seed", [-25, -26], ids=["encrypt", "repair"])
@@ -15,7 +16,7 @@ def test_the_oldest_point_can_be_restored_behind_a_command_that_rewrites_the_sto
 
 
 def test_the_same_seed_gives_the_same_logs():
-    seed = mutations.MUTATIONS["two-restores-get-the-same-positions"].hint
+    seed = mutation("two-restores-get-the-same-positions").hint
     first, again = search.play(seed), search.play(seed)
     assert (first.broken, first.log) == ("", again.log)
     assert first.counts["restores: copy"] > 1
@@ -23,18 +24,12 @@ def test_the_same_seed_gives_the_same_logs():
 
 def test_a_failing_history_shrinks_to_a_story_that_fails_in_the_same_way():
     name = "two-restores-get-the-same-positions"
-    with mutations.planted(name):
-        found = search.play(mutations.MUTATIONS[name].hint)
+    with planted(name):
+        found = search.play(mutation(name).hint)
         short = search.shrink(found, tries=8)
     assert short.broken == found.broken == "one meaning"
     assert len(short.kept) < len(found.kept)
     assert "$ sequencer backup archiver" in short.story
-
-
-def test_each_mutation_fits_the_product():
-    for name in mutations.MUTATIONS:
-        with mutations.planted(name):
-            pass
 
 
 def test_the_oracle_imports_nothing_of_the_product():

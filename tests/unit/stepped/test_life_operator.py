@@ -1,7 +1,7 @@
 """Histories of the operator: short ones that once failed, and the machinery of `make life-operator`."""
 
 import pytest
-from life.operator import mutations, search
+from life.operator import search
 from life.operator.steps import Setting
 from life.steps import parse
 
@@ -104,9 +104,3 @@ def test_a_conflict_of_ports_from_an_earlier_operator_ends(name, monkeypatch):
 
 def test_a_seed_repeats_its_history():
     assert search.play(3, tells=True).story == search.play(3, tells=True).story
-
-
-@pytest.mark.parametrize("name", mutations.MUTATIONS)
-def test_a_mutation_fits_the_product(name):
-    with mutations.planted(name):
-        pass

@@ -12,6 +12,7 @@ from life.steps import parse
 from life.story import Story
 from sequencer.cli.backup.app import app
 from sequencer_operator.plan.names import REPLACE_ANNOTATION
+from support.expected import expect
 from support.operator.world import World, settle, spec
 from typer.main import get_command
 
@@ -62,7 +63,7 @@ def test_a_successor_waits_for_a_node_in_its_zone(run, has_volumes):
     cluster = Cluster(run, machines=5, has_volumes=has_volumes)
     assert cluster.ground.stored["PodDisruptionBudget", "main"]["spec"]["minAvailable"] == 3
     cluster.play("delete:record settle", metadata={"annotations": {REPLACE_ANNOTATION: "2"}})
-    assert "in a zone other than zone-1" in cluster.condition("PlacementSatisfied")["message"]
+    expect(cluster.condition("PlacementSatisfied")["message"], numbers=True)
     cluster.play("add_node wait:one")
     assert cluster.condition("ZoneRedundant")["reason"] == "MembersChanging"
     cluster.play("settle")
@@ -132,7 +133,7 @@ def test_a_salvage_of_a_working_or_another_cluster_does_nothing_even_at_a_later_
 def test_four_members_do_not_begin_without_zones():
     world = World(spec(replicas=4, placement={"zoneKey": "site"}), machine_count=4)
     assert world.plan() == []
-    assert any("Add one with the label site." in one.message for one in world.status.conditions)
+    expect(next(one.message for one in world.status.conditions if one.type == "PlacementSatisfied"))
 
 
 def test_a_transfer_that_fails_is_repeated_only_after_the_pause():

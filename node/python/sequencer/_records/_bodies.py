@@ -236,6 +236,7 @@ def archived_body(position: Position | None) -> bytes:
 
 def store_body(record: Literal["store_added", "store_released"], store: str) -> bytes:
     """Encode the record that begins or ends the hold of a store, as the body of a `cluster_version` command."""
+    # fault: release-frees-nothing
     return encode_record(record, store=store)[2]
 
 

@@ -103,6 +103,7 @@ class ForcedSwitch:
             return send_frame(self.log, to, at=at, seen=view.newest_epoch)
         is_seen = view is not None and _have_reported(view, to.runner)
         mark = STANDBYS_CHECKED if self.discard_state else UNANSWERED if is_seen else 0
+        # fault: version-is-promoted-unseen
         if view is not None and to.version == to.runner > runner_of(view) and (is_seen or not allow_unseen):
             if not (is_seen or self.discard_state):
                 text = (
@@ -114,6 +115,7 @@ class ForcedSwitch:
                     "from the log. Replicas of releases before 0.3.0 never report, and need --allow-unseen."
                 )
                 raise Problem("replicas_unseen", text, {"version": to.version}, (advice,)).error(FailedError)
+            # fault: replica-continues-a-discarded-state
             mark |= RECOMPUTED
         return send_frame(self.log, to, at=at, seen=None, mark=mark)
 

@@ -188,6 +188,7 @@ class Service:
                 raise Problem("no_frame", text, {"position": position}, (advice,)).error(
                     FailedError
                 ) from error
+        # fault: skip-names-no-timer
         return self._log.send(FrameKind.SKIP, cause=position, sequence=timer or 0)
 
     def force_promote(

@@ -114,6 +114,7 @@ def judge_service(service: ServiceStatus, options: str = "") -> ServiceHealth:
     hanging = _hanging(service)
     active = trusted_replicas(service)
     is_paused = service.is_taken_over or service.switch is not None or service.is_passed_over
+    # fault: halted-service-is-up
     working = sorted(
         one.replica
         for one in active
@@ -311,6 +312,7 @@ def _describe_divergence(service: ServiceStatus, active: list[ConnectedReplica],
     run_by = f" --run-by {runner}" if service.run_by else ""
     case = "If a replay confirms the log, restart them after"
     again = step(service, case, f"force-promote NAME --version {service.version}{run_by}")
+    # fault: divergence-needs-the-whole-past
     return _Trouble("diverged", why, [*remedies, again])
 
 

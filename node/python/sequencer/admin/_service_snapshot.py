@@ -117,6 +117,7 @@ def _await_saves(log: ServiceLog, snapshot: ServiceSnapshot, wait_s: float) -> S
         | dict.fromkeys(saves.pending, f"It has not saved the snapshot within {wait_s:g} s.")
         | dict.fromkeys(saves.unknown, "Its release does not report snapshots.")
     )
+    # fault: unsaved-snapshot-is-a-success
     if saves.saved:
         return replace(snapshot, saved_by=tuple(saves.saved), unsaved=unsaved)
     if saves.unknown and not (saves.failed or saves.pending):

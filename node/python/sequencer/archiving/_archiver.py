@@ -308,7 +308,9 @@ class Archiver:
         self.suspects.append(Span(self.position, start))
         self._first = None
         self._core.begin()
+        # fault: two-histories-share-a-folder/1
         self.position, self._unstored, self._ended = start, Unstored(start, self._delay_s), None
+        # fault: two-histories-share-a-folder/2
         self._subscription.forget()
         self._subscribe()
 
@@ -403,6 +405,7 @@ class Archiver:
 
     def _leave_lost_log(self) -> None:
         """The nodes lack the last stored frame: move what they have lost to a branch, and begin again."""
+        # fault: two-histories-share-a-folder/3
         commit = self._nodes.commit()
         try:
             branch = branch_off(self.archive, self.position, self._nodes.read, commit)

@@ -48,6 +48,7 @@ class Mender:
         self._suspect: Span | None = None
         self._task = RecurringTask("repair", self._work, environment)
 
+    # fault: stores-share-one-hold
     @property
     def name(self) -> str:
         """Name of the store in the log."""

@@ -50,7 +50,9 @@ class ReplacementWatch:
         if all(archiver.trouble for archiver in self._archivers) and (commit := self._commits.newest):
             # Nobody reads the log, so any new frame may be an opening.
             opened_at = commit.position
+        # fault: first-store-hides-the-replacement/2
         by = replacement_of(store, self._cluster)
+        # fault: first-store-hides-the-replacement/1, record-of-a-skipped-store-counts-once
         self._answers[store] = None if by is None else Replacement(by, opened_at)
 
     def turn(self) -> None:

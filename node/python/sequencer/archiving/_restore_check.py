@@ -150,7 +150,9 @@ class RestoreCheck:
         A result counts only for the state object that was checked. The archiver takes another one behind each gap.
         """
         now, surveyed, state = self._result, self._surveyed, self._state()
+        # fault: backup-with-a-hole-is-ready/2
         if state is None or now.followed is not state:
+            # fault: backup-with-a-hole-is-ready/3
             return CheckResult(_NO_STATE if state is None else _UNCHECKED, now.began_at)
         if (hung_at_s := self._hung_at_s) is not None and self._clock.monotonic() >= hung_at_s:
             return CheckResult(_HUNG, now.began_at)
@@ -236,6 +238,7 @@ class RestoreCheck:
                 if not checked.agrees_with(window):
                     # The store has changed since the check, or a listed part is damaged.
                     self._checks.wake()
+                    # fault: damaged-log-stays-needed
                     if not window.obstacle and all(one.has_snapshot for one in window.services):
                         # With this state, nothing needs the older log.
                         self._save(checked.state, ticket)

@@ -123,6 +123,7 @@ class StateSearch:
             state = core_state_at(stores, cluster, point)
         except (ConfigError, CorruptionError, StorageError, UnsupportedError) as error:
             # A damaged object, or one whose key is gone, is like a gap.
+            # fault: damaged-part-ends-the-copy
             _LOG.error("the stored log is damaged", extra={"facts": {**self._facts, "why": str(error)}})
         if state.position == position:
             return Found(state, saved.position, saved.time_ns or self._first_time_ns(position))
@@ -141,6 +142,7 @@ class StateSearch:
                 return frames[0].timestamp_ns
         return 0
 
+    # fault: busy-copy-never-finds-a-state
     def _store_offer(self, offer: _Offer | None, position: Position, ticket: int) -> bool:
         """Store a node's snapshot, or keep it for a later attempt if it is ahead; return whether it is stored."""
         if (offer is None or offer.position > position) and (snapshot := self._saved_state()) is not None:

@@ -136,6 +136,7 @@ class BackupMonitor(Collector):
     def status(self) -> BackupStatus:
         """Return the current status."""
         newest = self._watch.newest
+        # fault: commit-stands-still-in-an-outage
         return BackupStatus(
             commit=max(
                 0 if newest is None else newest.position,

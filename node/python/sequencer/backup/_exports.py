@@ -162,6 +162,7 @@ def export_problem(stores: Sequence[ObjectStore], cluster: str, export: BaseExpo
             file = export_name(cluster, export.service, record, folder)
             state = f"The state with which epoch {export.epoch} goes on at {record.position}"
             return f"{state} {problem} {places} ({file})."
+        # fault: lost-link-is-not-missed
         if parent is None:
             break
         record, folder = parent_record(record, parent), links_of(record.epoch)

@@ -111,6 +111,7 @@ class Family:
         Args:
             end: End of the log of its ancestor.
         """
+        # fault: two-restores-get-the-same-positions/1
         least = max([end, *(one.reach for one in self.relatives if one.cluster != cluster)])
         start = CoreState.restored_start(Position(least))
         reserved = [
@@ -128,6 +129,7 @@ class Family:
 
     def reserve(self, cluster: str, start: Position) -> Position:
         """Reserve a start in all stores, or a higher one if another restore takes it first; return the start."""
+        # fault: two-restores-get-the-same-positions/2
         while not all(self._create(store, cluster, start) for store in self._stores):
             start = CoreState.restored_start(start)
         return start

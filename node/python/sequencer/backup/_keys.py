@@ -39,6 +39,7 @@ class KeyUse(msgspec.Struct, frozen=True, kw_only=True):
     example: str
 
 
+# fault: verify-reads-only-snapshots/1
 def needed_keys(store: ObjectStore, cluster: str | None, on_progress: OnProgress) -> list[KeyUse]:
     """Return the keys of one cluster with its ancestors, or of all clusters. It is empty if nothing is encrypted."""
     ends: dict[str, Position | None] = dict.fromkeys(store.folders("clusters"))

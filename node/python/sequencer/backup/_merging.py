@@ -79,6 +79,7 @@ class Merger:
         self._merged = Bookmark(archive.store, archive.cluster, "merged")
         self._swept = Bookmark(archive.store, archive.cluster, "swept")
 
+    # fault: parts-are-never-merged
     def merge(self, upto: Position) -> bool:
         """Merge one group of the log before a position; return whether more work may be waiting."""
         first = next(self._archive.parts_from(done := self._merged.read()), None)
@@ -132,6 +133,7 @@ class Merger:
         due_s = self._archive.store.environment.clock.time() - GRACE_S
         done, merged, has_more = self._swept.read(), self._merged.read(), False
         for count, (part, written, contained) in enumerate(_nested(self._archive.dated_parts(done)), 1):
+            # fault: restored-cluster-keeps-merged-parts
             if count == 1:
                 # The log of a restored cluster, or of a store that began late, starts far behind the bookmark.
                 merged = max(merged, part.first)

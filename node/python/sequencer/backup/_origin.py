@@ -106,6 +106,7 @@ def create_origin(store: ObjectStore, cluster: str, origin: Origin) -> Origin:
         CorruptionError, UnsupportedError: The present object cannot be used.
         UnavailableError, NotAuthorizedError, ConfigError: The store does not take it.
     """
+    # fault: damaged-origin-is-believed
     return _decode(store.create(_name(cluster), encode_manifest(origin)), store, cluster)
 
 
@@ -185,6 +186,7 @@ def line_of(store: ObjectStore, cluster: str) -> Iterator[Ancestor]:
         if origin is None:
             return
         # A cluster may have been restored to a point in the log of its ancestor's ancestor.
+        # fault: later-snapshot-of-an-ancestor-is-loaded
         cluster, end = origin.cluster, Position(origin.position if end is None else min(end, origin.position))
 
 

@@ -73,6 +73,7 @@ def check_replacement(store: ObjectStore, cluster: str, *, by: str) -> None:
     _take_over(cluster, holder, by, lambda one: successor_of(store, one, by=by))
 
 
+# fault: secondary-closes-its-primary/1
 def replace_cluster(store: ObjectStore, cluster: str, *, by: str) -> datetime:
     """Record that another cluster replaces this one, and return since when a record exists. Idempotent.
 
@@ -95,6 +96,7 @@ def _take_over(cluster: str, holder: str, by: str, next_of: Callable[[str], str 
     seen = set[str]()
     while holder != by:
         seen.add(holder)
+        # fault: unfinished-replacement-blocks-the-next
         successor = next_of(holder)
         if successor is None or successor in seen:
             text = f"Cluster {holder} has already replaced cluster {cluster}."
@@ -134,9 +136,11 @@ def holder_of(store: ObjectStore, cluster: str) -> str | None:
     try:
         return replacement_of(store, cluster)
     except CorruptionError:
+        # fault: damaged-record-keeps-a-cluster-closed
         return UNKNOWN_HOLDER
 
 
+# fault: returning-store-misses-the-replacement
 def finished_replacement(store: ObjectStore, cluster: str) -> str | None:
     """As `replacement_of`, but return only a cluster whose restore has finished."""
     holder, seen = replacement_of(store, cluster), set[str]()
@@ -148,6 +152,7 @@ def finished_replacement(store: ObjectStore, cluster: str) -> str | None:
     return None
 
 
+# fault: replacement-does-not-wait
 def is_closed_for_good(stores: Sequence[ObjectStore], cluster: str, state: CoreState) -> bool:
     """Return whether the state at the end of the stored log proves that the cluster takes no more messages.
 
@@ -189,6 +194,7 @@ def withdraw_replacement(store: ObjectStore, cluster: str) -> str | None:
     return None
 
 
+# fault: reopened-cluster-closes-again
 def forget_replacement(store: ObjectStore, cluster: str) -> None:
     """End the record, so that the cluster can be opened again.
 

@@ -111,8 +111,10 @@ class StoredCluster:
             self._require_in_window(state.position)
         if damage is not None and not is_at_time:
             raise self._damaged(damage, state.position) from damage
+        # fault: restore-stops-at-a-gap/1
         if not is_at_time and state.position < limit:
             raise StorageError(f"{self._gap(state.position)} {self._advice()}")
+        # fault: restore-stops-at-a-gap/2, time-before-the-log-restores-nothing
         if state.position == 0:
             raise self._outside("The stored log begins after that point.")
         if point.time_ns is not None and not is_at_time:
@@ -158,6 +160,7 @@ class StoredCluster:
         state = newest_state(self._stores, self._cluster, LogPoint(position=position))
         return self._reach(state.position, position) >= position
 
+    # fault: backup-with-a-hole-is-ready/1
     def obstacle(self, state: CoreState) -> str:
         """Return why the cluster cannot be restored to the position of a known state; empty if it can.
 

@@ -154,6 +154,7 @@ class Restore:
         start = found.start if self.is_drill else found.family.reserve(self.cluster, found.start)
         # The cluster that an inactive copy came from may still act.
         is_copy = not self.is_replacement or last.are_gateways_off
+        # fault: publishers-are-not-told
         snapshot = state.restored_at(start, is_copy=is_copy, ancestor=self.source, is_drill=self.is_drill)
         stored = [CoreStates(store, cluster=self.cluster).save(snapshot, start) for store in self.stores]
         wanted = Origin(

@@ -123,6 +123,7 @@ def _last_anchor(frames: bytes, at: Position, end: Position) -> Anchor | None:
     return found
 
 
+# fault: returning-store-misses-the-origin
 def _copy_origin(store: ObjectStore, source: ObjectStore, restore: _Restore) -> None:
     cluster, origin = restore.cluster, restore.origin
     # Other restores of the family must not get these positions. Only the folder of the root has reservations.
@@ -156,6 +157,7 @@ def _copy_replacement(
         yield f"the record that {by} replaces {ancestor}"
 
 
+# fault: returning-store-misses-the-old-log
 def _copy_ancestor(own: LogArchive, source: ObjectStore, needed: Position, end: Position) -> Iterator[str]:
     first = min(needed, own.end()) if own.has_log() else needed
     if first > end:

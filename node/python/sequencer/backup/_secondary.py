@@ -133,6 +133,7 @@ class WatchedStore:
             try:
                 self._found = check.result()
             except SequencerError as error:
+                # fault: secondary-keeps-its-last-result
                 self._found = replace(self._found, obstacle=problem_of(error).render())
             if (why := self._found.obstacle) and why != before:
                 _LOG.warning("a store cannot be restored", extra={"facts": {"store": self.name, "why": why}})
@@ -161,6 +162,7 @@ class WatchedStore:
         """Read the new log, and check everything again if that is due. Only this task uses the state of the core."""
         store, restore = self._store, self._restore
         self.has_begun = replacement_of(store, restore.source) == restore.cluster
+        # fault: secondary-closes-its-primary/2
         check_replacement(store, restore.source, by=restore.cluster)
         known, self._state = self._state, None
         state = StoredCluster([store], restore.source, is_ignored=lambda _name: True).state_at(
@@ -170,6 +172,7 @@ class WatchedStore:
         starts = [(one.name, one.is_gateway, one.replay_from) for one in stored.replays(state, {})]
         subject = starts, sorted(state.stores())
         if self._cadence.is_due(subject, state.position, self._clock.monotonic()):
+            # fault: secondary-trusts-listings
             state = self._check_whole(subject, state)
         self._state = state
         self.services = tuple(one for one in active_services(state) if one.name not in restore.ignored)

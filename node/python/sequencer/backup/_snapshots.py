@@ -88,6 +88,7 @@ class StoredSnapshot(msgspec.Struct, frozen=True, kw_only=True):
         return _is_gateway(int(self.digest, 16), self.replica)
 
 
+# fault: gateway-and-service-share-snapshots
 def _is_gateway(digest: int, replica: int) -> bool:
     return digest == replica == 0
 
@@ -196,6 +197,7 @@ class SnapshotStore:
             CorruptionError, UnsupportedError: The manifest cannot be used.
             UnavailableError, NotAuthorizedError: The store does not return it.
         """
+        # fault: damaged-manifest-cannot-be-deleted/1
         found = self._read(position, version)
         return found if found is not None and self._is_gateway in {None, found.is_gateway} else None
 
@@ -368,6 +370,7 @@ class SnapshotStore:
         """
         versions = self._versions_at(position)
         for version in versions:
+            # fault: damaged-manifest-cannot-be-deleted/2
             self._delete(position, version)
         return bool(versions)
 

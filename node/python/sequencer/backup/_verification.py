@@ -182,6 +182,7 @@ def verify_log(archive: LogArchive, ignored: Collection[str], on_progress: OnPro
     store = str(archive.store.location)
     if errors.texts:
         errors.texts[0] = f"The log of {archive.cluster} in {store}: {errors.texts[0]}"
+    # fault: verify-reads-only-snapshots/2
     return LogCheck(cluster=archive.cluster, store=store, error=errors.joined(), warning=warning, gaps=gaps)
 
 

@@ -18,6 +18,7 @@ DIFFERENCES_KEPT: Final = 100
 _MESSAGES: Final = (FrameKind.MESSAGE, FrameKind.SEQUENCED_QUERY, FrameKind.OUTPUT)
 
 
+# fault: each-message-scans-all-classes/1
 def decoding_of(machines: Sequence[type[StateMachine]], declared: Classes) -> Decoding:
     """Find the classes of messages; those of the first state machines take precedence.
 
@@ -67,6 +68,7 @@ class Comparison:
         own, other = ([] if one is None else [one] for one in (computed, logged))
         return first_unexpected(self._expectations, self._decoding, own, other) is None
 
+    # fault: each-message-scans-all-classes/2
     def _unexpected(self, judged: Judged) -> Difference | None:
         """Return the first difference of an input that is not declared, and note outputs in a higher schema version."""
         read = self._decoding.read

@@ -90,5 +90,6 @@ def _reduced(
         if leaves is None:
             yield _Output(ordinal, (output.schema_id, output.schema_version, output.payload))
         else:
+            # fault: expectation-hides-long-text
             left = [leaf for leaf in leaves if not f"{leaf.path}.".startswith(ignored)]
             yield _Output(ordinal, (output.schema_id, left))

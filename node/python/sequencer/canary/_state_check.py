@@ -24,17 +24,22 @@ def find_mismatches(
         since: Position at which its state was converted.
     """
     declared = {one.name for one in expectations}
+    # fault: timer-can-never-be-removed/3
     for name, facts in kernel.attribute_facts().items():
+        # fault: timer-can-never-be-removed/1
         active = export.attributes.get(name)
         if active is None or active.type != facts.type or name in declared:
             continue
+        # fault: state-is-not-compared
         if active.hash != facts.hash:
+            # fault: timer-can-never-be-removed/2
             yield Mismatch(what="state", name=name, position=export.position, since=since)
     # The new version may answer what the active one refuses.
     answered = [one for one in export.queries if one.answer is not None]
     for sample, own in zip(
         answered, sample_queries(kernel.answer, (one.query for one in answered)), strict=True
     ):
+        # fault: queries-are-not-compared
         if sample.answer is None or own.answer == sample.answer:
             continue
         query, logged = decoding.read(*sample.query), decoding.read(*sample.answer)

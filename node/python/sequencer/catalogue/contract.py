@@ -102,6 +102,7 @@ class Conflict(Struct, frozen=True, kw_only=True):
         return f"{self.message} from {self.sender} to {self.reader}"
 
 
+# fault: unread-output-is-passed/2
 def conflicts(candidate: Part, catalogue: Catalogue) -> list[Conflict]:
     """Return the breaks that a program adds if it replaces the one of its name, or joins as a new one."""
     deployed = deployed_as(candidate, catalogue)

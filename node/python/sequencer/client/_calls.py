@@ -159,6 +159,7 @@ class Route:
         facts = {"method": failure.method, "error": failure.error}
         raise self.unanswered(RejectedError(text, kind="query_failed", facts=facts), position)
 
+    # fault: call-ignores-its-notice
     def read_notice(self, answer: "CallAnswer") -> NotHandledError | None:
         """Return the error for a notice of any service; None for another output, also for the notice of a timer."""
         from sequencer.state_machine.notices import Notice, not_handled, read_notice

@@ -283,10 +283,12 @@ class SessionState:
             case ("admitted", _, _, positions):
                 self.pending.acknowledge(positions)
             case ("calls_answered", answers):
+                # fault: only-the-last-calls-survive-a-reconnect/1
                 self._was_alone = len(self.calls.waiting) <= 1
                 self.calls.on_answers(answers)
                 return
             case ("call_ended", number, position, reason, last_schema):
+                # fault: only-the-last-calls-survive-a-reconnect/2
                 self.calls.on_ended(number, position, reason, last_schema)
             case ("chain_ended", number, position, reason, newest, behind):
                 self.calls.on_chain_ended(number, position, reason, newest, behind)
@@ -334,6 +336,7 @@ class SessionState:
                 pass
         self.room.tell()
 
+    # fault: only-the-last-calls-survive-a-reconnect/3
     def _on_disconnected(self, address: str, kind: str, message: str) -> None:
         self._troubles.note(address, kind, message)
         lasting = self._troubles.lasting()

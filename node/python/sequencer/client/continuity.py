@@ -249,6 +249,7 @@ class ContinuousSubscription:
         begin = self._unproved[0].at if self._unproved else self.position
         self._native.subscribe(begin, at=self._at, verify=self._verify, schemas=self.schemas)
 
+    # fault: replica-runs-on-in-another-log
     def _on_disconnected(self) -> None:
         # The native client repeats a request by itself, and remembers which nodes it has tried.
         is_asked = bool(self._unproved) and self._unproved[0] == (self.newest or self._after)

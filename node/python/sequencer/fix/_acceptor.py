@@ -127,6 +127,7 @@ class Acceptor:
             new, old, now_ns = record.terms, connection.terms, self.clocks()[0]
             if (new.identity, new.codec) != (old.identity, old.codec):
                 connection.log_out("The terms of the session have changed. Please log on again.")
+            # fault: end-of-a-period-counts-as-new-hours
             elif new.schedule is not None and now_ns < record.ends_ns and not new.schedule.is_open(now_ns):
                 connection.log_out("The hours of the session have changed, and it is closed now.")
         elif isinstance(record, Hold) and record.is_held:
@@ -148,6 +149,7 @@ class Acceptor:
     def on_batch_end(self) -> None:
         """Send the new messages, and use the room that the batch has made."""
         # A process that was stopped may get its role back before its next tick. Its connections are stale by then.
+        # fault: connection-outlives-an-interlude
         if (self.connections or self.handshakes) and self.link.other_acts:
             self.close_all("Another gateway has taken over.")
         for name in self.state.doubts.keys() & self.connections.keys() if self.state.doubts else ():
@@ -220,6 +222,7 @@ class Acceptor:
             self.close_all("Another gateway has taken over.")
         if self._role_epoch not in (0, link.role_epoch):
             self._role_epoch = 0
+            # fault: warm-gateway-counts-records-in-flight
             self.publisher.forget()
         self.publisher.tick(steady_ns)
         if (may_speak := link.may_speak) and not self.is_leaving:
@@ -295,6 +298,7 @@ class Acceptor:
 
     def remainder(self, session: SessionState) -> Remainder:
         """Return what a reset of a session must state."""
+        # fault: reset-discards-unsent-reports/2
         sent_below = self.delivered_below[session.name]
         exists = any(one[0] >= sent_below for one in session.unsent.entries[-1:])
         return Remainder(sent_below, exists or self.publisher.in_flight[session.name] > 0)

@@ -17,6 +17,7 @@ class Caller(NamedTuple):
     password: bytes
 
 
+# fault: wrong-password-gets-an-answer
 def objection(party: Party, caller: Caller) -> str:
     """Return why a caller is not this counterparty; empty if it is."""
     config = party.config

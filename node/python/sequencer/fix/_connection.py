@@ -96,6 +96,7 @@ class Connection(asyncio.Protocol):
         self._dictionary = acceptor.state.dictionary(state.terms)
         self._session = FixSession(settings, self._dictionary, state.next_in, state.next_out, self._clocks())
         self._guard = ResetGuard(state, settings.clock_tolerance_ns)
+        # fault: reply-leaves-before-its-frame/3, stop-of-the-gateway-counts-as-a-burst/1
         self._ticked_ns = self._clocks()[1]
         self._paused_ns: int | None = None
         self._silenced_ns: int | None = None
@@ -124,13 +125,16 @@ class Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         if not self._is_closed:
+            # fault: password-enters-the-log/3
             self._session.feed(data)
             self.work()
 
     def connection_lost(self, exc: Exception | None) -> None:
         parted = "The counterparty has logged out, and has not confirmed its last reports."
+        # fault: logout-counts-as-a-proof/3
         self.close(self._session.ending or (parted if self.is_parting else "The connection was lost."))
 
+    # fault: slow-reader-gets-a-queue
     def pause_writing(self) -> None:
         self._is_full = True
 
@@ -163,7 +167,9 @@ class Connection(asyncio.Protocol):
 
     def on_opened(self, number: int) -> None:
         """The answer to its Logon is in the log, with this number."""
+        # fault: logon-counts-as-a-resend/1
         last = self._state.unsent.last_below(number)
+        # fault: logon-counts-as-a-resend/2, closed-socket-gets-the-reports/2, logout-counts-as-a-proof/2
         unproven = last if last and last >= self._acceptor.delivered_below[self._name] else None
         self._session.open(number, unproven)
         self._guard.on_opened(self._clocks()[1])
@@ -174,6 +180,7 @@ class Connection(asyncio.Protocol):
         if not self._is_full and self._silenced_ns is None and not self._guard.keeps_back(entry):
             self._session.write(entry, self._clocks())
 
+    # fault: session-stays-ahead-of-the-log
     def rewind(self) -> None:
         """Return to the log's incoming number, and ask for what it lacks."""
         self._session.rewind(self._state.next_in)
@@ -182,6 +189,7 @@ class Connection(asyncio.Protocol):
 
     def log_out(self, text: str) -> None:
         """Ask the counterparty to log out. No order runs from here on, since no report can follow the Logout."""
+        # fault: order-runs-behind-the-logout
         self._is_leaving = True
         self._session.log_out(text, self._clocks())
         self._acceptor.waiting[self] = None
@@ -221,6 +229,7 @@ class Connection(asyncio.Protocol):
                 session.excuse(clocks[1] - self._paused_ns, clocks)
                 self._paused_ns = None
                 self._transport.resume_reading()
+            # fault: gap-fill-counts-before-the-hold
             if (
                 self._guard.awaits_request
                 and session.is_resending
@@ -252,9 +261,12 @@ class Connection(asyncio.Protocol):
         self.send()
 
     def _note_proof(self) -> None:
+        # fault: buffers-count-as-delivered/2
         below, guard = self._session.delivered_below, self._guard
         if below > self._acceptor.delivered_below.get(self._name, below):
             if guard.awaits_request:
+                # fault: reply-leaves-before-its-frame/2, reset-discards-unsent-reports/1, buffers-count-as-delivered/1
+                # fault: closed-socket-gets-the-reports/1, logout-counts-as-a-proof/1
                 guard.on_resend(self._state.next_out)
             # A counterparty that has not reset its numbers takes our messages for those of the day before.
             if guard.has_counted and not guard.reason:
@@ -263,13 +275,16 @@ class Connection(asyncio.Protocol):
     def _pause(self) -> None:
         if self._paused_ns is None:
             # The process may have been stopped since the last tick.
+            # fault: stop-of-the-gateway-counts-as-a-burst/2
             self._paused_ns = self._ticked_ns
             self._transport.pause_reading()
 
+    # fault: one-sided-reset-is-not-noticed
     def _hold_unless_reset(self) -> None:
         guard = self._guard
         if not guard.has_counted and (text := self._session.logout_text):
             guard.on_logout(text)
+        # fault: password-enters-the-log/2
         if guard.reason and not self._is_leaving and self._publisher.is_ready:
             # If the record is dropped, the counterparty's next attempt gives the same reason.
             self._publisher.publish(Hold(self._name, is_held=True, reason=guard.reason))
@@ -319,6 +334,7 @@ class Connection(asyncio.Protocol):
             publisher.publish(Step(self._name, self.id, "plain", 0, next_in, received, tuple(replies)))
             return
         except Refuse as refusal:
+            # fault: reply-leaves-before-its-frame/4
             reject = self._session.refusal(abs(refusal.reason), str(refusal))
         except Exception as error:  # noqa: BLE001  # the application's code; the message has had no effect
             self._acceptor.on_mapping_error(self._name, next_in - 1, error)
@@ -329,6 +345,7 @@ class Connection(asyncio.Protocol):
                 else "The gateway has failed on this message."
             )
             reject = self._session.refusal(OTHER, f"{text} It has no effect.")
+        # fault: password-enters-the-log/1
         publisher.publish(Step(self._name, self.id, "plain", 0, next_in, received, (reject,)))
 
     def _on_garbled(self, why: str) -> None:
@@ -342,6 +359,7 @@ class Connection(asyncio.Protocol):
     def send(self) -> None:
         """Send what is written, and one step of what the cursor is behind."""
         # A socket that was reset drops all bytes, and reports its loss only in the next turn of the loop.
+        # fault: gateway-speaks-without-its-lease, reset-socket-gets-bytes
         if self._is_closed or self._transport.is_closing() or not self._acceptor.link.may_speak:
             return
         session = self._session
@@ -360,6 +378,7 @@ class Connection(asyncio.Protocol):
                 self._hold_unless_reset()
                 self._continue_in(RESEND_PAUSE_S)
                 return
+        # fault: resend-precedes-its-request-in-the-log
         if self._guard.delays_resend and self._session.is_resending:
             self._acceptor.waiting[self] = None
             return
@@ -374,11 +393,14 @@ class Connection(asyncio.Protocol):
             if not self._session.is_resending and self._guard.keeps_back(entry):
                 self._wait_for_count(clocks[1])
                 return
+            # fault: reply-leaves-before-its-frame/1, gap-fill-passes-missing-messages/1, resend-has-the-time-of-now
             if not self._session.write(entry, clocks):
                 break
         if not entries:
+            # fault: gap-fill-passes-missing-messages/3
             self._on_missing(number, files.trouble)
         elif self._session.wanted(self._state.next_out):
+            # fault: gap-fill-passes-missing-messages/2
             self._continue_in(RESEND_PAUSE_S if self._session.is_resending else 0)
 
     def _wait_for_count(self, steady_ns: int) -> None:

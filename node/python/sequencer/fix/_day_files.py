@@ -201,6 +201,7 @@ class DayFiles:
         for (number, count, *_), position, before, digest, end in decode_entries(data):
             if before != last[1] or position >= self.trusted.position:
                 break
+            # fault: rebuilt-files-are-not-checked
             if (number + count, digest) == self.trusted[1:]:
                 os.truncate(path, end)
                 self._parts.insert(0, part)

@@ -201,6 +201,7 @@ class Duties:
     def _is_news(self, party: Party, session: SessionState) -> bool:
         return party.written_ns >= session.written_ns and self._terms(party, session) != session.terms
 
+    # fault: cancel-has-no-grace
     def _has_come(self, time_ns: int) -> bool:
         """Return whether the log has reached a time. If only this host's clock has, ask the log."""
         acceptor = self._acceptor
@@ -228,6 +229,7 @@ class Duties:
         ):
             self._cancel(session, session.left_ns)
 
+    # fault: cancel-never-comes
     def _cancel(self, session: SessionState, left_ns: int) -> None:
         acceptor, name = self._acceptor, session.name
         try:

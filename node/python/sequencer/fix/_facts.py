@@ -139,6 +139,7 @@ def last_restore(restore: Restore, record_ns: int) -> LastRestore:
         record_ns: Time of the last record in front of it; 0 for none.
     """
     time_ns = restore.timestamp_ns
+    # fault: lost-restores-are-not-counted
     restores = max(1, restore.position // _RESTORE_BYTES - restore.ancestor_end // _RESTORE_BYTES)
     lost_s = max(0, time_ns - (record_ns or time_ns)) // 10**9
     skipped = min(_SKIP_PER_RESTORE * restores + _SKIP_PER_S * lost_s, _SKIP_MAX)

@@ -144,6 +144,7 @@ class FixGateway(Gateway):
 
     def snapshot(self) -> bytes | None:
         """Return the sessions; None while one is in doubt, so that corrected code starts from an earlier snapshot."""
+        # fault: snapshot-is-saved-in-doubt
         return None if self._acceptor.state.doubts else msgspec.msgpack.encode(self._facts)
 
     def restore(self, state: bytes) -> None:

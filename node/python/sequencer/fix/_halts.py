@@ -48,6 +48,7 @@ class Halts:
         if self.blocked:
             self._ask_ns = 0
 
+    # fault: halted-service-gets-orders
     def tick(self, now_ns: int) -> None:
         """Ask again if that is due. While the leader does not answer, its last answer stays."""
         if now_ns >= self._ask_ns and (self._asking is None or self._asking.done()):

@@ -116,12 +116,14 @@ class Publisher:
             if future.cancelled() or future.exception() is not None:
                 self._on_failure(None if future.cancelled() else future.exception(), kind)
         if self._barrier:
+            # fault: session-returns-before-the-probe/2
             self.probe(now_ns)
 
     def on_record(self, record: Record) -> None:
         """Count a record that was read in the log. In a role epoch of this gateway, each one is its own."""
         if isinstance(record, Probe):
             if self._barrier and record.token == self._barrier:
+                # fault: session-returns-before-the-probe/1
                 self.settle()
         elif self._sizes:
             self.in_flight[_name_of(record)] -= 1
@@ -146,6 +148,7 @@ class Publisher:
 
     def _is_intact(self) -> bool:
         newest = self._futures[-1][0] if self._futures else None
+        # fault: publishing-goes-on-behind-a-refusal
         if newest is not None and newest.done() and (newest.cancelled() or newest.exception() is not None):
             self._break()
         return not self._barrier

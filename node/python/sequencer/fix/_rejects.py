@@ -91,6 +91,7 @@ class Rejects:
         self._published_to = self._next_search_ns = 0
         self._searching: asyncio.Task[None] | None = None
 
+    # fault: dropped-reject-counts-as-published
     def rewind(self) -> None:
         """State that each published step was read back or dropped."""
         self._published_to = 0
@@ -121,8 +122,10 @@ class Rejects:
 
     def _settle(self, position: int, name: str, *replies: Encoded) -> None:
         self._acceptor.publisher.publish(Step(name, 0, "plain", 0, 0, b"", replies, settles=position))
+        # fault: reject-in-flight-is-repeated
         self._published_to = position
 
+    # fault: notice-gets-no-reject
     def _session_of(self, mark: Mark) -> SessionState | None:
         """Return the session of an order, unless its name now stands for another counterparty."""
         if (session := self._facts.sessions.get(mark.name)) is None:
@@ -182,6 +185,7 @@ class Rejects:
                     self._report("", notice, "The log no longer shows whether it was a FIX order")
                 continue
             name, givers = order.mark.name, evidence.givers[notice.cause]
+            # fault: any-service-rejects-an-order
             answerers = answering(services, order.mark.schema_id, acceptor.answers_of(name)) or {
                 notice.service
             }
@@ -213,6 +217,7 @@ class Rejects:
                     async for message in messages:
                         evidence.add(message)
             except SubscriptionEndedError as error:
+                # fault: trimmed-order-blocks-the-rejects
                 if error.reason != "trimmed" or error.position <= begin:
                     raise
                 begin, evidence = error.position, _Evidence(causes, whole_from=end)
@@ -227,6 +232,7 @@ class Rejects:
         """
         checked_at, sessions = self._facts.checked_at, self._facts.sessions.values()
         known = [checked_at, *(Position(day) for one in sessions for day in (one.day, one.previous_day))]
+        # fault: late-notice-loses-its-order
         if checked_at > command:
             try:
                 async with contextlib.aclosing(self._read(command, Position(checked_at + 1))) as messages:

@@ -99,6 +99,7 @@ async def _repair(state: FixState, store: Store, translators: Mapping[int, Trans
             except SubscriptionEndedError as error:
                 first = min(gap.begin for gap in gaps)
                 for gap in gaps:
+                    # fault: repair-stops-at-a-lost-history
                     if gap.begin == first and (error.reason == "trimmed" or gap.start == BEGINNING):
                         why = f"neither the nodes nor a store have the log from position {first}"
                         _give_up(gap.name, gap.files, why)
@@ -129,6 +130,7 @@ class _Rebuild:
         self._files = {gap.name: DayFiles(gap.files.directory, gap.start) for gap in gaps}
         self._full: dict[DayFiles, None] = {}
         events: list[tuple[int, _Gap, Change | None]] = [(gap.begin, gap, None) for gap in gaps]
+        # fault: repair-lacks-carried-reports
         events += [
             (it.position + bool(it.carried), gap, it)
             for gap in gaps
@@ -159,6 +161,7 @@ class _Rebuild:
         while self._events and self._events[0][0] <= position:
             _, gap, change = self._events.popleft()
             if change is not None:
+                # fault: repair-ignores-changes-of-terms
                 self._state.change(self._state.sessions[gap.name], change)
                 continue
             current = [one for one in gap.changes if one.position <= gap.begin][-1]
@@ -179,6 +182,7 @@ class _Rebuild:
         elif isinstance(record := decode_record(message.value, message.position), Step | Mark | Hold):
             self._state.apply_record(record, message)
         # Invariant: a part never ends within a frame, so the messages that it carries over follow at once.
+        # fault: rebuilt-part-ends-within-a-frame
         self._reach(message.position + 1)
 
     def on_entry(self, session: SessionState, entry: Entry, data: bytes, position: Position) -> None:

@@ -33,6 +33,7 @@ def logon_obstacle(session: SessionState, logon: bytes) -> str:
     number, sent = _NUMBER.search(logon), _SENDING_TIME.search(logon)
     is_reset = shows_reset(session, int(number[1]) if number else 0)
     # Behind a restore, the counterparty may have traded under its new numbers in the lost history.
+    # fault: late-reset-needs-a-person
     if session.is_held and (session.is_held_by_restore or not (session.held_for and is_reset)):
         step = Step("When the books of both sides agree, run {command}", "fix release", (session.name,))
         return f"the session is held. {step.render()}"
@@ -70,6 +71,7 @@ class ResetGuard:
         """
         return self._has_asked and self._state.next_in == 1 and not self._state.has_asked_for_unsent
 
+    # fault: report-leaves-before-a-number-counts
     def keeps_back(self, entry: Entry) -> bool:
         """Return whether a new message must wait until the log shows that the counterparty has reset.
 
@@ -79,12 +81,14 @@ class ResetGuard:
 
     def _is_unshown(self) -> bool:
         state = self._state
+        # fault: request-for-unsent-reports-is-forgotten
         return (
             state.next_in == 1
             and bool(state.reset_ns)
             and not (state.is_reconciled or state.restored_ns or state.has_asked_for_unsent)
         )
 
+    # fault: skipped-reports-are-not-noticed
     def on_logon(self, number: int) -> None:
         """The first Logon of the connection is accepted."""
         state = self._state
@@ -92,6 +96,7 @@ class ResetGuard:
         if self.awaits_request and state.unsent.entries and not shows_reset(state, number):
             self._owed = state.unsent.entries[0][0]
 
+    # fault: second-reset-leaves-the-doubt
     def on_reset(self) -> None:
         """The counterparty resets both sides, which gives the unsent messages new numbers behind its Logon."""
         self._owed, self.awaits_request, self._has_asked = 0, False, False
@@ -130,6 +135,7 @@ class ResetGuard:
         """The counterparty has sent a Logout with a text, before any of its messages has counted."""
         self.reason = f'it has answered our Logon with the Logout "{text}"'
 
+    # fault: orders-of-the-day-before-run-again
     def is_old(self, message: FixMessage) -> bool:
         """Return whether a message below `old_below` may have run before the reset."""
         first = message.get("OrigSendingTime")

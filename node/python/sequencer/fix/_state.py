@@ -111,7 +111,9 @@ class FixState:
             UnsupportedError: It is a record of a newer release.
         """
         facts, value = self.facts, message.value
+        # fault: state-depends-on-the-classes-of-the-code/2
         if type(value) is Note:
+            # fault: state-depends-on-the-classes-of-the-code/1
             facts.time_ns = message.timestamp_ns
             self.apply_record(decode_record(value, message.position), message)
             return
@@ -143,6 +145,7 @@ class FixState:
     def _send(
         self, session: SessionState, counterparty: Counterparty, sender: Sender, message: LogMessage
     ) -> None:
+        # fault: absent-counterparty-gets-no-numbers/2
         change = session.changes[-1]
         try:
             encoded = encode(sender.method(message.value, counterparty), self.dictionary(change.terms))
@@ -155,9 +158,11 @@ class FixState:
                     ". The dictionary has changed since the last reset, and the log keeps the new one for this "
                     f"message. If it lacks a field of earlier reports, {reset.render()}"
                 )
+            # fault: failed-report-is-skipped
             self._doubt(session, f"{why}. {advice}", error)
             return
         # A restored service answers its last inputs again. The counterparty may have these under other numbers.
+        # fault: repeated-report-has-no-flag
         may_be_known = 0 < message.cause < change.restored_at
         for code, body in encoded:
             flagged = with_poss_resend(body) if may_be_known else body
@@ -185,6 +190,7 @@ class FixState:
         if isinstance(record, Mark):
             self._announce(record, message)
             return
+        # fault: next-gateway-repeats-a-reject
         if isinstance(record, Step) and record.settles and (notices := self.facts.notices):
             del notices[: bisect.bisect_right(notices, record.settles, key=lambda one: one.position)]
             self.facts.notices = notices or msgspec.UNSET
@@ -227,11 +233,13 @@ class FixState:
                 if unsent is not None:
                     self._carry(session, unsent, position, time_ns)
             case Left():
+                # fault: absent-counterparty-gets-no-numbers/1
                 session.is_logged_on, session.left_ns = False, time_ns
             case NewDay():
                 has_begun_before = 0 < session.ends_ns <= self.facts.restore.time_ns
                 unsent = self._begin_day(session, position, record.remainder)
                 session.reset_ns, session.ends_ns = min(time_ns, session.ends_ns or time_ns), record.ends_ns
+                # fault: lost-day-begins-anew
                 if has_begun_before:
                     self._skip_lost_history(session, position, time_ns, record.earlier_skip)
                 self._carry(session, unsent, position, time_ns)
@@ -264,19 +272,23 @@ class FixState:
             why = f"another gateway has published a command of schema {mark.schema_id}, which this one does not know"
             self._doubt(session, f"{why}. Deploy the code of that gateway")
         if mark.received:
+            # fault: mark-counts-without-its-command/2
             self._add(session, 0, b"", mark.received, message.position, message.timestamp_ns)
 
     def _count(self, mark: Mark) -> None:
         if (session := self.sessions.get(mark.name)) is not None:
             if mark.next_in:
+                # fault: mark-counts-without-its-command/1
                 session.next_in = mark.next_in
             else:
+                # fault: cancel-is-repeated
                 session.left_ns = None
         self._listener.on_record(mark)
 
     def _agree(self, record: Agreed, position: Position, time_ns: int) -> None:
         if record.dictionary:
             self.facts.dictionaries[record.terms.dictionary] = record.dictionary
+        # fault: lost-session-begins-anew
         restore = self.facts.restore
         change = Change(position, record.terms, restore.position)
         if (session := self.sessions.get(record.name)) is None:
@@ -341,6 +353,7 @@ class FixState:
         self.facts.announced, self.facts.restore = None, last_restore(restore, self.facts.time_ns)
         self.facts.earlier_skip = earlier_skip(restore) or msgspec.UNSET
         for session in self.sessions.values():
+            # fault: restore-holds-no-session
             session.is_held = session.is_held_by_restore = True
             self._skip_lost_history(session, restore.position, restore.timestamp_ns)
 
@@ -348,7 +361,9 @@ class FixState:
         self, session: SessionState, position: Position, time_ns: int, more: int = 0
     ) -> None:
         restore = self.facts.restore
+        # fault: lost-orders-run-again
         session.restored_ns, session.restored_below = restore.time_ns, 0
+        # fault: restore-skips-no-numbers
         self.change(
             session, Change(position, session.terms, restore.position, restore.skipped + more, time_ns)
         )
@@ -381,6 +396,7 @@ class FixState:
         is_next = record.before == self.facts.checked_at
         for session in self.sessions.values():
             stated = record.digests.get(session.name) if is_next and session.day < record.before else None
+            # fault: changed-mapping-is-not-noticed
             if stated not in (None, session.checked_digest):
                 self._doubt(
                     session,

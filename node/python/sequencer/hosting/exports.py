@@ -365,6 +365,7 @@ class LoggedExport:
         tables: Tables = {}
         while (parent := parent_of(links[-1])) is not None:
             if known is not None and (known[0].request, known[0].hash) == parent[:2]:
+                # fault: link-is-applied-to-the-wrong-tables/1
                 tables = known[1]
                 break
             links.append(self._stores.load(parent_record(self.record, parent), is_chained=True))

@@ -81,6 +81,7 @@ class SnapshotHead(msgspec.Struct, frozen=True, kw_only=True):
     digest: int | None = None
     """Digest of the state, at a marker or of a gateway; equal for all replicas of the version."""
 
+    # fault: stored-snapshot-of-lost-log-is-loaded, own-snapshot-of-lost-log-is-loaded
     @property
     def anchor(self) -> Anchor | None:
         """Last frame that the state includes; None in the snapshots of releases before 0.3.0.

@@ -67,6 +67,7 @@ class KeyNotes:
         """Return the state of each key that the notes name."""
         return self._read()[1]
 
+    # fault: replica-without-a-key-stores-plain-text
     def admit(self) -> None:
         """Check that this process may write; call it before and after each write.
 

@@ -98,11 +98,15 @@ class Pass:
             self.current = item
             at, _, time_ns, kind, source, _, sequence, schema_id, _, cause, _ = item
             if at not in skips:
+                # fault: outputs-of-one-cause-share-a-key, key-is-the-position, key-lacks-the-cause
+                # fault: key-depends-on-the-start/3
                 delivery = Delivery(at, time_ns, source, cause, schema_id, sequence if kind == _OUTPUT else 0)
+                # fault: undecodable-message-is-skipped
                 yield handlers[schema_id], decode(item), delivery
 
     def after(self, anchor: tuple[int, int, int]) -> Checkpoint:
         """Return the checkpoint behind a frame, before which `calls` has yielded all messages."""
+        # fault: key-depends-on-the-start/2
         return msgspec.structs.replace(
             self._checkpoint,
             position=anchor[1],

@@ -104,6 +104,7 @@ class _Flight:
         """Wait until the oldest request has a result in the log."""
         if item[AT] not in self._requests:
             self._begin(item)
+        # fault: cursor-passes-an-open-call
         await self._requests[item[AT]]
         del self._requests[item[AT]]
 
@@ -147,9 +148,11 @@ class _Flight:
         if (left_s := self._left_s(call, delivery)) > 0:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(left_s):
+                    # fault: calls-have-no-limit
                     await self._places.acquire()
                     if await asyncio.shield(self._spawn(self._try(call, handler, request, delivery))):
                         return
+        # fault: timeout-gives-no-result
         await self._publish(call.unknown_for(request), delivery)
         turn.counts["unknown_results"] += 1
         _LOG.warning("the result of a call is unknown", extra={"facts": {"position": delivery.position}})
@@ -158,6 +161,7 @@ class _Flight:
         """Return the time in which an attempt may begin."""
         if delivery.position in self._turn.facts.skips:
             return 0.0
+        # fault: deadline-counts-from-the-delivery
         return (delivery.timestamp_ns + call.deadline_ns - self._turn.log_time_ns) / 1e9
 
     async def _try(self, call: Call, handler: Handler, request: msgspec.Struct, delivery: Delivery) -> bool:
@@ -211,6 +215,7 @@ class _Flight:
             except (NotActiveError, SessionClosedError) as error:
                 raise TurnOver from error
             except SequencerError as error:
+                # fault: refused-result-is-dropped
                 problem, wait_s = unpublished(type(result).__qualname__, error), backoff.take()
                 turn.note_failure(problem, error, delivery.position, wait_s)
                 await asyncio.sleep(wait_s)

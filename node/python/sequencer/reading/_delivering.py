@@ -99,7 +99,9 @@ class Deliverer:
             stored = Checkpoint.from_text(turn.data) if turn.data else None
         else:
             async with asyncio.timeout(reader.timeout_s):
+                # fault: unclear-commit-is-repeated/1
                 stored = await self._call(sink.read_checkpoint)
+        # fault: stale-instance-claims/1
         await turn.confirm()
         cluster = turn.settings.cluster
         checkpoint, clears = resume(
@@ -129,8 +131,10 @@ class Deliverer:
         moved_s, known_end = now(), turn.facts.end
         while True:
             await backlog.wait(POLL_S if turn.state != "running" else REPORT_S)
+            # fault: checkpoint-passes-waiting-messages/1
             inputs = backlog.inputs[: self._limit()]
             if inputs:
+                # fault: checkpoint-passes-waiting-messages/2
                 turn.waiting_ns, anchor = inputs[0][TIMESTAMP_NS], inputs[-1][:3]
             else:
                 behind = backlog.end - checkpoint.position
@@ -142,6 +146,7 @@ class Deliverer:
                 is_awaited = any(at >= checkpoint.position for at in turn.facts.skips)
                 is_old = now() - moved_s >= IDLE_REPORT_S - 2 * REPORT_S
                 is_due = behind >= _IDLE_BYTES or (behind > 0 and (is_old or is_awaited))
+                # fault: cursor-stays-at-the-last-message
                 if not is_due or (newest := backlog.anchor) is None:
                     continue
                 anchor = newest.at, newest.end, newest.time_ns
@@ -150,6 +155,7 @@ class Deliverer:
                 checkpoint = await self._deliver(turn, checkpoint, inputs, anchor)
                 turn._work = Work()
                 self._batch.note_success(len(inputs), now() - began_s, self._reader.timeout_s or math.inf)
+                # fault: cursor-moves-before-the-effect/1
                 turn.advance(checkpoint.position, checkpoint.to_text().encode())
                 # Only an effect shows that the trouble is over: the message behind a skipped one may fail too.
                 if any(one[AT] not in turn.facts.skips for one in inputs):
@@ -174,6 +180,7 @@ class Deliverer:
         self, turn: Turn, checkpoint: Checkpoint, inputs: list[Input], anchor: tuple[int, int, int]
     ) -> Checkpoint:
         """Cause the effects of consecutive messages, and return the checkpoint behind a frame."""
+        # fault: cursor-moves-before-the-effect/3
         run, sink = self.dispatcher.pass_from(checkpoint, frozenset(turn.facts.skips)), self._sink
         if sink is None:
             await turn.confirm_if_old()
@@ -184,10 +191,12 @@ class Deliverer:
         except Exception as error:
             handled = inputs if run.current is None else inputs[: inputs.index(run.current) + 1]
             raise _Failed(handled, is_outage=is_outage(error)) from error
+        # fault: cursor-moves-before-the-effect/2
         new = run.after(anchor)
         if sink is not None:
             try:
                 async with asyncio.timeout(sink.timeout_s):
+                    # fault: unclear-commit-is-repeated/2
                     await self._call(sink.commit, sink.effects, checkpoint, new)
             except StopReading:
                 raise
@@ -197,6 +206,7 @@ class Deliverer:
 
     async def _call_handlers(self, run: Pass, inputs: list[Input]) -> None:
         if (sink := self._sink) is not None:
+            # fault: effects-of-a-failed-batch-stay
             sink.effects = []
             for handler, message, sink.delivery in run.calls(inputs):  # the sink is not iterated
                 handler(message, sink.delivery)
@@ -210,6 +220,7 @@ class Deliverer:
         error, suspects = failure.__cause__, failure.suspects
         assert isinstance(error, Exception)  # noqa: S101  # it is always raised from one
         work = self._work_of(suspects)
+        # fault: first-of-the-batch-is-blamed
         if not failure.is_outage and len(suspects) > 1:
             self._batch.shrink(work.size // 2)
             return

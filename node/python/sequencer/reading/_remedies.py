@@ -36,6 +36,7 @@ class Work(NamedTuple):
     message: str = ""
 
 
+# fault: outage-counts-as-poison
 def is_outage(error: BaseException) -> bool:
     """Return whether an error says that the target is away, and nothing about the message."""
     return isinstance(error, (Retry, OSError, CheckpointMoved))

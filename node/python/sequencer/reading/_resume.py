@@ -42,6 +42,7 @@ def resume(
             cluster=cluster, position=at, token=token, rewind=facts.rewind, since=at, restores=restores
         )
 
+    # fault: old-cluster-repeats-a-rebuild/2
     if facts.rewind and not facts.data and (stored is None or not _includes_rewind(stored, facts)):
         return Resumption(_over_gaps(begin(facts.rewind_to), facts), clears=True)
     # The log may not have the newest cursor yet. The record of a stop stores it, and so releases the log before it.
@@ -55,10 +56,12 @@ def resume(
                 Step(anew, "reader rebuild", (facts.name,)),
             )
             raise Problem("checkpoint_missing", text, {"cursor": reached}, steps).error(StopReading)
+        # fault: lost-target-goes-on-at-the-cursor, key-depends-on-the-start/1
         first = Checkpoint.from_text(facts.data).since if facts.data else cursor
         return Resumption(_over_gaps(begin(first), facts), clears=False)
 
     began = facts.restores[-1].start if facts.restores else 0
+    # fault: old-cluster-repeats-a-rebuild/1
     if stored.cluster != cluster and stored.token >= began:
         text = f"The checkpoint in the target belongs to another cluster, {stored.cluster}."
         steps = (
@@ -66,6 +69,7 @@ def resume(
             _rebuild("If the other cluster is gone for good,", reader, facts),
         )
         raise Problem("checkpoint_foreign", text, {"cluster": stored.cluster}, steps).error(StopReading)
+    # fault: stale-instance-claims/2
     if stored.token > token or stored.position > facts.end:
         raise lost_history(reader, facts, stored.position)
     if facts.data and max(stored.token, stored.rewind) < facts.rewind and not _can_clear(reader):
@@ -75,6 +79,7 @@ def resume(
     )
     shared = _shared_end(stored.restores, restores)
     if shared is not None and stored.position >= shared:
+        # fault: sink-ahead-goes-on/2
         back = msgspec.structs.replace(continued, position=shared, anchor=stored.last)
         continued = _over_gaps(back, facts)
         _check_effects(reader, stored, facts, shared=shared, go_on_at=continued.position)
@@ -101,9 +106,11 @@ def _shared_end(one: Sequence[tuple[int, int]], other: Sequence[tuple[int, int]]
     A cluster remembers only its newest restores, so the comparison begins behind the newest one that both know.
     """
     common = max((start for _, start in set(one) & set(other)), default=0)
+    # fault: another-restore-counts-as-an-ancestor
     return min((end for end, start in (*one, *other) if start > common), default=None)
 
 
+# fault: sink-ahead-goes-on/1
 def _check_effects(
     reader: Reader, stored: Checkpoint, facts: ReaderFacts, *, shared: int, go_on_at: int
 ) -> None:
@@ -113,6 +120,7 @@ def _check_effects(
         StopReading: It has such effects, or may have them, since it has begun in that log.
     """
     is_ancestor = all(start <= shared for _, start in stored.restores)
+    # fault: idle-sink-counts-as-ahead
     is_ahead = stored.last is not None and stored.last[1] > shared
     repeats = ": a source or a client may publish their commands again, which repeats them with new keys"
     rebuild, found = _rebuild("Then", reader, facts, go_on_at), {"cluster": stored.cluster, "shared": shared}
@@ -197,6 +205,7 @@ def _can_clear(reader: Reader) -> bool:
     return isinstance(reader, Sink) and reader.can_clear
 
 
+# fault: rebuild-is-done-twice, rebuild-is-missed
 def _includes_rewind(stored: Checkpoint, facts: ReaderFacts) -> bool:
     """Whether the target has obeyed the newest order, although the log does not say so yet, or no longer."""
     began = facts.restores[-1].start if facts.restores else 0
@@ -208,5 +217,6 @@ def _over_gaps(checkpoint: Checkpoint, facts: ReaderFacts) -> Checkpoint:
     """Move a checkpoint over the positions that a restore has left out. It has read nothing of importance there."""
     for restore in facts.restores:
         if restore.position <= checkpoint.position <= restore.start:
+            # fault: sink-ahead-goes-on/3
             checkpoint = msgspec.structs.replace(checkpoint, position=restore.start, anchor=checkpoint.last)
     return checkpoint

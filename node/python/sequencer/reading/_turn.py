@@ -191,6 +191,7 @@ class Turn:
     async def keep(self) -> None:
         """Keep `facts` fresh and store the progress, until the turn is over."""
         while True:
+            # fault: stale-instance-claims/3
             await self.confirm()
             if self._is_store_due():
                 await self.store()

@@ -100,6 +100,7 @@ class LostLog:
         names = last_state(self._stores, self.origin.cluster).stores()
         return sorted(name for name in names if not any(is_among(one, [name]) for one in self._stores))
 
+    # fault: open-cluster-has-lost-no-more
     def _is_closed(self) -> bool:
         survivor = SalvageNotes(self._stores, self.origin.cluster).chosen()
         if survivor is not None and survivor.end[1] <= self._end:

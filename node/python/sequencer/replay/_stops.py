@@ -50,6 +50,7 @@ def find_continuation(
     Args:
         before: Only frames in front of this position count; None for all.
     """
+    # fault: replay-cannot-pass-a-take-over
     end = survey.end if before is None else max(before, position)
     for frame in survey.frames:
         if (

@@ -261,6 +261,7 @@ class CodeAcceptance:
 
     def _has_reproduced(self, mode: Mode, *, has_caught_up: bool) -> bool:
         """Code that stops at an input which no replica has handled counts too: a switch needs its outputs and state."""
+        # fault: failing-code-passes-its-check/2
         follower = self._follower
         if follower.ahead is not None and follower.ahead.differs:
             return False

@@ -300,6 +300,7 @@ class Follower:
             return None
         if kernel.stopped is None:
             return lambda: kernel
+        # fault: second-halt-exports-the-first, halted-version-cannot-be-left
         if front is None or front[:2] != (kernel.epoch, kernel.position):
             _LOG.info(
                 "computing the state in front of the stop", extra={"facts": {"position": kernel.position}}

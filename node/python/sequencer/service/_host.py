@@ -261,6 +261,7 @@ class Host(ReplicaView):
     def begin(self) -> None:
         """Open the stream for outputs, and ask the leader where to begin; `turn` does the rest."""
         settings = self.settings
+        # fault: unhandled-input-is-dropped-silently
         if not self.kernel.knows_strict:
             self._native.announce(STRICT_CLUSTER_VERSION - 1)
         self._native.open_outputs(
@@ -476,6 +477,7 @@ class Host(ReplicaView):
 
     def _wait_s(self) -> float:
         mode, now_s = self.mode, self._clock()
+        # fault: replica-waits-before-each-part
         if (
             self.reader.unread
             or self.reader.reads_store

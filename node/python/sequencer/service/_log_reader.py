@@ -112,6 +112,7 @@ class LogReader:
         Raises:
             SubscriptionEndedError: As for `ArchivedLog.open`.
         """
+        # fault: new-service-reads-the-whole-archive
         if has_state:
             return self.subscription.bridge(start)
         self._trimmed_to = start
@@ -125,6 +126,7 @@ class LogReader:
         self._trimmed_to = None
         if registered_at >= start:
             self.subscribe(start)
+        # fault: archive-is-opened-at-position-0
         elif self.subscription.bridge(start, Position(registered_at)):
             self.position = Position(registered_at)
         else:

@@ -146,4 +146,5 @@ def mode_of(
         return Mode.CHECK_STOPPED if is_code_new else Mode.STOPPED
     if is_code_new:
         return Mode.CHECKING
+    # fault: old-version-answers-queries/1
     return Mode.RUNNING if stage is Stage.APPLYING else Mode.HOLDING

@@ -110,8 +110,10 @@ class QueryQueue:
         waiting, kernel = self._waiting, self._kernel
         if not waiting:
             return
+        # fault: old-version-answers-queries/2
         why = self._why_not(mode)
         end_s = self._clock() + TURN_S
+        # fault: old-version-answers-queries/3
         while waiting and (why is not None or waiting[0].at_least < kernel.position):
             one = heapq.heappop(waiting)
             if now_s >= one.deadline_s:
@@ -158,6 +160,7 @@ class QueryQueue:
             )
             self._refuse(one.id, "answer_too_large", sentence)
             return
+        # fault: old-version-answers-queries/4
         self._native.answer_query(
             one.id,
             self._newest,

@@ -68,6 +68,7 @@ class ReplicaView:
     @property
     def halt(self) -> StoppedError | None:
         """Error of the input at which the replica has stopped; None while it runs."""
+        # fault: failing-code-passes-its-check/1
         return self._follower.halt
 
     @property

@@ -66,6 +66,7 @@ class Rest:
             self._work, self._parts = work, parts
         elif not self.is_resting and parts - self._parts >= _PARTS_MIN:
             self.until_ns, self._began_s = timer_ns, self._clock()
+            # fault: rest-misses-its-schemas, rest-misses-its-timer
             self._native.rest((self._service, timer_ns, self._schemas))
 
     def end(self) -> None:
@@ -73,6 +74,7 @@ class Rest:
         self._work = None
         if self.is_resting:
             self.until_ns = None
+            # fault: rest-never-ends
             self._native.rest(None)
 
     def report_timer(self, kernel: Kernel | NativeKernel, now_s: float) -> None:
@@ -82,6 +84,7 @@ class Rest:
         # The leader assumes that a message without a schema sets no timer, but a state machine in Rust may handle it.
         if is_news and 0 not in self._schemas and (timer_ns := _first_timer_ns(kernel)) is not None:
             self._reported, self._notice_due_s = position, now_s + _NOTICE_EVERY_S
+            # fault: leader-learns-of-no-timer
             self._native.report_timer(position, timer_ns)
 
 

@@ -72,6 +72,7 @@ class StartingPoint:
         self._previous.clear()
         self.is_canary = True
 
+    # fault: old-code-needs-the-new-packages/1
     @property
     def may_fall_back(self) -> bool:
         """Whether the replica gives up previous code that computes something else than the log."""

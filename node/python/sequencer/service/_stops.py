@@ -78,6 +78,7 @@ class StopResolver:
                     self.passed_to = Position(last)
             elif kind == FrameKind.DIVERGENCE_REPORT and is_take_over(item[PAYLOAD]):
                 end = item[AT] - at
+                # fault: later-skip-beats-a-take-over
                 if self._is_skipped(kernel, frames[begin:end], at + begin):
                     return True
                 if epoch == kernel.epoch and self._changes_early(kernel, position):
@@ -100,6 +101,7 @@ class StopResolver:
         if not _is_observer(kernel) or kernel.epoch in self._early:
             return False
         # Epochs that were cancelled leave gaps in the numbers.
+        # fault: no-take-over-behind-a-cancel
         following = min((epoch for epoch in self._planned if epoch > kernel.epoch), default=0)
         if (number := self._planned.get(following)) is None:
             return False

@@ -193,6 +193,7 @@ class Wayfinder:
 
     def _follow_start(self, start: ServiceStart | None) -> bool:
         """Take the start of the service from the log; return False if the kernel has missed it."""
+        # fault: announced-service-misses-its-first-frame, history-is-left-out
         logged = "history" if start is not None and start.has_history else "registration"
         if logged != self._settings.start and not self._knows_start:
             text = "the log says that this service has started with `--start %s`, so this replica ignores `--start %s`"
@@ -314,6 +315,7 @@ class Wayfinder:
         try:
             return self._snapshots.loader.recover(to, may_omit=may_omit)
         except UnavailableError as error:
+            # fault: replica-needs-the-lost-store
             if len(self._snapshots.stores) == 1:
                 raise
             self._outage = error

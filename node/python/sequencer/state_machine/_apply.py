@@ -223,6 +223,7 @@ class Applying(EngineView):
             return False
         versions, (number, before) = self._versions, wanted
         if versions is None or not versions.is_known(number):
+            # fault: replica-without-the-old-code-answers-for-it/3
             older = LogVersion.read(number).version
             self.stopped = missing_code_error(
                 f"service {self.name} returns to version {older} at position {self.position}, but this replica lacks "
@@ -256,11 +257,13 @@ class Applying(EngineView):
     def _act_as(self, number: int, versions: Versions) -> None:
         """Run the code of a version from now on."""
         machines = versions.machines(number)
+        # fault: replica-without-the-old-code-answers-for-it/1
         self._acting, self._machines = number, machines
         self._pass_limits()
         self._runner = Runner(machines, has_guard=self._has_guard)
         if self._has_guard:
             _guard.install(machines.modules())
+        # fault: replica-without-the-old-code-answers-for-it/2
         self._native.change_program(self._runner, machines.clock, number, not versions.is_own(number))
 
     def _hand_over(self, machines: RunningMachines, before: LogVersion, after: LogVersion) -> None:

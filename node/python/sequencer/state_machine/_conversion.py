@@ -224,11 +224,13 @@ def convert(
             found, lost = decode_attribute(attribute, codec, name, like)
         except MisfitError:
             # A method that fills a container item by item does not touch it if there are none.
+            # fault: undecodable-attribute-is-reset
             if migration is None or not is_empty(attribute.kept.data):
                 raise
         else:
             fields.setdefault(name, lost)
             codec.assign(machine, name, found)
+    # fault: new-attribute-is-dropped-silently
     lost = [name for name in dropped - used if not state.attributes[name].facts.is_initial]
     lost += [name + field for name in fields.keys() - used for field in fields[name]]
     lost += [name + field for name, found in unread.items() for field in found]

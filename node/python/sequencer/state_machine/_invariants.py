@@ -45,6 +45,7 @@ class _Copies:
         return found  # type: ignore[no-any-return]  # the draft is made of this class
 
 
+# fault: invariants-do-not-run
 def find_violations(
     running: RunningMachines, position: Position, time_ns: int, *, has_guard: bool
 ) -> list[str]:

@@ -215,6 +215,7 @@ def load_export(export: Export, before: Tables) -> LoadedExport:
             known.rows.apply(one.table.rows)
             changes = None if known.changes is None else (*known.changes, one.table.rows)
             table = one.table._replace(rows=known.rows, outline=outline, changes=changes)
+            # fault: link-is-applied-to-the-wrong-tables/2
             if table.summary != one.whole:
                 raise DamagedSnapshotError(
                     f"the export at {export.position} and those before it do not give the rows that {'.'.join(key)} "

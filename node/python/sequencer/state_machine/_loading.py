@@ -41,6 +41,7 @@ def load_state(running: RunningMachines, body: ExactBody, *, version: int) -> No
     """
     saved_by = LogVersion.read(body.version).version
     try:
+        # fault: renamed-attribute-is-dropped
         changes = _load(running, body)
         found = next((one for one in changes if one.kind.loses or saved_by == version), None)
     except MisuseError as error:

@@ -82,6 +82,7 @@ class Runner:
         route = routes.messages.get(schema_id) or routes.queries[schema_id]
         return route.older.get(version)
 
+    # fault: unread-output-is-passed/1
     def wants_notice(self, schema_id: int) -> bool:
         """Return whether all handlers of a schema want a notice for an output that they cannot decode."""
         wishes = [
@@ -184,6 +185,7 @@ class Runner:
         if first is not None:
             while self._doubtful and (oldest := next(iter(self._doubtful))) < first:
                 del self._doubtful[oldest]
+        # fault: timers-of-a-frame-share-their-ids/1
         self._doubtful[context.position] = None
 
     # State.

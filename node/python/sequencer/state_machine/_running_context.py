@@ -104,6 +104,7 @@ class RunningContext(MachineContext):
         return found
 
     def new_id(self) -> int:
+        # fault: timers-of-a-frame-share-their-ids/2
         made = self._new_id()
         if made is None:
             raise MisuseError(
@@ -119,6 +120,7 @@ class RunningContext(MachineContext):
         check_fields(struct, self._path)
         found = self._shared.schemas[struct] = (schema.schema_id, schema.version)
         try:
+            # fault: invalid-output-is-committed
             decode = Decoder(struct).decode
         except (TypeError, NameError, NotImplementedError):
             # Only a strict epoch decodes outputs, and then gets this error.
@@ -176,6 +178,7 @@ class RunningContext(MachineContext):
             at = to_ns(at)
         wished: object = at
         if isinstance(wished, int) and self._is_strict:
+            # fault: far-timer-halts
             at = min(at, _NEVER_NS)
         if not isinstance(wished, int) or at >= 2**63:
             raise MisuseError(f"`at` must be an int in ns, below 2**63, not {at!r}", path=self._path)

@@ -176,6 +176,7 @@ class RunningMachines:
                         path=path,
                     )
 
+    # fault: timer-payloads-are-not-decoded
     def check_timers(self) -> None:
         """Check that the method of each pending timer can decode its payload.
 

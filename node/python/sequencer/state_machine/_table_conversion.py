@@ -91,9 +91,11 @@ def read_ahead(
     def convert(rows: Rows, lost: list[str]) -> tuple[KeptTable, Rows | None]:
         if via is None:
             return target.keep(read_table(kept._replace(rows=rows), target, lost)), None
+        # fault: row-is-migrated-twice-at-the-switch/2
         found = _migrated(kept._replace(rows=rows), via, lost)
         return found, None if via.back is None else _unrestored(rows, found, via.back)
 
+    # fault: row-is-migrated-twice-at-the-switch/3
     known = None if before is None or before.description != kept.description else before.reading
     # Rows that were changed in place show no difference.
     if (
@@ -113,6 +115,7 @@ def read_ahead(
         # Only a standby describes its result by this; an export has the outlines of its own rows.
         found = found if lossy is not None else table_outline(target, part, known=found)
         if known.rows is not None:
+            # fault: conversion-ahead-misses-a-removal
             known.rows.apply(part.rows)
         if known.lossy is not None and lossy is not None:
             known.lossy.apply(changes.with_values(repeat(b""), is_expiring=False))

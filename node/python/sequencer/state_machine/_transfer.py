@@ -245,6 +245,7 @@ def continue_state(
     return converted, sorted(set(lost))
 
 
+# fault: converted-state-has-no-digest
 def converted_digest(running: RunningMachines, converted: Sequence[Converted]) -> int:
     """Compute the digest of the result of `continue_state`; attributes of an equal type are not encoded again."""
     facts = {
@@ -309,6 +310,7 @@ def _continue_timers(
         owner = state.machines[timer.machine].name
         if owner in successors and timer.name in successors[owner]._spec.timers:
             timers.append(timer)
+        # fault: pending-timer-is-dropped-silently
         elif timer.name != START:
             yield f"pending timers {owner}.{timer.name}"
     names = [successors[it.name]._spec.name if it.name in successors else "" for it in state.machines]

@@ -83,6 +83,7 @@ class Versions:
 
     def machines(self, number: int) -> RunningMachines:
         """Return the state machines for epochs with this number in the log."""
+        # fault: returned-epoch-runs-the-new-code
         return self._machines[LogVersion.read(number).version]
 
     def is_known(self, number: int) -> bool:

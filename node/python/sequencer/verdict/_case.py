@@ -51,6 +51,7 @@ class Case:
         purpose = f"Start a replica with the code of version {self.version}: {{command}}."
         return step(self.view, purpose, start_words(self.view, self.version))
 
+    # fault: old-code-needs-the-new-packages/2
     @property
     def restart_advice(self) -> tuple[Step, ...]:
         """How to replace the version's replicas by standbys."""

@@ -163,6 +163,7 @@ def judge_comparison(case: Case, terms: Terms, gates: Gates, *, known: set[str])
         # The replicas still know their findings.
         return
     for found in case.view.objections:
+        # fault: version-is-blamed-for-an-earlier-one, failure-burns-the-version-number
         is_current = (found.version, found.epoch) == (case.version, case.view.epoch) and found.code in codes
         if is_current and (found.count == _UNACCEPTABLE or found.count > gates.max_differences):
             count = "a fault" if found.count == _UNACCEPTABLE else f"{found.count} differences"

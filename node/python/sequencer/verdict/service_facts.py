@@ -113,6 +113,7 @@ def continued_version(view: ServiceView) -> int:
     which the history lacks, and they have read it in the log as well.
     """
     if (entry := last_change(view)) is not None:
+        # fault: rollback-to-the-first-version
         return entry.continues
     if view.run_by is not None:
         return view.run_by

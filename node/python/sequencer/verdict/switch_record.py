@@ -28,6 +28,7 @@ def plan_switch(
     assert verdict.is_ready and verdict.method is not None  # noqa: S101  # the caller has refused otherwise
     least_s = _HALTED_TIMEOUT_S if verdict.is_halted else _TIMEOUT_S_MIN
     timeout_s = timeout_s or min(least_s + _PAUSES * (verdict.pause_s or 0.0), TIMEOUT_S_MAX)
+    # fault: rollback-admits-newer-messages
     lowers_schemas = verdict.kind is SwitchKind.ROLLBACK and verdict.run_by is None
     return SwitchRecord(
         seen=verdict.epoch,

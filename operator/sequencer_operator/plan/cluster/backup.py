@@ -236,6 +236,7 @@ def is_wholly_stored(facts: ClusterFacts) -> bool:
     if leader is None or facts.backup is None or not _has_caught_up(facts):
         return False
     # Members of earlier releases have no route that closes the cluster.
+    # fault: disks-are-wiped-before-the-stores-have-the-log/2, open-cluster-is-wiped
     return leader.supported_version < VERSION_WITH_STORES or (
         leader.closed_at is not None and leader.closed_at < facts.backup.position
     )
@@ -253,6 +254,7 @@ def _has_caught_up(facts: ClusterFacts) -> bool:
     """Return whether the stores can restore everything that the cluster had committed before its deletion."""
     final = None if facts.status.backup is None else facts.status.backup.final_position
     found = facts.backup
+    # fault: disks-are-wiped-before-the-stores-have-the-log/1
     return found is not None and found.is_restorable and 0 < (final or 0) <= found.position
 
 

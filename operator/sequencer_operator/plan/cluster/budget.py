@@ -23,6 +23,7 @@ _KIND = "PodDisruptionBudget"
 def plan_budget(facts: ClusterFacts, identity: Identity) -> list[Action]:
     """Create, correct or delete the budget."""
     found = facts.objects.get((_KIND, facts.owner.name))
+    # fault: secondary-has-a-budget
     if len(identity.members) == 1 or identity.is_waiting:
         # With a single member, or at a secondary site, a budget would block every drain for ever.
         if found is None:
@@ -45,6 +46,7 @@ def plan_budget(facts: ClusterFacts, identity: Identity) -> list[Action]:
     return [ApplyObject(manifest=manifest, reason=Reason.MISSING if found is None else Reason.CHANGED)]
 
 
+# fault: budget-allows-two-drains
 def _pods_to_keep(facts: ClusterFacts, identity: Identity) -> int:
     count = len(identity.members)
     there = {one.name for one in facts.kube_nodes}

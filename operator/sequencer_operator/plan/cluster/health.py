@@ -53,6 +53,7 @@ class Health:
 
     def is_safe_without(self, member: int) -> bool:
         """Whether all other members are healthy and form a majority without this one."""
+        # fault: restart-ignores-other-members
         return not (self.reasons.keys() - {member}) and len(self.successors(member)) >= self.quorum
 
 
@@ -61,9 +62,11 @@ def judge_health(facts: ClusterFacts, identity: Identity) -> Health:
     reasons = {member.id: why_unhealthy(facts, identity, member) for member in identity.members}
     healthy = frozenset(member for member, why in reasons.items() if why is None)
     leading = max((facts.nodes[member] for member in healthy), key=lambda node: node.term, default=None)
+    # fault: only-founders-count-without-a-leader/1
     present = roster(facts) or _roster_without_leader(facts, identity)
     known = {one.id for one in identity.members}
     learning = {member for member, node in facts.nodes.items() if not node.is_voter}
+    # fault: only-founders-count-without-a-leader/2
     voters = frozenset(
         {member for member, votes in present.items() if votes and member in known}
         or {

@@ -75,6 +75,7 @@ def found_identity(facts: ClusterFacts) -> Identity | str:
     return with_free_ports(facts, known)
 
 
+# fault: secondary-stays-on-a-deleted-node
 def _is_misplaced(facts: ClusterFacts, identity: Identity) -> bool:
     members = identity.members
     is_changed = len(members) != facts.spec.replicas or any(is_node_deleted(facts, one) for one in members)

@@ -36,6 +36,7 @@ def plan_leader(facts: ClusterFacts, identity: Identity, health: Health) -> list
     return []
 
 
+# fault: leader-moves-without-a-pause
 def leader_moved_at(facts: ClusterFacts, identity: Identity, health: Health) -> str | None:
     """Return the time of the last attempt, which may be that of this round."""
     return write_time(facts.now) if plan_leader(facts, identity, health) else facts.status.leader_moved_at

@@ -196,6 +196,7 @@ def _updated(facts: ClusterFacts, identity: Identity, learner: Member) -> Member
     return replace(learner, is_leaving=True) if must_leave else learner
 
 
+# fault: learner-keeps-its-node-from-a-member
 def _is_displaced(identity: Identity, learner: Member) -> bool:
     return any(one.kube_node == learner.kube_node for one in identity.members)
 
@@ -223,6 +224,7 @@ def _has_lost_its_place(facts: ClusterFacts, learner: Member) -> bool:
     return since is not None and facts.now - since >= ABSENCE_MAX
 
 
+# fault: learner-gets-an-image-on-trial
 def _is_steady(facts: ClusterFacts, identity: Identity) -> bool:
     """Return whether the members have formed a cluster, and match the resource."""
     return (

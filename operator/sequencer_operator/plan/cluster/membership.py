@@ -105,6 +105,7 @@ def reshape(facts: ClusterFacts, identity: Identity) -> Identity:
     return identity
 
 
+# fault: scaling-ignores-zones
 def _in_crowded_zones(facts: ClusterFacts, identity: Identity, health: Health) -> list[Member]:
     """Return the members of the fullest zones, if those have too many, and a healthy majority can do without them."""
     zones = _zones(facts, identity)
@@ -232,6 +233,7 @@ def _why_stuck(facts: ClusterFacts, member: Member) -> str:
     return why and f"its node {machine.name} is among those that {why}"
 
 
+# fault: lost-member-needs-a-free-node/2
 def why_not_replaced(facts: ClusterFacts, identity: Identity, health: Health) -> tuple[int, str] | None:
     """Return the member whose replacement cannot begin, and why; None if none is due, or another change runs."""
     due = _to_replace(facts, identity, health)
@@ -250,6 +252,7 @@ def why_not_replaced(facts: ClusterFacts, identity: Identity, health: Health) ->
     return member.id, text
 
 
+# fault: lost-member-needs-a-free-node/1
 def _why_not_in_place(facts: ClusterFacts, member: Member) -> str:
     """Explain why the Kubernetes node of a member cannot run its successor, as a clause; empty if it can."""
     if not member.kube_node:

@@ -88,6 +88,7 @@ def credentials_manifest(facts: ClusterFacts) -> tuple[JsonObject, tuple[str, ..
 
 def member_selector(facts: ClusterFacts) -> dict[str, str]:
     """Return the labels that select the pods of all members."""
+    # fault: budget-counts-learners
     return {CLUSTER_LABEL: facts.owner.name, PART_LABEL: "member"}
 
 

@@ -171,6 +171,7 @@ def judge_failure(
     cause = health.causes[member.id]
     machine = next((one for one in facts.kube_nodes if one.name == pod.kube_node), None)
     # A pod without a working Kubernetes node, as during a drain, has not tried the image.
+    # fault: drain-rejects-a-good-image/1
     if machine is None or not machine.is_ready or pod.is_deleting or cause in _NOT_OF_THE_IMAGE:
         return None
     mounted = [facts.objects.get(("ConfigMap", name), {}) for name in _mounted(facts, pod)]
@@ -183,6 +184,7 @@ def judge_failure(
     own = None if pod.is_finished else pod.unready_at
     others = (one.ready_at for key, one in facts.pods.items() if key != member.id)
     created = map(created_at, mounted)
+    # fault: drain-rejects-a-good-image/2
     since = max(filter(None, (parse_time(operation.started_at), machine.changed_at, own, *others, *created)))
     limit_s = STUCK_S if pod.trouble else float(facts.spec.upgrade.member_timeout_seconds)
     if operation.previous_image in ("", facts.spec.image) or (

@@ -58,6 +58,7 @@ def zone_of(facts: ClusterFacts, member: Member) -> str:
 
 def preferred_leaders(facts: ClusterFacts, identity: Identity) -> frozenset[int]:
     """Return the members in `leaderZone`, except those that leave or whose Kubernetes node may be drained."""
+    # fault: leader-moves-to-a-cordoned-node
     return frozenset(
         one.id
         for one in identity.members
@@ -150,6 +151,7 @@ def choose_another(
         of_learners: Those with a learner, which would have to leave. In each zone, they are the last choice.
     """
     fit = [one for one in machines if one.name not in used and not why_unfit(spec, one)]
+    # fault: successor-goes-to-any-zone
     if is_zone_redundant(spec):
         fit = [one for one in fit if _zone(spec, one) and zones[_zone(spec, one)] < zone_limit(spec)]
     if not fit:

@@ -150,6 +150,7 @@ def _comparison(facts: ClusterFacts, health: Health) -> list[Action]:
     return [CompareMembers(leader=leader.id, reason=Reason.CHANGED)]
 
 
+# fault: secondary-keeps-its-old-pods
 def _has_only_waited(facts: ClusterFacts, identity: Identity) -> bool:
     """Return whether the cluster is or was a secondary site, and no member has a log yet."""
     has_waited = identity.restore is not None and identity.restore.is_waiting is not None

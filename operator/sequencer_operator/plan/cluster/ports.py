@@ -14,6 +14,7 @@ from sequencer_operator.plan.facts import ClusterFacts, Identity
 from sequencer_operator.plan.names import members_name
 
 
+# fault: two-clusters-get-the-same-ports/1
 def takes_ports(facts: ClusterFacts, judged: SequencerClusterStatus) -> bool:
     """Return whether a member gets an address on a Kubernetes node that the record does not have yet."""
     record = facts.objects.get(("ConfigMap", members_name(facts.owner.name)), {})
@@ -36,6 +37,7 @@ def with_free_ports(facts: ClusterFacts, identity: Identity) -> Identity:
     return replace(identity, ports=next(filter(taken.isdisjoint, port_pairs()), identity.ports))
 
 
+# fault: two-clusters-get-the-same-ports/2
 def why_no_ports(facts: ClusterFacts, identity: Identity) -> str:
     """Explain that the pod of a member waits for ports that another cluster has; empty if none does."""
     waiting = [

@@ -93,6 +93,7 @@ def quorum_advice(facts: ClusterFacts, identity: Identity, health: Health) -> tu
     lost = sorted(member for member in health.voters if health.causes.get(member) is Cause.DATA_LOST)
     # Nobody needs the data of a member that may have no vote.
     certain = health.voters - health.unsure
+    # fault: lost-data-is-said-to-be-there
     if len(health.voters) - len(lost) < health.quorum and len(certain - set(lost)) < quorum(len(certain)):
         names = " and ".join(f"member {member}" for member in lost)
         return "DataLost", f"No quorum can form without the data of {names}. {restore}"

@@ -106,6 +106,7 @@ def plan_search(facts: ClusterFacts, identity: Identity) -> list[Action]:
     return [DeletePod(name=_pod_name(facts), uid=pod.uid, member=None, reason=reason)]
 
 
+# fault: empty-cluster-beside-its-backup
 def _would_begin_empty(facts: ClusterFacts, identity: Identity) -> bool:
     """Return whether the operator would create or change the StatefulSet of a founder that starts an empty log."""
     made = {member: held.template for member, held in facts.sets.items()}
@@ -153,6 +154,7 @@ def _found(facts: ClusterFacts, stored: dict[str, str]) -> Wait:
     )
 
 
+# fault: silent-store-counts-as-empty
 def _unknown(facts: ClusterFacts, why: str) -> Wait:
     return Wait(
         "BackupUnknown",

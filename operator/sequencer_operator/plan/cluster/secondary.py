@@ -23,6 +23,7 @@ def must_wait(facts: ClusterFacts, identity: Identity, restore: Restore) -> bool
     """Return whether founders without data wait, instead of restoring."""
     if restore.prepare_only:
         return True
+    # fault: switchover-asks-nobody
     return identity.is_waiting and not restore.assume_dead and any(_obstacles(facts, identity))
 
 

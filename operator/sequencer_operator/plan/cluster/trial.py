@@ -22,6 +22,7 @@ from sequencer_operator.plan.facts import ClusterFacts, Identity, Member
 from sequencer_operator.plan.times import parse_time
 
 
+# fault: crash-loop-spreads-an-image
 def may_try(
     facts: ClusterFacts, identity: Identity, health: Health, member: Member, repaired: Set[int]
 ) -> bool:

@@ -32,9 +32,11 @@ def _judge(facts: ClusterFacts, identity: Identity, health: Health) -> Claim:
         return Claim(
             _CONDITION, None, "VotersUnknown", "No member reports the recorded voters: see condition Ready."
         )
+    # fault: joining-member-has-no-zone/1
     staying = voters - {one.id for one in identity.members if one.is_leaving}
     has_half = False
     for zone in sorted(set(zones.values()) - {""}):
+        # fault: joining-member-has-no-zone/2
         inside = {member for member, its in zones.items() if its == zone}
         outside = staying - inside
         has_half |= len(inside) == len(outside)
@@ -52,6 +54,7 @@ def _judge(facts: ClusterFacts, identity: Identity, health: Health) -> Claim:
         step = Step("To move a member to another zone", "replace", (str(member),))
         text = f"Zone {zone} has {risk}. {step.render(facts.place)}"
         return Claim(_CONDITION, False, "ZoneHasMajority", text, ConditionFacts(member=member))
+    # fault: unknown-zone-counts-as-another
     if unknown := [member for member, zone in zones.items() if not zone]:
         text = (
             f"Member {unknown[0]} has no Kubernetes node with the label {facts.spec.placement.zone_key}. Label its "

@@ -21,6 +21,7 @@ def _is_due(facts: ServiceFacts) -> bool:
     return facts.spec.starts_with is not None and facts.set is None and not facts.others and not has_run
 
 
+# fault: pods-start-before-the-announcement
 def awaits_announcement(facts: ServiceFacts) -> bool:
     """Return whether no pod may be created, because no leader could take the announcement."""
     return _is_due(facts) and (facts.leader is None or facts.cluster_version < VERSION_WITH_READERS)

@@ -108,6 +108,7 @@ def is_first_after_restore(facts: ServiceFacts) -> bool:
     )
 
 
+# fault: any-old-manifest-rolls-back
 def _why_no_revert(trial: ServiceFacts, log: LoggedService) -> str:
     last, version = log.last_switch, trial.spec.version
     if last is None or last.is_rollback or last.continues != version:

@@ -60,8 +60,10 @@ def plan_release(facts: ServiceFacts) -> list[Action]:
     if facts.leader is None or (facts.reader is not None and facts.reader.holder):
         abandoned = SetFinalizer(name=READER_FINALIZER, is_present=False, reason=Reason.ABANDONED)
         return [abandoned] if is_overdue else []
+    # fault: reader-is-deleted-while-a-pod-runs
     if (facts.pods or facts.canary_pods) and not is_overdue:
         return []
+    # fault: retained-reader-loses-its-cursor
     is_retained = facts.spec.deletion_policy is not DeletionPolicy.DELETE
     kind, needed = ("retire", _VERSION_WITH_RETIREMENT) if is_retained else ("delete", VERSION_WITH_READERS)
     if facts.cluster_version < needed or facts.is_log_closed:

@@ -202,6 +202,7 @@ def _unused_versions(facts: ServiceFacts, active: ServiceFacts, log: LoggedServi
     pending, or while the active version has no replicas. Its predecessors stay until it does not need them any more,
     whatever version the resource names: a migration may fail.
     """
+    # fault: operator-deletes-the-active-version
     needed = {one.spec.version for one in (active, next_version(facts)) if one is not None}
     if not is_withdrawn(facts):
         needed.add(facts.spec.version)

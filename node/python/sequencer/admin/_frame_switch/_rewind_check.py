@@ -89,6 +89,7 @@ def read_history(
     return History(name, epochs, is_trimmed, read_reports)
 
 
+# fault: rewind-is-not-checked/1
 def find_rewind_harm(history: History) -> Problem | None:
     """Return why a rewind is refused, and what to do instead; None if it is harmless."""
     if len(history.epochs) == 1 and history.is_trimmed:
@@ -136,6 +137,7 @@ def find_promotion_harm(history: History, runner: int) -> Problem | None:
     return None
 
 
+# fault: rewind-is-not-checked/2
 def find_rewind_obstacle(view: ServiceView, own: OwnState, *, discard_state: bool) -> Problem | None:
     """Return why the history, or a lack of log, rules out a rewind, and what to do instead; None if nothing does."""
     if view.switch is not None:

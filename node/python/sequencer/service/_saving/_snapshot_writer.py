@@ -226,6 +226,7 @@ class SnapshotWriter:
         position, written = self._writing.popleft()
         try:
             size, cpu_s = written.result()
+        # fault: full-disk-ends-the-replica
         except (StorageError, MemoryError) as error:
             self._note_failed(position, reason_of(error))
             return

@@ -228,6 +228,7 @@ class EpochTakeover:
             extra={"facts": {"epoch": awaited.epoch, "end": awaited.end}},
         )
         self.remainder = EpochRemainder(awaited.epoch, since=awaited.end)
+        # fault: nobody-succeeds-in-a-take-over-behind-a-rewind
         self._open_outputs(successor_number(self._settings.replica))
         self.restart = Restart(self._first_difference(awaited.epoch) or awaited.end)
         return self.restart

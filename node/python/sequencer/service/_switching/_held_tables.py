@@ -89,6 +89,7 @@ class HeldTables:
         is_head = is_round and export.record.place is ExportPlace.STORE
         if known is not None and is_round and not is_head:
             held.newest, known = known, (known[0], _copies(known[1]))
+        # fault: row-is-migrated-twice-at-the-switch/1
         loaded = in_background(export.unpack, is_round)(data, known)
         # This does not give way: the log grows meanwhile, and the standby must convert those changes too.
         loaded = loaded.read_ahead(self._classes, {} if known is None else known[1])

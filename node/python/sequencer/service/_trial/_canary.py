@@ -239,8 +239,10 @@ class ReplicaCanary:
         if host.epoch != self._epoch:
             self._epoch, self._first_round_s = host.epoch, -math.inf
             self._rounds.restart()
+        # fault: trial-begins-in-an-earlier-epoch/1
         if not (self._has_caught_up and self._is_on_trial):
             return False
+        # fault: trial-begins-in-an-earlier-epoch/2
         self.trial.follow(LogVersion.read(host.active_version).version)
         return True
 

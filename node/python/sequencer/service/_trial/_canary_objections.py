@@ -17,6 +17,7 @@ _AGAIN_S: Final = 5.0
 _AGAIN_S_MAX: Final = 600.0
 
 
+# fault: restart-erases-differences
 def objection_of(report: CanaryReport, code: str) -> Objection | None:
     """Return the objection to the code of a report; None if it has found nothing for which the code is to blame."""
     # Behind a wrong copy of the active version's state, good code differs too.

@@ -56,6 +56,7 @@ class DigestCheck:
             is_marking: Whether a copy of the process still works for a marker.
         """
         self._marking_since_s = min(self._marking_since_s, now_s) if is_marking else math.inf
+        # fault: wrong-copy-of-the-state-is-trusted
         if marked is not None and marked.epoch == epoch and marked in self._logged:
             self.epoch = epoch
             self._pause.reset()
