@@ -1,4 +1,4 @@
-"""Installs the package with pip, and runs its example, tests and notebook outside the checkout."""
+"""Installs the package with pip and the newest dependencies that it allows, and uses it outside the checkout."""
 
 import json
 import os
@@ -40,6 +40,11 @@ def run_the_example(package: str, tmp_path: Path) -> None:
     run(uv, "venv", "--python", sys.executable, programs.parent)
     run(uv, "pip", "install", "--python", python, PIP, "pytest", "pyarrow", "matplotlib")
     run(python, "-m", "pip", "install", "--no-compile", package)
+    measured = run(
+        programs / "sequencer", "bench", "--nodes=1", "--seconds=0.1", "--warmup=0", "--output=json"
+    )
+    figures = json.loads(measured)
+    assert figures["received"] == figures["sent"] > 0
     command = [str(programs / "sequencer"), "dev", "--example", "ledger"]
     with (
         printed.open("w") as file,
