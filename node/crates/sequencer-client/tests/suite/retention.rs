@@ -4,11 +4,9 @@
 //! no further, until the service is deleted; a disk at its reserve gets no new messages while another member is dead; no change of the voters leaves the
 //! cluster without a majority.
 
-mod kit;
-
 use std::cell::RefCell;
 
-use kit::{Cluster, LIMIT, poll_until};
+use crate::kit::{Cluster, LIMIT, poll_until};
 use sequencer_client::{Client, ClientError, Command, Event, Record, Reply, SessionSettings};
 use sequencer_wire::{Body, FrameKind, Position, Service};
 use serde_json::{Value, json};
@@ -18,11 +16,11 @@ const SERVICE: u32 = 7;
 const RECORD_BYTES: usize = 32_000;
 
 fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
-    kit::wait_until(what, LIMIT, || is_so().then_some(()));
+    crate::kit::wait_until(what, LIMIT, || is_so().then_some(()));
 }
 
 fn leader(cluster: &Cluster) -> usize {
-    kit::wait_until("leader", LIMIT, || cluster.leader())
+    crate::kit::wait_until("leader", LIMIT, || cluster.leader())
 }
 
 /// Publishes this many bytes, and waits until all are acknowledged or a record is refused; returns the name of the refusal.

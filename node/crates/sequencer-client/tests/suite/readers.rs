@@ -1,10 +1,8 @@
 //! Where subscribers get their frames, with real nodes: from the files of a node on their host, or over TCP and mostly from followers.
 
-mod kit;
-
 use std::time::Duration;
 
-use kit::{Cluster, LIMIT, counter, poll_until, wait_until};
+use crate::kit::{Cluster, LIMIT, counter, poll_until, wait_until};
 use sequencer_client::{Client, Event, Record, SessionSettings, Settings, SubscribeAt};
 use sequencer_wire::Position;
 use serde_json::json;

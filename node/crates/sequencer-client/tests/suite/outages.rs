@@ -3,19 +3,13 @@
 //! Real: nodes, clients, and the kernel's TCP with its timers. Each test has a network namespace of its own and decides which packets are lost. The time
 //! limits are wide, because the host may be busy; the failures that they detect take much longer.
 
-#[path = "../kit/mod.rs"]
-mod kit;
-mod network;
-#[path = "../kit/skipped.rs"]
-mod skipped;
-
 use std::net::UdpSocket;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener};
 use std::time::{Duration, Instant};
 
-use kit::{Cluster, LIMIT, poll_until, wait_until};
-use network::{Network, replace_file};
+use crate::kit::{Cluster, LIMIT, poll_until, wait_until};
+use crate::network::{Network, replace_file};
 use sequencer_client::{Client, ClientError, Record, SessionSettings, Settings, SubscribeAt};
 use sequencer_wire::Position;
 

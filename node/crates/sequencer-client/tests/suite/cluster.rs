@@ -3,12 +3,10 @@
 //! Checked: every record is acknowledged once and in order, at the position where a subscription reads it, and the subscription has no gap. Real: everything.
 //! Faults: members stop, with and without handing leadership over.
 
-mod kit;
-
 use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
 
-use kit::{Cluster, LIMIT, counter, poll_until, wait_until};
+use crate::kit::{Cluster, LIMIT, counter, poll_until, wait_until};
 use sequencer_client::{
     Client, ClientError, Disconnect, Event, Purpose, Record, SessionSettings, Settings, SubscribeAt,
 };

@@ -1,12 +1,10 @@
 //! A client that sends requests and never reads the replies, beside a well-behaved client.
 
-mod kit;
-
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use kit::{Cluster, LIMIT, greet, poll_until};
+use crate::kit::{Cluster, LIMIT, greet, poll_until};
 use sequencer_client::{Client, Record, SessionSettings};
 use sequencer_protocol::{Ask, Content, Kind, Open, Query, encode_ask, peek_message};
 use sequencer_wire::Position;
