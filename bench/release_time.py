@@ -47,7 +47,7 @@ _CANARY = '{ approval = "Automatic", minMessages = 0, minSeconds = 1 }'
 
 def build(provider: Provider, release: str | None, version: int, folder: Path) -> tuple[str, str]:
     """Load an image of the example of a release, or of this build; return its name and its manifests."""
-    packages = [] if release is None else [released_packages(release)]
+    packages = [] if release is None else [released_packages()]
     package = Path(sequencer.__file__).parent if release is None else packages[0] / "sequencer"
     project = shutil.copytree(package / "local/payments", folder / str(version))
     listed = _PROJECT.format(version=version, canary=_CANARY, small='resources = { cpu = "100m" }')
@@ -55,7 +55,7 @@ def build(provider: Provider, release: str | None, version: int, folder: Path) -
     with (project / "messages.py").open("a", encoding="utf-8") as shared:
         shared.write(f"# Release {version}\n")
     image = f"localhost/payments:{release or 'dev'}-{version}"
-    python = sys.executable if release is None else released_build(release).python
+    python = sys.executable if release is None else released_build().python
     command = [python, "-B", "-P", "-m", "sequencer.cli", "manifests", "--image", image]
     manifests = subprocess.run(command, cwd=project, stdout=subprocess.PIPE, text=True, check=True).stdout
     return load_variant(provider, "sequencer-node", image, project, *packages), manifests
@@ -95,9 +95,9 @@ def measure(provider: Provider, operator: Installation, release: str | None, cou
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         if release is not None:
-            stack.enter_context(released_operator(provider, operator, release))
+            stack.enter_context(released_operator(provider, operator))
         namespace = stack.enter_context(new_namespace(operator.kubectl))
-        node = {} if release is None else {"image": load_released(provider, release)}
+        node = {} if release is None else {"image": load_released(provider)}
         new_cluster(namespace, "main", replicas=1, **node)
         for version in range(1, count + 2):
             seconds = apply(namespace, *build(provider, release, version, folder), version)

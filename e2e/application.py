@@ -238,9 +238,9 @@ class Application:
         self.paid: list[int] = []
         self.longest_wait_s = 0.0
 
-    def build(self, release: Release, sequencer: str | None = None) -> None:
-        """Load the image of a release onto all Kubernetes nodes, perhaps with the packages of an earlier sequencer."""
-        packages = [] if sequencer is None else [released_packages(sequencer)]
+    def build(self, release: Release, *, is_released: bool = False) -> None:
+        """Load the image of a release onto all Kubernetes nodes, perhaps with the latest release of sequencer."""
+        packages = [released_packages()] if is_released else []
         load_variant(self._provider, "sequencer-node", release.image, release.write(self._folder), *packages)
 
     def plan(self, release: Release, deployed: Release) -> dict[str, Any]:

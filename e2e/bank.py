@@ -45,21 +45,21 @@ GATEWAY = {
 """Spec of a gateway that listens on port 8080, and admits nobody."""
 
 
-def load_banks(provider: Provider, *versions: int, release: str | None = None) -> None:
-    """Load the images of some versions onto all Kubernetes nodes; with `release`, they contain that build."""
+def load_banks(provider: Provider, *versions: int, is_released: bool = False) -> None:
+    """Load the images of some versions onto all Kubernetes nodes; `is_released` selects the latest release."""
     for version in versions:
         with tempfile.TemporaryDirectory() as folder:
             code = write_bank(Path(folder), **CODE[version])
             # Tests that run side by side load the same tags, which must then have the same digests.
             for path in (code, *code.rglob("*")):
                 os.utime(path, (0, 0))
-            folders = [code] if release is None else [code, released_packages(release)]
-            load_variant(provider, "sequencer-node", bank_image(version, release), *folders)
+            folders = [code, released_packages()] if is_released else [code]
+            load_variant(provider, "sequencer-node", bank_image(version, is_released=is_released), *folders)
 
 
-def bank_image(version: int, release: str | None = None) -> str:
+def bank_image(version: int, *, is_released: bool = False) -> str:
     """Return the name of the image of a version."""
-    return f"localhost/bank:{version}" + ("" if release is None else f"-{release}")
+    return f"localhost/bank:{version}" + "-released" * is_released
 
 
 def cost(version: int, cents: int = CENTS) -> int:
@@ -74,30 +74,34 @@ class Bank:
         self.cluster, self.balance = cluster, balance
         self.resource = Resource(cluster.namespace, "statemachineservice", "bank")
 
-    def apply(self, version: int, release: str | None = None, **canary: object) -> None:
+    def apply(self, version: int, *, is_released: bool = False, **canary: object) -> None:
         """Apply the manifest of a version, with some fields of `spec.canary`."""
         lenient = {"minMessages": 0, "minSeconds": 1, "approval": "Automatic", "expected": EXPECTED}
-        code = {"image": bank_image(version, release), "version": version, "canary": lenient | canary}
+        code = {
+            "image": bank_image(version, is_released=is_released),
+            "version": version,
+            "canary": lenient | canary,
+        }
         self.resource.apply(SPEC | SMALL | code)
 
     def reaches(self, phase: str) -> None:
         """Wait for a phase of the version in the resource."""
         wait(self.resource, phase, lambda: canary_of(self.resource).get("phase") == phase)
 
-    def answers(self, version: int, release: str | None = None) -> None:
+    def answers(self, version: int, *, is_released: bool = False) -> None:
         """Wait until only the image of one version runs, and check a payment against the rules of that version."""
-        self.runs(version, release)
+        self.runs(version, is_released=is_released)
         self.balance -= cost(version)
         assert asyncio.run(self.pay()) == self.balance
 
-    def runs(self, version: int, release: str | None = None) -> None:
+    def runs(self, version: int, *, is_released: bool = False) -> None:
         """Wait until only the image of one version runs."""
 
         def look() -> bool:
             status, pods = self.resource.status(), self.pods()
             images = [one["image"].partition("@")[0] for pod in pods for one in pod["containers"]]
             is_active = status.get("active", {}).get("version") == version and status["phase"] == "Ready"
-            return is_active and images == [bank_image(version, release)] * 2
+            return is_active and images == [bank_image(version, is_released=is_released)] * 2
 
         wait(self.resource, f"only version {version} runs, and answers", look)
 

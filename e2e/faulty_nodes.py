@@ -1,4 +1,4 @@
-"""Images for tests of upgrades: faulty nodes, and the nodes and operators of the releases."""
+"""Images for tests of upgrades: faulty nodes, and the node and the operator of the latest release."""
 
 import dataclasses
 import tempfile
@@ -6,11 +6,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from released.build import export, released_build
+from released.build import COMMIT, LATEST, export, released_build
 
 from e2e.cluster import Provider, until
-from e2e.cluster.cache import REPOSITORY
+from e2e.cluster.cache import REPOSITORY, cache_root, locked
+from e2e.images.build import docker_or_buildah, run
 from e2e.images.variants import load_variant
+from e2e.images.wheels import system_python
 from e2e.installation import Installation
 from e2e.namespaces import POD_WAIT_S
 
@@ -49,22 +51,22 @@ def load_faulty(provider: Provider, fault: str) -> str:
         return load_variant(provider, "sequencer-node", f"localhost/sequencer-node:{fault}", Path(folder))
 
 
-def load_released(provider: Provider, release: str) -> str:
-    """Load the node's image of a release, and return its name."""
-    reference = f"localhost/sequencer-node:{release}"
-    return load_variant(provider, "sequencer-node", reference, released_packages(release))
+def load_released(provider: Provider) -> str:
+    """Load the node's image of the latest release, and return its name."""
+    reference = f"localhost/sequencer-node:{LATEST}"
+    return load_variant(provider, "sequencer-node", reference, released_packages())
 
 
 @contextmanager
-def released_operator(provider: Provider, operator: Installation, release: str) -> Iterator[None]:
-    """Run the operator of a release with its own chart during the body, and then upgrade it to the current one."""
+def released_operator(provider: Provider, operator: Installation) -> Iterator[None]:
+    """Run the operator of the latest release with its own chart during the body, and then upgrade it."""
     with tempfile.TemporaryDirectory() as folder:
         source = Path(folder) / "source"
-        export(REPOSITORY, source, release)
-        reference = f"localhost/sequencer-operator:{release}"
+        export(REPOSITORY, source)
+        reference = f"localhost/sequencer-operator:{LATEST}"
         load_variant(provider, "sequencer-operator", reference, source / "operator")
         try:
-            _change(dataclasses.replace(operator, chart=source / "charts/sequencer"), release)
+            _change(dataclasses.replace(operator, chart=source / "charts/sequencer"), LATEST)
             yield
         finally:
             _change(operator, "dev")
@@ -83,7 +85,18 @@ def _change(operator: Installation, tag: str) -> None:
     until(f"the operator {tag} is active", is_active, limit_s=POD_WAIT_S, look=look)
 
 
-def released_packages(release: str) -> Path:
-    """Return the folder with the packages of a release. An image with them needs the Python version of this host."""
-    (packages,) = released_build(release).python.parents[1].glob("lib/python*/site-packages")
+def released_packages() -> Path:
+    """Return a folder with the packages of the latest release, built for the Python and the C library of the images."""
+    if docker_or_buildah() != "docker":
+        environment = released_build(system_python()).python.parents[1]
+    else:
+        root = cache_root() / "released" / f"{COMMIT[:12]}-docker"
+        with locked(root.with_suffix(".lock")), tempfile.TemporaryDirectory(dir=root.parent) as folder:
+            if not root.exists():
+                export(REPOSITORY, source := Path(folder, "source"))
+                stage = (f"--file={source}/node/Dockerfile", "--target=installed", f"--output={folder}/root")
+                run(["docker", "build", *stage, str(source)])
+                Path(folder, "root/opt/sequencer").rename(root)
+        environment = root
+    (packages,) = environment.glob("lib/python*/site-packages")
     return packages

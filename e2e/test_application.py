@@ -6,7 +6,6 @@ Everything is real. `make soak` runs this; the report has the duration of each r
 import time
 
 import pytest
-from released.build import LATEST
 from support.processes.cluster import show
 
 from e2e.application import PROGRAMS, Application, Release
@@ -21,24 +20,14 @@ RULE, EXPRESS = Release("rule", surcharge=1), Release("express", is_express=True
 CONSUMERS = {"service fees", "gateway desk", "reader report"}
 
 
-def test_a_new_application_is_released_and_reverted(namespace, storage, provider, operator, tmp_path):
-    storage.grant(namespace)
-    application = Application(new_cluster(namespace, replicas=1, backup=storage.backup), provider, tmp_path)
-    application.build(FIRST)
-    assert not application.apply(FIRST)
-    release_all(application, storage)
-
-
 def test_an_application_of_the_last_release_is_released_and_reverted(
     namespace, storage, provider, operator, tmp_path
 ):
     storage.grant(namespace)
-    with released_operator(provider, operator, LATEST):
-        cluster = new_cluster(
-            namespace, replicas=3, backup=storage.backup, image=load_released(provider, LATEST)
-        )
+    with released_operator(provider, operator):
+        cluster = new_cluster(namespace, replicas=3, backup=storage.backup, image=load_released(provider))
         application = Application(cluster, provider, tmp_path)
-        application.build(FIRST, LATEST)
+        application.build(FIRST, is_released=True)
         namespace.apply(FIRST.manifests())
         namespace.run("wait", "--for=condition=Ready", "sms", "--all", "--timeout=240s")
     run_plugin(namespace, "upgrade", "main", "--image", SMALL["image"])

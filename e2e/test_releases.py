@@ -10,7 +10,6 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from released.build import SECOND
 from sequencer.service.echo import ECHO_COUNT, ECHO_MESSAGE, EchoAnswer, EchoCount, EchoCounted, EchoMessage
 from support.operator.bank_code import OPENING, POISON
 
@@ -118,22 +117,6 @@ def test_a_state_is_continued_in_process_and_then_computed_again(namespace, prov
     bank.answers(4)
     namespace.run("delete", "pods", "--selector=sequencer.dev/service=bank")
     bank.answers(4)
-
-
-def test_a_service_of_the_second_release_leaves_its_old_images_behind(namespace, provider):
-    load_banks(provider, 1, release=SECOND)
-    load_banks(provider, 2, 3)
-    bank = Bank(new_cluster(namespace, replicas=1))
-    bank.apply(1, SECOND)
-    bank.answers(1, SECOND)
-    bank.apply(2)
-    bank.answers(2)
-    bank.apply(3)
-    bank.answers(3)
-    assert not any("initContainers" in pod for pod in bank.pods())
-    bank.resource.delete()
-    bank.apply(3)
-    bank.answers(3)
 
 
 def test_a_service_in_rust_keeps_its_state_in_both_directions(namespace):

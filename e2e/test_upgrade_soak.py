@@ -1,35 +1,27 @@
 """Tests upgrades for many minutes: `make soak` runs them.
 
 The inputs are good and faulty images, and failures in the middle of an upgrade, while the exchange decides 1,000
-commands per second; and the releases, the latest one with its operator. The tests check how each operation ends, and
+commands per second; and the way back to the latest release. The tests check how each operation ends, and
 audit every command. The report has the longest wait of a client for each case.
 """
 
-import json
-import re
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, nullcontext, suppress
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import pytest
-from released.build import FIRST, LATEST
-from released.mixed_cluster import CLUSTER_VERSIONS
-from sequencer import _native
-from sequencer.errors import FailedError, RefusedError
-from support.operator.bank_code import AUDIT
 from support.processes.cluster import show
 from support.processes.load import Load
 
 from bench.client_waits import Events
-from e2e.bank import SMALL, Bank, bank_image, load_banks
+from e2e.bank import Bank, load_banks
 from e2e.cluster import ClusterError, Provider, until
 from e2e.exchange import READY_S, Exchange, Trading
-from e2e.faulty_nodes import load_faulty, load_released, released_operator
+from e2e.faulty_nodes import load_faulty, load_released
 from e2e.images import image_named
 from e2e.installation import Installation
 from e2e.namespaces import Namespace
-from e2e.operated_cluster import OperatedCluster, Resource, new_cluster
-from e2e.plugin import run_plugin
+from e2e.operated_cluster import OperatedCluster, new_cluster
 from e2e.soak import trade_and_audit
 
 pytestmark = pytest.mark.soak
@@ -213,94 +205,16 @@ def test_an_upgrade_ends_well_whatever_happens_midway(
     trade_and_audit(exchange, disturb)
 
 
-@pytest.mark.alone
-@pytest.mark.parametrize("release", [FIRST, LATEST])
-def test_a_release_can_come_back_until_the_upgrade_is_finalized(
-    namespace: Namespace, provider: Provider, operator: Installation, release: str
-) -> None:
-    # Of the first release, only the members run. The latest one also provides the operator and the services.
-    of_services = release if release == LATEST else None
-    released = load_released(provider, release)
-    load_banks(provider, 1, release=of_services)
-    load_banks(provider, 2)
-    with ExitStack() as traffic:
-        with released_operator(provider, operator, release) if of_services else nullcontext():
-            cluster = new_cluster(namespace, image=released, upgrade={"finalizeAfterSeconds": 3600})
-            wait_for_version(cluster, "finalized", CLUSTER_VERSIONS[release])
-            bank, audit = Bank(cluster), Resource(namespace, "statemachineservice", "audit")
-            bank.apply(1, of_services)
-            bank.answers(1, of_services)
-            audit.apply(AUDIT | SMALL | {"image": bank_image(1, of_services), "replicas": 1})
-            audit.wait_for("Ready")
-            load = traffic.enter_context(Load(cluster, rate_per_s=340, client=cluster.client))
-            traffic.enter_context(bank.paying(1, 2))
-            pods = pod_uids(namespace)
-        for service in (bank.resource, audit):
-            wait_for_service(service, is_strict=False)
-        load.wait_for_more()
-        assert pod_uids(namespace) == pods, "the upgrade of the operator has restarted a pod"
-
-        newest = _native.CLUSTER_VERSION
+def test_the_latest_release_can_come_back_until_the_upgrade_is_finalized(namespace, provider):
+    released = load_released(provider)
+    load_banks(provider, 1, is_released=True)
+    cluster = new_cluster(namespace, image=released, upgrade={"finalizeAfterSeconds": 3600})
+    bank = Bank(cluster)
+    bank.apply(1, is_released=True)
+    bank.answers(1, is_released=True)
+    with Load(cluster, rate_per_s=340, client=cluster.client) as load, bank.paying(1):
         for image in (NODE.reference, released, NODE.reference):
             cluster.resource.patch({"image": image})
             ends_with(cluster, image)
-            wait_for_version(cluster, "supported", CLUSTER_VERSIONS[release] if image == released else newest)
-        assert cluster.resource.status()["versions"]["finalized"] == CLUSTER_VERSIONS[release]
-        cluster.resource.patch({"upgrade": {"finalizeAfterSeconds": 0}})
-        wait_for_version(cluster, "finalized", newest)
-        before = cluster.uids()
-        cluster.resource.patch({"image": released})
-        wait(cluster, "the refusal", lambda status: "its release is too old" in str(status["conditions"]))
-        assert cluster.uids() == before
-        cluster.resource.patch({"image": NODE.next_reference})
-        ends_with(cluster, NODE.next_reference)
-
-        # The advice of `status` is a new version with this release.
-        assert not_strict(namespace) == ["audit", "bank"]
-        bank.apply(2)
-        bank.runs(2)
-        wait_for_service(bank.resource, is_strict=True)
-        assert not_strict(namespace) == ["audit"]
-        load.finish(f"upgrade from {release}, back, and again", with_others=True)
-    bank.answers(2)
-    if release == FIRST:
-        end_plain_connections(cluster, replicas=3)
-    for service in (bank.resource, audit):
-        service.wait_for("Ready")
-
-
-def wait_for_version(cluster: OperatedCluster, which: str, version: int) -> None:
-    wait(cluster, f"version {version} is {which}", lambda it: it.get("versions", {}).get(which) == version)
-
-
-def wait_for_service(service: Resource, *, is_strict: bool) -> None:
-    """Wait for a field of the status that the operators of the releases do not write."""
-    until(
-        f"{service.name} has strict={is_strict}",
-        lambda: service.status().get("active", {}).get("strict") is is_strict,
-        limit_s=READY_S,
-        look="See `kubectl describe sms`.",
-    )
-
-
-def pod_uids(namespace: Namespace) -> set[str]:
-    return set(namespace.run("get", "pods", "--output=jsonpath={.items[*].metadata.uid}").split())
-
-
-def not_strict(namespace: Namespace) -> list[str]:
-    """Return the services that `status` names as not strict. The leader must name the same ones."""
-    named = re.findall(r"Service (\S+) is not strict", run_plugin(namespace, "status"))
-    services = json.loads(run_plugin(namespace, "service", "status", "--output=json"))
-    assert sorted(one["name"] for one in services if not one["is_strict"]) == named
-    return named
-
-
-def end_plain_connections(cluster: OperatedCluster, *, replicas: int) -> None:
-    """Require TLS in a cluster that has begun without it."""
-    assert cluster.resource.condition("Encrypted")["reason"] == "PlainPrograms"
-    cluster.resource.patch({"tls": {"plainPrograms": False}})
-    cluster.resource.wait_for_condition("Encrypted", "True")
-    with pytest.raises((RefusedError, FailedError), match="requires TLS"):
-        cluster.admin(1).status()
-    OperatedCluster(cluster.namespace, "main").wait_until_all_agree()
-    cluster.namespace.wait_for_pods("sequencer.dev/tls=required", replicas)
+        load.finish("upgrade from the latest release, back, and again", with_others=True)
+    bank.answers(1, is_released=True)

@@ -79,14 +79,14 @@ def collect(package: str, folder: Path, variables: Mapping[str, str]) -> None:
 def download(requirements: Path, folder: Path) -> None:
     """Add the wheels of a requirements file and the wheel of pip to a folder, for the base image of this host."""
     # The base image has the Python version of this host; that of uv may be another one.
-    python = _system_python()
+    python = system_python()
     pip = ["uv", "tool", "run", "--quiet", "--python", python, "--from", PIP, "pip", "download", "--quiet"]
     into = ["--dest", str(folder), "--only-binary=:all:"]
     _run([*pip, *into, "--require-hashes", "--requirement", str(requirements)])
     _run([*pip, *into, "--no-deps", PIP])
 
 
-def _system_python() -> str:
+def system_python() -> str:
     """Return the Python of this host's release, which the base image contains too."""
     python = "/usr/bin/python3"
     if not Path(python).exists():

@@ -1,10 +1,9 @@
 """`make soak-kind`: runs the demo and the end-to-end tests with Docker and kind, as users do.
 
-    python -m e2e.own_docker [[--release] COMMAND...]
+    python -m e2e.own_docker [COMMAND...]
 
 It uses the Docker and the kind of the host if they are usable, and otherwise starts an engine of its own. A command,
-such as `bash` or `make e2e K=word`, runs in place of the demo and the tests. With `--release`, a release is built
-for it first, since a command in the temporary engine can download nothing.
+such as `bash` or `make e2e K=word`, runs in place of the demo and the tests.
 """
 
 import functools
@@ -23,6 +22,7 @@ from support.processes.debian_programs import unpack
 from e2e.cluster import ClusterError, default_name
 from e2e.cluster.cache import REPOSITORY, cache_root
 from e2e.cluster.kind import KindProvider
+from e2e.faulty_nodes import released_packages
 
 from . import engine
 from .node_image import build_node_image
@@ -56,6 +56,7 @@ def docker_and_kind() -> Iterator[list[str]]:
         os.environ["E2E_KIND_IMAGE"] = build_node_image(say)
         # Commands in the engine's network can download nothing.
         step(sys.executable, "-m", "e2e", "--build")
+        released_packages()
         unpack("docker-registry")
         yield own.enter
 
@@ -97,9 +98,6 @@ def main(command: list[str]) -> None:
                     step("make", "demo", enter=enter)
                     step("make", "demo-down", enter=enter)
                     step(sys.executable, "-m", "e2e", "-m", TESTS, enter=enter)
-            elif command[0] == "--release":
-                with built_release():
-                    step(*command[1:], enter=enter)
             else:
                 step(*command, enter=enter)
         finally:

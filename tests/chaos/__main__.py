@@ -1,6 +1,6 @@
 """`make chaos`: an exchange runs while its network, processes and disks fail; then an audit checks every message.
 
-    python -m chaos [--seed N] [--seconds S] [--released [VERSION]]
+    python -m chaos [--seed N] [--seconds S] [--released]
 
 It needs Linux, `ip`, and root or the right to create user namespaces. Where it cannot run, the exit status is 1 and the
 reason is printed. If the variable SUITE_NOT_RUN names a file, the exit status is 0 and the reason is written to that
@@ -19,7 +19,7 @@ from typing import Final
 
 from chaos.apart import apart, environment, missing
 from chaos.plan import seed_of_commit
-from released.build import FIRST, LATEST, RELEASES, released_build
+from released.build import released_build
 
 ROOT: Final = Path(__file__).parents[2]
 SECONDS: Final = 120.0
@@ -31,29 +31,19 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="chaos")
     parser.add_argument("--seed", type=int, help="chooses the faults; by default the commit does")
     parser.add_argument("--seconds", type=float, default=SECONDS, help="how long faults happen")
-    parser.add_argument(
-        "--released",
-        nargs="?",
-        const=LATEST,
-        choices=RELEASES,
-        help="mix a release with this build; by default the latest",
-    )
+    parser.add_argument("--released", action="store_true", help="mix the latest release with this build")
     wishes = parser.parse_args()
     seed = seed_of_commit(ROOT) if wishes.seed is None else wishes.seed
     reason = missing()
     if reason is not None:
         return _not_run(reason)
-    options = f"--seed {seed} --seconds {wishes.seconds:g}" + (
-        f" --released {wishes.released}" if wishes.released else ""
-    )
+    options = f"--seed {seed} --seconds {wishes.seconds:g}" + " --released" * wishes.released
     sys.stdout.write(f"chaos with seed {seed}; `make chaos CHAOS='{options}'` repeats its faults\n")
     sys.stdout.flush()
     directory = tempfile.mkdtemp(prefix="chaos-")
     words = ["--directory", directory, "--seed", str(seed), "--seconds", str(wishes.seconds)]
     if wishes.released:
-        words += ["--released", str(released_build(wishes.released).python)]
-    if wishes.released == FIRST:
-        words.append("--first-release")
+        words += ["--released", str(released_build().python)]
     command = [*apart(), sys.executable, "-m", "chaos.story", *words]
     code = subprocess.run(command, env=environment(), check=False).returncode
     if code == 0:

@@ -8,7 +8,6 @@ on the seed.
 import math
 import random
 import subprocess
-from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
@@ -35,8 +34,6 @@ class Kind(StrEnum):
     """Another file fills the disk of the target, and is removed later."""
 
 
-OF_FIRST_RELEASE: Final = (Kind.PAUSE, Kind.KILL)
-"""Faults from which the first release recovers in time. It stops on a full disk, and keeps dead connections."""
 LEADER: Final = "leader"
 EVERYBODY: Final = "everybody"
 """Target of an outage of the whole network."""
@@ -81,17 +78,17 @@ ALWAYS: Final[tuple[Round, ...]] = (
 )
 
 
-def make_plan(seed: int, seconds: float, kinds: Sequence[Kind] = tuple(Kind)) -> list[Round]:
+def make_plan(seed: int, seconds: float) -> list[Round]:
     """Plan the rounds of a run.
 
     Args:
         seconds: Longest duration of all rounds together, including the recovery after each.
     """
     chance = random.Random(seed)  # noqa: S311  # repeatable by its seed
-    rounds = [one for one in chance.sample(ALWAYS, len(ALWAYS)) if all(fault.kind in kinds for fault in one)]
+    rounds = chance.sample(ALWAYS, len(ALWAYS))
     left_s = seconds - sum(map(_takes_s, rounds))
     while True:
-        following = _make_round(chance, kinds)
+        following = _make_round(chance)
         left_s -= _takes_s(following)
         if left_s < 0:
             return rounds
@@ -121,15 +118,15 @@ def seed_of_commit(directory: Path) -> int:
     return int(found.stdout[:8], 16) if found.returncode == 0 else 1
 
 
-def _make_round(chance: random.Random, kinds: Sequence[Kind]) -> Round:
+def _make_round(chance: random.Random) -> Round:
     targets = chance.sample([*NODES, *NODES, *OTHERS], chance.randint(1, AT_ONCE_MAX))
-    faults = [_make_fault(chance, target, kinds) for target in targets]
+    faults = [_make_fault(chance, target) for target in targets]
     # A target may have several faults at once, but only one of each kind.
     return tuple({(fault.kind, fault.target): fault for fault in faults}.values())
 
 
-def _make_fault(chance: random.Random, target: str, kinds: Sequence[Kind]) -> Fault:
-    kind = chance.choice([one for one in kinds if target in NODES or one is not Kind.FULL_DISK])
+def _make_fault(chance: random.Random, target: str) -> Fault:
+    kind = chance.choice([one for one in Kind if target in NODES or one is not Kind.FULL_DISK])
     # The length is distributed evenly over the orders of magnitude, so short faults are as frequent as long ones.
     length_s = math.exp(chance.uniform(math.log(LENGTH_S_MIN), math.log(LENGTH_S_MAX)))
     return Fault(kind, target, round(chance.uniform(0, START_S_MAX), 1), round(length_s, 1))

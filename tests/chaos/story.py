@@ -16,7 +16,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from chaos.plan import OF_FIRST_RELEASE, Kind, Round, make_plan, may_interrupt
+from chaos.plan import Round, make_plan, may_interrupt
 from chaos.world import World, world
 from exchange.audit import audit
 from exchange.ws.client import WsClient
@@ -94,11 +94,8 @@ def main() -> None:
     parser.add_argument("--seed", type=int, required=True)
     parser.add_argument("--seconds", type=float, required=True)
     parser.add_argument("--released", type=Path, help="interpreter of a released build")
-    parser.add_argument(
-        "--first-release", action="store_true", help="only faults that the first release survives"
-    )
     wishes = parser.parse_args()
-    rounds = make_plan(wishes.seed, wishes.seconds, OF_FIRST_RELEASE if wishes.first_release else tuple(Kind))
+    rounds = make_plan(wishes.seed, wishes.seconds)
     with world(wishes.directory, seconds=wishes.seconds, released=wishes.released) as made:
         with Load(made.cluster, rate_per_s=RATE_PER_S) as load:
             clients = asyncio.run(trade(made, load, rounds))

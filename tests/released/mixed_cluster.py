@@ -3,16 +3,14 @@
 import contextlib
 import json
 import subprocess
-import urllib.request
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
-import pytest
 from released.bank import HOW_MUCH, PAY
-from released.build import FIRST, LATEST, RELEASES, SECOND, Build
+from released.build import Build
 from sequencer.cli.exits import ExitCode
 from sequencer.client.blocking import Client
 from sequencer.node.config import Limits
@@ -21,15 +19,6 @@ from support.processes.dev_cluster import WAIT_S, wait_for
 from support.processes.services import TESTS, ReplicaProcess
 
 SERVICE = "bank"
-CLUSTER_VERSIONS = {FIRST: 1, SECOND: 2, LATEST: 4}
-"""The newest cluster version that each release supports."""
-
-
-def with_each_release(*always: str, since: str = FIRST) -> pytest.MarkDecorator:
-    """Run a test with each release from `since` on as `released`; those that are not named run only in `make soak`."""
-    names = list(RELEASES)[list(RELEASES).index(since) :]
-    cases = [pytest.param(name, marks=() if name in always else pytest.mark.soak) for name in names]
-    return pytest.mark.parametrize("released", cases, indirect=True)
 
 
 class MixedCluster(Cluster):
@@ -39,15 +28,19 @@ class MixedCluster(Cluster):
         builds: Build of each member, by its id; a change takes effect at the member's next start.
     """
 
-    has_reports = False
-
     def __init__(
-        self, directory: Path, builds: Mapping[int, Build], *, limits: Limits = SMALL, start: bool = True
+        self,
+        directory: Path,
+        builds: Mapping[int, Build],
+        *,
+        limits: Limits = SMALL,
+        start: bool = True,
+        options: Sequence[str] = (),
     ) -> None:
         self.builds = dict(builds)
         self._start = start
         # Each member formats its data directory with its own build.
-        super().__init__(directory, limits=limits, environment={"SEQUENCER_INIT": "1"})
+        super().__init__(directory, limits=limits, environment={"SEQUENCER_INIT": "1"}, options=options)
 
     def __enter__(self) -> Self:
         try:
@@ -142,13 +135,6 @@ def running(build: Build, log: Path, *arguments: str) -> Iterator[subprocess.Pop
             raise
         finally:
             process.kill()
-
-
-def read_metrics(address: str) -> set[str]:
-    """Return the names and types of the project's metrics at an endpoint."""
-    with urllib.request.urlopen(f"http://{address}/metrics", timeout=WAIT_S) as answer:
-        lines = answer.read().decode().splitlines()
-    return {line.removeprefix("# TYPE ") for line in lines if line.startswith("# TYPE sequencer_")}
 
 
 class JsonLines:

@@ -7,13 +7,25 @@ from pathlib import Path
 from typing import Any, Final
 
 import msgspec
-from released.build import Build
+from released.build import CURRENT, Build
 from released.mixed_cluster import MixedCluster
 from sequencer.local.cluster import config_path
 from sequencer.node.config_file import parse_config
 from support.processes.cluster import SMALL
 
+CLUSTER_VERSIONS: Final = {"0.1.0": 1, "0.2.0": 2, "0.3.0": 4, "0.4.0": 5}
+"""All releases, oldest first, each with the newest cluster version that it supports."""
+MEMBERS: Final = dict.fromkeys((1, 2, 3), CURRENT)
 LIMITS: Final = msgspec.structs.replace(SMALL, snapshot_every_bytes=32 * 1024)
+
+
+def releases_with(archive: str) -> list[str]:
+    """Return the releases that have written an archive."""
+    since = {"cluster": "0.1.0", "canary": "0.2.0", "stores": "0.2.0", "records": "0.3.0"}.get(
+        archive, "0.4.0"
+    )
+    releases = list(CLUSTER_VERSIONS)
+    return releases[releases.index(since) :]
 
 
 def archive_path(release: str, archive: str) -> Path:

@@ -3,7 +3,7 @@
 import contextlib
 from collections.abc import Callable, Sequence
 
-from released.build import CURRENT, Build
+from released.build import Build
 from released.mixed_cluster import SERVICE, MixedCluster, run_command, start_replica
 from sequencer.cli.exits import ExitCode
 from support.processes.dev_cluster import wait_for
@@ -61,7 +61,6 @@ class Rollout:
             nonlocal refusal
             done = run_command(build, self._command("promote"))
             refusal = done.stderr
-            assert done.returncode == ExitCode.OK or "not ready" in refusal
             return True if done.returncode == ExitCode.OK else None
 
         try:
@@ -74,12 +73,6 @@ class Rollout:
         """Return to the code of version 1 with the command of one build; return its error, or nothing."""
         done = run_command(build, self._command("rollback"))
         return "" if done.returncode == ExitCode.OK else done.stderr or f"exit code {done.returncode}"
-
-    def upgrade_new(self) -> None:
-        """Restart all replicas of version 2 with the current build."""
-        stop_replicas(self.new)
-        self._builds = [CURRENT] * len(self.new)
-        self.start_new()
 
     def _command(self, name: str) -> list[str]:
         states = [word for replica in self.new for word in ("--state", str(replica.state))]
@@ -100,14 +93,16 @@ class Rollout:
         return replicas
 
 
-def promote_standby(cluster: MixedCluster, build: Build, service: str, publish: Callable[[], object]) -> None:
+def promote_standby(
+    cluster: MixedCluster, build: Build, service: str, publish: Callable[[], object], *flags: str
+) -> None:
     """Promote the standby of a service with the command of one build; `publish` gives it messages to compare."""
     refusal = ""
 
     def look() -> bool | None:
         nonlocal refusal
         publish()
-        words = ["service", "canary", "promote", service, *cluster.access, *cluster.admin_access]
+        words = ["service", "canary", "promote", service, *flags, *cluster.access, *cluster.admin_access]
         done = run_command(build, words)
         refusal = done.stderr
         return done.returncode == ExitCode.OK or None

@@ -6,15 +6,13 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 import msgspec
-from released.build import CURRENT, Build
+from released.build import Build
 from released.log_audit import check_log
-from released.mixed_cluster import SERVICE, MixedCluster, read_metrics, run, start_replica
+from released.mixed_cluster import SERVICE, MixedCluster, run, start_replica
 from released.payers import PayerProcess, PayerRecord
 from sequencer.cli.exits import ExitCode
 from sequencer.hosting.snapshots import Snapshot, read_snapshot
 from sequencer.local.cluster import data_path
-from sequencer.local.setup import free_ports
-from sequencer.state_machine._snapshot import pack, unpack
 from sequencer.types import FrameKind
 from support.processes.audit import check_same
 from support.processes.dev_cluster import wait_for
@@ -47,15 +45,8 @@ class Scene:
     ) -> None:
         self.cluster = cluster
         self.builds = builds
-        self._metrics = [f"127.0.0.1:{port}" for port in free_ports(len(builds))]
-        self.replicas = [
-            stack.enter_context(
-                start_replica(
-                    cluster, build, number, "--replicas", str(len(builds)), "--metrics", metrics, *options
-                )
-            )
-            for number, (build, metrics) in enumerate(zip(builds, self._metrics, strict=True), 1)
-        ]
+        self._stack, self._options = stack, ("--replicas", str(len(builds)), *options)
+        self.replicas = [self._start(number, build) for number, build in enumerate(builds, 1)]
         for replica in self.replicas:
             replica.wait_until_ready()
         self.payers = [
@@ -73,15 +64,14 @@ class Scene:
         for replica in self.replicas:
             assert replica.process.poll() is None, f"a replica has ended:\n{replica.text()[-2000:]}"
 
-    def compare_metrics(self) -> None:
-        """Check that members and replicas of the current build serve every metric of the other builds."""
-        served: dict[Build, set[str]] = {build: set() for build in self.builds}
-        for build, address in zip(self.builds, self._metrics, strict=True):
-            served[build] |= read_metrics(address)
-        for node, config in self.cluster.configs.items():
-            served[self.cluster.builds[node]] |= read_metrics(config.admin)
-        for build, names in served.items():
-            assert names and not names - served[CURRENT], build.name
+    def replace(self, number: int, build: Build) -> None:
+        """Stop a replica as an upgrade does, and wait until it is ready with another build."""
+        assert self.replicas[number - 1].stop() == ExitCode.OK
+        self.replicas[number - 1] = self._start(number, build)
+        self.replicas[number - 1].wait_until_ready()
+
+    def _start(self, number: int, build: Build) -> ReplicaProcess:
+        return self._stack.enter_context(start_replica(self.cluster, build, number, *self._options))
 
     def stop(self) -> int:
         """Stop clients and replicas after all messages are answered and read; return the commit position."""
@@ -132,15 +122,6 @@ def service_command(cluster: MixedCluster, build: Build, *arguments: str) -> str
     return run(build, "service", *arguments, *cluster.access, "-o", "json")
 
 
-def _as_released(kernel: bytes) -> bytes:
-    """Return the snapshot of a kernel without the versions of its messages, which the releases do not write."""
-    if not kernel.startswith(b"seqstate"):
-        return kernel
-    body, is_continued = unpack(kernel)
-    assert b"".join(pack(body, is_continued=is_continued)) == kernel
-    return b"".join(pack(msgspec.structs.replace(body, versions={}), is_continued=is_continued))
-
-
 def compare_snapshots(
     cluster: MixedCluster, build: Build, service: str, replicas: Iterable[ReplicaProcess]
 ) -> None:
@@ -148,10 +129,8 @@ def compare_snapshots(
     told = json.loads(service_command(cluster, build, "snapshot", service))
     assert told["digest"]
     kept = [read_marked(replica, int(told["snapshot"])) for replica in replicas]
-    assert len({_as_released(snapshot.kernel) for snapshot in kept}) == 1
-    # Fields that a newer build adds to the header must have their defaults, which an older build assumes.
-    # Only the anchor, among the schemas, is new.
-    assert len({snapshot.head.anchor for snapshot in kept} - {None}) <= 1
+    assert len({(bytes(one.kernel), one.head.anchor) for one in kept}) == 1
+    # The entries with negative keys name the build.
     heads = [
         msgspec.structs.replace(
             one.head, schemas={key: it for key, it in one.head.schemas.items() if key >= 0}

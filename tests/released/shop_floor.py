@@ -125,11 +125,16 @@ class ShopFloor:
             return cents
         return None
 
-    def wait_until_read(self, counted: Total) -> None:
-        """Wait until the reader and the projection have each of the accountant's sales, and none twice."""
-        wait_for(lambda: len(self.receipts()) >= len(counted.keys) or None, "a receipt for each sale")
+    def wait_until_read(self, counted: Total, *, has_elections: bool = False) -> None:
+        """Wait until the reader and the projection have each of the accountant's sales, and none twice.
+
+        Args:
+            has_elections: Whether the reader may have lost its role. It then repeats deliveries, with the same keys.
+        """
+        wait_for(lambda: len(set(self.receipts())) >= len(counted.keys) or None, "a receipt for each sale")
         wait_for(lambda: (self.revenue() or 0) >= counted.cents or None, "the revenue of all sales")
-        assert [line.split()[0] for line in self.receipts()] == counted.keys
+        receipts = dict.fromkeys(self.receipts()) if has_elections else self.receipts()
+        assert [line.split()[0] for line in receipts] == counted.keys
         assert self.revenue() == counted.cents
 
     # FIX
@@ -167,7 +172,7 @@ class ShopFloor:
 def order(peer: Peer, key: str) -> Message:
     """Send an order, and return its report."""
     peer.send(f"35=D|11={key}|38=100")
-    report = peer.receive()
+    report = _receive(peer)
     assert report is not None and report.get(11) == key, report
     return report
 
@@ -175,8 +180,14 @@ def order(peer: Peer, key: str) -> Message:
 def log_out(peer: Peer) -> Message:
     """Log the counterparty out, and return the gateway's Logout."""
     peer.send("35=5")
-    while (reply := peer.receive()) is not None and reply.type == "1":
-        peer.send(f"35=0|112={reply[112]}")
+    reply = _receive(peer)
     assert reply is not None and reply.type == "5", reply
     peer.close()
     return reply
+
+
+def _receive(peer: Peer) -> Message | None:
+    """Return the next message other than a TestRequest, which gets its Heartbeat."""
+    while (message := peer.receive()) is not None and message.type == "1":
+        peer.send(f"35=0|112={message[112]}")
+    return message

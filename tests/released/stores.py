@@ -10,15 +10,14 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from released.books import Books, balance_of
-from released.build import SECOND, Build
-from released.mixed_cluster import SERVICE, MixedCluster, read_metrics, run, run_command, running
+from released.build import Build
+from released.mixed_cluster import SERVICE, MixedCluster, run, run_command, running
 from released.old_data import cluster_of
 from released.rollout import Rollout, second_version, stop_replicas
 from released.scene import service_command
 from released.tellers import GROUP, Tellers
 from sequencer.backup import LogArchive
 from sequencer.cli.exits import ExitCode
-from sequencer.local.setup import free_ports
 from sequencer.object_store import ObjectStore
 from support.processes.dev_cluster import wait_for
 
@@ -30,34 +29,29 @@ class Store:
 
     Attributes:
         option: The command-line option that names the store.
-        metrics: Names and types of the metrics that `sequencer backup log` served last.
     """
 
     def __init__(self, directory: Path) -> None:
         directory.mkdir(exist_ok=True)
         self._directory = directory
         self.option = ("--store", directory.as_uri())
-        self.metrics: set[str] = set()
 
     @contextlib.contextmanager
     def copying(self, cluster: MixedCluster, build: Build) -> Iterator[None]:
-        """Run `sequencer backup log` during the body, and then until the store has the committed log."""
-        metrics = f"127.0.0.1:{free_ports(1)[0]}"
+        """Run the archiver during the body, and then until the store has the committed log."""
         options = (
             "--stop-with-stdin",
             "--delay",
-            "0.5",
-            "--metrics",
-            metrics,
+            "0.1",
             *cluster.access,
             *cluster.admin_access,
+            *self.option,
         )
-        with running(build, cluster.directory / "copy.log", "backup", "log", *options, *self.option):
+        with running(build, cluster.directory / "copy.log", "backup", "archiver", *options):
             yield
             end = cluster.wait_until_all_agree()
             archive = LogArchive(ObjectStore(self.option[1]), cluster=cluster.name)
             wait_for(lambda: any(part.end >= end for part in archive.parts()) or None, f"the log up to {end}")
-            self.metrics = read_metrics(metrics)
 
     def snapshot(self, cluster: MixedCluster, build: Build) -> None:
         """Store a snapshot of the bank."""
@@ -86,17 +80,17 @@ class Store:
         ranges = json.loads(run(build, "backup", "ranges", "--verify", *self.option, "-o", "json"))
         assert sorted(one["cluster"] for one in ranges) == sorted(clusters), "one range for each cluster"
         for cluster in clusters:
-            options = ("--name", SERVICE, "--from", cluster, *second_version(), *self.option, "-o", "json")
+            options = ("--service", SERVICE, "--from", cluster, *second_version(), *self.option, "-o", "json")
             drill = json.loads(run(build, "backup", "drill", "released.bank:FeeBank", *options))
             assert drill["is_equal"] and drill["outputs"] and drill["digests"], drill
 
     def restore(self, build: Build, source: str, directory: Path) -> None:
         """Write the members of a cluster that replaces the cluster `source`."""
-        replace = ("--replace", *(("--assume-dead", "--wait", "0") if build.name != SECOND else ()))
+        replace = ("--replace", "--assume-dead", "--wait", "0")
         words = ["backup", "restore", "--from", source, "--into", str(directory), *replace, *self.option]
         if (done := run_command(build, words)).returncode != ExitCode.OK:
             # Since cluster version 4, the log names the store. An unpacked one is a copy, so the advice applies.
-            advice = re.search(r"add --skip-store (\S+)\.$", done.stderr, re.MULTILINE)
+            advice = re.search(r"--skip-store (file:\S*\w)", done.stderr)
             assert advice and advice[1] != self.option[1], done.stderr
             run(build, *words, "--skip-store", advice[1])
 

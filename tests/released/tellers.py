@@ -5,7 +5,6 @@ from typing import Any
 
 from released.build import Build
 from released.mixed_cluster import JsonLines, MixedCluster
-from sequencer.local.setup import free_ports
 from support.processes.dev_cluster import wait_for
 from support.processes.gateways import GatewayProcess
 
@@ -13,14 +12,9 @@ GROUP = "tellers"
 
 
 class Tellers:
-    """The gateways of one group, and the file that they all write to.
-
-    Attributes:
-        metrics: Address of each gateway's metrics endpoint, by the gateway's name.
-    """
+    """The gateways of one group, and the file that they all write to."""
 
     def __init__(self, cluster: MixedCluster) -> None:
-        self.metrics: dict[str, str] = {}
         self._cluster = cluster
         said = cluster.directory / f"{GROUP}.jsonl"
         self._lines = JsonLines(said)
@@ -29,8 +23,7 @@ class Tellers:
 
     def start(self, build: Build, name: str, *more: str) -> GatewayProcess:
         """Start a gateway, with `more` options."""
-        self.metrics[name] = f"127.0.0.1:{free_ports(1)[0]}"
-        options = ("--config", str(self._config), "--snapshot-mib", "0.05", "--metrics", self.metrics[name])
+        options = ("--config", str(self._config), "--snapshot-mib", "0.05")
         return GatewayProcess(
             self._cluster, "released.bank:Teller", GROUP, name, *options, *more, python=build.python
         )

@@ -1,21 +1,8 @@
-"""Writes the data of a release to tests/data/released/VERSION; run it once per release.
+"""Writes the data of the latest release to tests/data/released/VERSION; run it once per release.
 
-`PYTHONPATH=.:tests .venv/bin/python -m released.write_data VERSION` runs members, replicas, gateways and commands of
-that release. Each folder of an archive has a `facts.json` with what a test must find in it. `cluster.tar.xz` has:
-
-- `whole`: three members with logs from the start, one of them killed; snapshots of the core, of two replicas and of a
-  gateway; the records of the clients. The log contains added and removed members, a promotion with its rollback, and
-  several terms. After the first release, it also contains the finalization of the newest cluster version.
-- `trimmed`: the same cluster a little later, after the members had trimmed their logs.
-
-The releases after the first one also write `canary.tar.xz`, with the folder `observing`: a cluster with snapshots of
-two replicas of version 1, and of two observers, which are the canaries of version 2. They write `stores.tar.xz`, too:
-
-- `encrypted`: the store of a cluster after the promotion of version 2, with snapshots of both versions and of a
-  gateway; and in the same store, the origin, log and snapshots of the cluster that has replaced it.
-- `plain`: the same without a key, and with a rollback before the restore.
-
-The releases with typed records also write `records.tar.xz`; see `write_records`.
+`PYTHONPATH=.:tests .venv/bin/python -m released.write_data` runs members, replicas, gateways and commands of that
+release, and writes the archives that are missing. Each folder of an archive has a `facts.json` with what a test must
+find in it. docs/internals/compatibility.md lists the archives and their folders.
 """
 
 import contextlib
@@ -24,43 +11,50 @@ import os
 import sys
 import tarfile
 import tempfile
-from collections.abc import Callable
 from hashlib import blake2b
 from pathlib import Path
 from typing import Final
 
 from released.bank import FEE
 from released.books import Books, balance_of
-from released.build import FIRST, SECOND, Build, released_build
+from released.build import Build, released_build
+from released.late_member import trim_past
 from released.mixed_cluster import SERVICE, MixedCluster, run, start_replica
 from released.old_data import archive_path, new_cluster, pack, stop
 from released.rollout import Rollout, stop_replicas
 from released.scene import Scene, service_command
 from released.stores import KEY_VARIABLE, Store
 from released.tellers import GROUP, Tellers
+from released.write_programs import write_programs
 from released.write_records import write_records
+from released.write_switches import write_sites, write_switches
 from sequencer.cli.exits import ExitCode
-from sequencer.node.config import MIB
 from support.processes.dev_cluster import wait_for
+from support.processes.probes import free_address
 
-HELD_MIB: Final = 0.03
-"""Log that a leader of the first release retains for the service."""
 _KEPT: Final = ("node-?.toml", "node-?", "bank-?", "bank-1?", "tellers-?", "payer-?.told")
 
 
 def main() -> None:
-    """Write the archives of the release that the command line names."""
-    (version,) = sys.argv[1:]
-    released = released_build(version)
-    writers: dict[str, Callable[[Build, Path, tarfile.TarFile], None]] = {"cluster": write_cluster}
-    if version != FIRST:
-        writers |= {"canary": write_canary, "stores": write_stores}
-    if version not in {FIRST, SECOND}:
-        writers |= {"records": write_records}
-    for name, write in writers.items():
-        path = archive_path(version, name)
-        with tempfile.TemporaryDirectory() as folder, tarfile.open(path, "w:xz", preset=9) as archive:
-            write(released, Path(folder), archive)
+    """Write the archives that are missing."""
+    released = released_build()
+    for write in (
+        write_cluster,
+        write_canary,
+        write_stores,
+        write_records,
+        write_switches,
+        write_sites,
+        write_programs,
+    ):
+        path = archive_path(released.name, write.__name__.removeprefix("write_"))
+        if path.exists():
+            continue
+        path.parent.mkdir(exist_ok=True)
+        with tempfile.TemporaryDirectory() as folder, tempfile.NamedTemporaryFile() as file:
+            with tarfile.open(file.name, "w:xz", preset=9) as archive:
+                write(released, Path(folder), archive)
+            path.write_bytes(file.read())
         sys.stdout.write(f"{path}: {path.stat().st_size} bytes\n")
 
 
@@ -114,8 +108,8 @@ def write_stores(released: Build, directory: Path, archive: tarfile.TarFile) -> 
             books=dataclasses.asdict(books),
             fee=fee,
             teller_payments=teller_payments,
-            metrics=sorted(store.metrics),
         )
+        del os.environ[KEY_VARIABLE]
 
 
 def fill_store(
@@ -152,20 +146,21 @@ def finalize(cluster: MixedCluster, released: Build) -> None:
 def fill(cluster: MixedCluster, released: Build) -> None:
     """Create every kind of event that the log must contain."""
     with contextlib.ExitStack() as stack:
-        scene = Scene(
-            cluster, stack, (released, released), pause_s=0.4, options=("--hold-mib", str(HELD_MIB))
-        )
+        scene = Scene(cluster, stack, (released, released), pause_s=0.4)
         tellers = Tellers(cluster)
         teller = stack.enter_context(tellers.start(released, "1"))
         tellers.wait_until_active(teller)
         assert teller.stop() == ExitCode.OK
-        with start_replica(cluster, released, 3, "--version", "2") as next_version:
+        with start_replica(
+            cluster, released, 3, "--version", "2", "--metrics", free_address()
+        ) as next_version:
             next_version.wait_until_ready()
-            service_command(cluster, released, "promote", SERVICE, "--version", "2")
+            service_command(
+                cluster, released, "force-promote", SERVICE, "--version", "2", *cluster.admin_access
+            )
             scene.wait_for_more()
-            service_command(cluster, released, "rollback", SERVICE)
-        if released.name != FIRST:
-            finalize(cluster, released)
+            service_command(cluster, released, "rewind", SERVICE, *cluster.admin_access)
+        finalize(cluster, released)
         run(released, "member", "add", "4", *cluster.admin_access)
         run(released, "member", "remove", "4", *cluster.admin_access)
         cluster.kill(leader := cluster.leader())
@@ -177,11 +172,9 @@ def fill(cluster: MixedCluster, released: Build) -> None:
 
 def trim(cluster: MixedCluster, released: Build) -> int:
     """Trim the log, and return its new start."""
-    end = cluster.wait_until_all_agree()
-    if released.name != FIRST:
-        # Later leaders retain the whole log of a service.
-        service_command(cluster, released, "delete", SERVICE)
-    run(released, "trim", str(end - round(HELD_MIB * MIB)), *cluster.admin_access)
+    # The leader retains the whole log of a service.
+    service_command(cluster, released, "delete", SERVICE)
+    trim_past(cluster, 0)
 
     def look() -> int | None:
         starts = {status.positions.start if (status := cluster.status(node)) else 0 for node in (1, 2, 3)}

@@ -1,12 +1,4 @@
-"""Writes `records.tar.xz`, the data of a release with typed records; `write_data` calls it.
-
-- `switched`: a cluster of version 3. Version 2 of the bank has continued the state in process, and has exported a
-  base. Version 3 has then got the state by a transfer through the log.
-- `shop`: a cluster of version 4 with the programs of `shop.py`, and its store. The log has the catalogue, a reader's
-  cursor, a FIX session, and every kind of skip. The store has an export, and merged parts of the log, some of them
-  still beside their sources. The projection's database and the gateway's files are there, too. The reader and the
-  projection have stopped before the last sales, and the counterparty has missed one report.
-"""
+"""Writes `records.tar.xz`, the data of a release with typed records; `write_data` calls it."""
 
 import contextlib
 import dataclasses
@@ -85,7 +77,7 @@ def write_shop(released: Build, directory: Path, archive: tarfile.TarFile) -> No
     """Write `shop`."""
     with new_cluster(released, directory) as cluster:
         cluster.wait_until_all_agree()
-        run(released, "finalize", *cluster.admin_access)
+        run(released, "finalize", "--to-version", "4", *cluster.admin_access)
         store = Store(directory / "store")
         with store.copying(cluster, released), contextlib.ExitStack() as stack:
             facts = fill_shop(cluster, released, ShopFloor(cluster, stack, *store.option), store)
@@ -110,6 +102,8 @@ def fill_shop(cluster: MixedCluster, released: Build, shop: ShopFloor, store: St
         skip_everything(cluster, released, shop, till)
         shop.sell("read")
         shop.wait_until_read(shop.wait_until_counted("read"))
+    # The till stays lenient, and the next epoch of the accountant is strict.
+    run(released, "finalize", *cluster.admin_access)
     standby = shop.start(ACCOUNTANT, released, 2, "--version", "2", "--standby")
     standby.wait_until_ready()
     promote_standby(cluster, released, ACCOUNTANT, lambda: shop.sell("compared"))

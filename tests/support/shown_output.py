@@ -61,9 +61,9 @@ class Block(NamedTuple):
         return self.text if self.role in {"output", "illustration"} else ""
 
 
-def blocks(page: str) -> list[Block]:
+def blocks(page: str, root: Path = ROOT) -> list[Block]:
     """Return the fenced blocks of a page."""
-    text, section, found = (ROOT / page).read_text(encoding="utf-8"), "", []
+    text, section, found = (root / page).read_text(encoding="utf-8"), "", []
     for part in _PART.finditer(text):
         if part[1] is not None:
             section = part[1]

@@ -18,12 +18,7 @@ from pathlib import Path
 
 import bank_fees
 from msgspec import Struct
-from sequencer.state_machine import Context, StateMachine, handles, message
-
-try:
-    from sequencer.state_machine import invariant
-except ImportError:  # The image has an earlier release.
-    invariant = lambda method: method
+from sequencer.state_machine import Context, StateMachine, handles, invariant, message
 
 OPENING = json.loads(Path(__file__).with_name("accounts.json").read_text())["opening"]
 

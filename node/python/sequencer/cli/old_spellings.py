@@ -1,7 +1,7 @@
 """Spellings of earlier releases: flags, commands and groups that still work, but that the help does not show.
 
-Each is an ordinary hidden option, command or group whose help text names the present spelling. So the list of released
-names sees it, and `old_spellings` can list it.
+Each is an ordinary hidden option, command or group whose help text names the present spelling. So `old_spellings` can
+list it.
 """
 
 import inspect

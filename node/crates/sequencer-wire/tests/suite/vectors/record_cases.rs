@@ -1,4 +1,4 @@
-//! Cases of `records.json`. `tests/released/test_records.py` checks that 0.2.0 writes the same bytes for those that it knows.
+//! Cases of `records.json`. `tests/released/upgrade/test_formats.py` checks that the latest release reads and writes the same bytes.
 
 use sequencer_wire::{
     ActiveImage, Carrier, Continuation, Converted, Encoded, ExportPart, ExportPlace, ExportPurpose,

@@ -8,26 +8,30 @@ import json
 from pathlib import Path
 
 import pytest
-from released.build import CURRENT, FIRST, LATEST, RELEASES
+from released.build import CURRENT
 from released.log_audit import read_outputs
 from released.mixed_cluster import SERVICE, run
-from released.old_data import unpack
+from released.old_data import releases_with, unpack
 from released.rollout import second_version
 from released.shop_floor import ACCOUNTANT, TILL
+from released.wallet_office import CODES, WALLETS
 from sequencer.types import service_id
 
 BANK, FEE_BANK = "released.bank:Bank", "released.bank:FeeBank"
-LOGS = [
-    *(
-        (release, "cluster/whole", SERVICE, [(BANK, "--version", "1"), (BANK, "--version", "2")])
-        for release in RELEASES
-    ),
-    *((release, "canary/observing", SERVICE, [(BANK,)]) for release in RELEASES if release != FIRST),
-    (LATEST, "records/switched", SERVICE, [(FEE_BANK, *second_version()), (FEE_BANK, "--version", "3")]),
-    (LATEST, "records/shop", TILL, [("released.shop:Till",)]),
-    (LATEST, "records/shop", ACCOUNTANT, [("released.shop:Accountant", "--version", one) for one in "12"]),
+REPLAYS = [
+    ("cluster/whole", SERVICE, [(BANK, "--version", "1"), (BANK, "--version", "2")]),
+    ("canary/observing", SERVICE, [(BANK,)]),
+    ("records/switched", SERVICE, [(FEE_BANK, *second_version()), (FEE_BANK, "--version", "3")]),
+    ("records/shop", TILL, [("released.shop:Till",)]),
+    ("records/shop", ACCOUNTANT, [("released.shop:Accountant", "--version", one) for one in "12"]),
+    ("switches/in_process", SERVICE, [(FEE_BANK, *second_version())]),
+    ("switches/recompute", SERVICE, [(BANK,), (FEE_BANK, "--version", "2")]),
+    ("switches/rewind", SERVICE, [(BANK,), (FEE_BANK, "--version", "2")]),
+    ("switches/take_over", SERVICE, [(FEE_BANK, *second_version("FragileBank"))]),
+    ("sites/east", WALLETS, [(code, "--version", str(version)) for version, code in CODES.items()]),
 ]
-"""Release, archive and folder, service, and the arguments of the replays that cover all its epochs."""
+"""Archive and folder, service, and the arguments of the replays that cover all its epochs."""
+LOGS = [(release, *one) for one in REPLAYS for release in releases_with(one[0].partition("/")[0])]
 
 
 @pytest.mark.parametrize(

@@ -8,13 +8,14 @@ from support.processes.dev_cluster import wait_for
 DESK, GATEWAY = "support.fix.fussy:Desk", "support.fix.fussy:WideGateway"
 
 
-def test_this_build_passes_as_a_canary_and_rejects_an_order_of_the_release(tmp_path, latest):
+def test_this_build_passes_as_a_canary_and_resends_a_reject_of_the_release(tmp_path, released):
     options = {"gateway": GATEWAY, "machine": DESK, "options": ("--timeout", "60")}
-    with run_venue(tmp_path, ACME, names=("old",), pythons={"old": latest.python}, **options) as venue:
+    with run_venue(tmp_path, ACME, names=("old",), pythons={"old": released.python}, **options) as venue:
         old = venue.active()
         wait_for_session(venue, "acme", lambda one: one.mapping, "with its terms")
         with log_on(venue, "acme") as peer:
             peer.send(order("unread", 101))
+            first = receive(peer, "j")
             new = venue.start("new", "--check-code", "--check-messages", "1", gateway=GATEWAY)
 
             def is_proved():
@@ -34,14 +35,5 @@ def test_this_build_passes_as_a_canary_and_rejects_an_order_of_the_release(tmp_p
                 while (message := peer.receive()).type != "j":
                     pass
                 rejects.append((message.number, message[45], message[379]))
-        assert rejects[0] == rejects[1] and rejects[0][1:] == ("2", "unread")
+        assert rejects == [(first.number, "2", "unread")] * 2
         assert "cannot serve" not in old.text() + new.text()
-
-
-def test_the_release_stops_rather_than_serve_a_dialect_wrongly(tmp_path, latest):
-    options = {"gateway": GATEWAY, "machine": DESK, "options": ("--timeout", "60")}
-    with run_venue(tmp_path, ACME, names=("new", "old"), pythons={"old": latest.python}, **options) as venue:
-        venue.counterparties["acme"]["sub_id"] = "LDN"
-        venue.rewrite()
-        assert wait_for(venue.gateways["old"].process.poll, "the end of the older gateway")
-        assert "Upgrade it" in venue.gateways["old"].text()

@@ -1,4 +1,4 @@
-"""The current build continues on the typed records of the latest release, and on the files that belong to them.
+"""The current build continues on the typed records of each release, and on the files that belong to them.
 
 Input: `records.tar.xz` (see `write_records`). Processes, loopback sockets and files are real, and all run the current
 build. Each program must continue where the release has stopped, without a loss or a repeat.
@@ -10,11 +10,12 @@ import shutil
 from pathlib import Path
 
 import msgspec
+import pytest
 from released.bank import FEE
 from released.books import Books
-from released.build import CURRENT, LATEST
+from released.build import CURRENT
 from released.mixed_cluster import SERVICE, run, start_replica
-from released.old_data import cluster_of, unpack
+from released.old_data import CLUSTER_VERSIONS, MEMBERS, cluster_of, releases_with, unpack
 from released.scene import compare_snapshots, service_command
 from released.shop import Total
 from released.shop_floor import ACCOUNTANT, TILL, ShopFloor, log_out, order
@@ -24,11 +25,13 @@ from sequencer.cli.exits import ExitCode
 from sequencer.object_store import ObjectStore
 from support.fix.wire import Message
 
-MEMBERS = dict.fromkeys((1, 2, 3), CURRENT)
+pytestmark = pytest.mark.parametrize("release", releases_with("records"))
 
 
-def test_a_cluster_of_version_3_continues_from_its_base_and_is_finalized(tmp_path: Path) -> None:
-    facts = unpack(LATEST, "records", "switched", tmp_path)
+def test_a_cluster_of_version_3_continues_from_its_base_and_is_finalized(
+    tmp_path: Path, release: str
+) -> None:
+    facts = unpack(release, "records", "switched", tmp_path)
     books = Books(**facts["books"])
     with cluster_of(tmp_path, MEMBERS) as cluster, contextlib.ExitStack() as stack:
         assert cluster.wait_until_all_agree() >= facts["end"]
@@ -49,13 +52,13 @@ def test_a_cluster_of_version_3_continues_from_its_base_and_is_finalized(tmp_pat
         compare_snapshots(cluster, CURRENT, SERVICE, replicas)
 
 
-def test_services_readers_and_a_fix_session_continue(tmp_path: Path) -> None:
-    facts = unpack(LATEST, "records", "shop", tmp_path)
+def test_services_readers_and_a_fix_session_continue(tmp_path: Path, release: str) -> None:
+    facts = unpack(release, "records", "shop", tmp_path)
     totals = msgspec.convert(facts["totals"], dict[str, Total])
     store = Store(tmp_path / "store")
     with cluster_of(tmp_path, MEMBERS) as cluster, contextlib.ExitStack() as stack:
         assert cluster.wait_until_all_agree() >= facts["end"]
-        assert cluster.admin(1).status().cluster_version == 4
+        assert cluster.admin(1).status().cluster_version == CLUSTER_VERSIONS[release]
         catalogue = run(CURRENT, "schema", "list", *cluster.access, *cluster.admin_access, "-o", "json")
         assert_contains(json.loads(catalogue), facts["catalogue"])
 
@@ -91,15 +94,17 @@ def test_services_readers_and_a_fix_session_continue(tmp_path: Path) -> None:
             shop.wait_until_read(shop.wait_until_counted("new"))
 
 
-def test_the_merged_store_is_restored_and_a_service_starts_from_its_stored_export(tmp_path: Path) -> None:
-    facts = unpack(LATEST, "records", "shop", tmp_path / "lost")
+def test_the_merged_store_is_restored_and_a_service_starts_from_its_stored_export(
+    tmp_path: Path, release: str
+) -> None:
+    facts = unpack(release, "records", "shop", tmp_path / "lost")
     totals = msgspec.convert(facts["totals"], dict[str, Total])
     store = Store(tmp_path / "lost/store")
     (archive,) = log_archives(ObjectStore(store.option[1]))
     parts = archive.own_parts()
     assert sum(part.size() for part in parts) > archive.end(), "merged parts beside their sources"
     assert TILL in run(CURRENT, "backup", "verify", *store.option)
-    drill = ("backup", "drill", "released.shop:Till", "--name", TILL, *store.option, "-o", "json")
+    drill = ("backup", "drill", "released.shop:Till", "--service", TILL, *store.option, "-o", "json")
     assert json.loads(run(CURRENT, *drill))["is_equal"]
 
     # The till must now compute its state from the merged log, with all skips, and the accountant from its export.

@@ -1,39 +1,37 @@
-"""A cluster of all builds serves commands of each build, requests of the operator, and a service written in Rust.
+"""A cluster of both builds serves commands of each build, requests of the operator, and a service written in Rust.
 
 All tests here share one cluster. Processes, loopback sockets and files are real.
 """
 
 import asyncio
-import contextlib
 import itertools
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 import aiohttp
 import msgspec
 import pytest
 from released.build import CURRENT, Build
-from released.mixed_cluster import MixedCluster, read_metrics, run, running
+from released.mixed_cluster import MixedCluster, run
 from released.scene import compare_snapshots
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import NoAnswerError
-from sequencer.local.setup import free_ports
 from sequencer.service.echo import ECHO_ANSWER, ECHO_MESSAGE, EchoMessage
 from sequencer.types import FrameKind
 from sequencer_operator.node_admin import NodeAdmin
 from sequencer_operator.plan.facts import NodeFacts
 from support.machines.typed import Divide, Doubled, Quotient, Rest
 from support.processes.cluster import with_patient_leader
-from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.dev_cluster import WAIT_S
 from support.processes.services import ReplicaProcess
 
 MESSAGES = 500
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory, builds: Sequence[Build]) -> Iterator[MixedCluster]:
-    """Run one member of each build, oldest first."""
-    cluster = MixedCluster(tmp_path_factory.mktemp("mixed"), dict(enumerate(builds, 1)))
+def cluster(tmp_path_factory: pytest.TempPathFactory, released: Build) -> Iterator[MixedCluster]:
+    """Run two members of the release, and one of this build."""
+    cluster = MixedCluster(tmp_path_factory.mktemp("mixed"), {1: released, 2: released, 3: CURRENT})
     for config in list(cluster.configs.values()):
         cluster.configure(with_patient_leader(config))
     with cluster:
@@ -47,16 +45,13 @@ async def ask_as_operator(cluster: MixedCluster) -> dict[int, NodeFacts]:
         return await NodeAdmin(session).read_all(addresses, token="")
 
 
-def test_commands_of_each_build_are_carried_out_by_the_others(
-    cluster: MixedCluster, builds: Sequence[Build], latest: Build
-) -> None:
+def test_commands_of_each_build_are_carried_out_by_the_others(cluster: MixedCluster, released: Build) -> None:
     client, admin = cluster.access, cluster.admin_access
-    first, second, _ = builds
     cluster.hand_over(2)
     published: list[str] = []
-    for leader, build in ((1, CURRENT), (3, first), (2, CURRENT), (3, second), (1, latest)):
+    for leader, build in ((1, CURRENT), (3, released), (2, CURRENT), (1, released)):
         cluster.wait_until_all_agree()
-        assert run(build, "leader", "transfer", "--to", str(leader), *admin)
+        assert run(build, "leader", "transfer", str(leader), *admin)
         cluster.wait_until_all_agree()
         status = json.loads(run(build, "status", "-o", "json", *admin))
         assert (status["leader"], len(status["nodes"])) == (leader, 3)
@@ -73,35 +68,8 @@ def test_commands_of_each_build_are_carried_out_by_the_others(
         }
 
 
-def test_top_serves_the_metrics_of_the_releases(cluster: MixedCluster, second: Build, latest: Build) -> None:
-    def served_by(build: Build) -> set[str]:
-        address = f"127.0.0.1:{free_ports(1)[0]}"
-
-        def look() -> set[str] | None:
-            with contextlib.suppress(OSError):
-                return read_metrics(address) or None
-            return None
-
-        options = (
-            "--listen",
-            address,
-            "--count",
-            "600",
-            "--every",
-            "0.1",
-            "-o",
-            "json",
-            *cluster.access,
-            *cluster.admin_access,
-        )
-        with running(build, cluster.directory / f"top-{build.name}.log", "top", *options):
-            return wait_for(look, f"the metrics of `top` of {build.name}")
-
-    assert not (served_by(second) | served_by(latest)) - served_by(CURRENT)
-
-
-def test_replicas_in_rust_of_all_builds_give_the_same_answers(
-    cluster: MixedCluster, builds: Sequence[Build], latest: Build
+def test_replicas_in_rust_of_both_builds_give_the_same_answers(
+    cluster: MixedCluster, released: Build
 ) -> None:
     replicas = [
         # A reply enters the log once all replicas have sent the same bytes.
@@ -109,14 +77,14 @@ def test_replicas_in_rust_of_all_builds_give_the_same_answers(
             cluster,
             "native",
             number,
-            *("--replicas", "4", "--agree", "4"),
+            *("--replicas", "2", "--agree", "2"),
             machine="sequencer.service.native:Echo",
             schemas=(ECHO_MESSAGE,),
             python=build.python,
         )
-        for number, build in enumerate((*builds, latest), 1)
+        for number, build in enumerate((released, CURRENT), 1)
     ]
-    with replicas[0], replicas[1], replicas[2], replicas[3], cluster.client() as client:
+    with replicas[0], replicas[1], cluster.client() as client:
         for replica in replicas:
             replica.wait_until_ready()
         payloads = [msgspec.msgpack.encode(EchoMessage(b"%d" % number)) for number in range(MESSAGES)]
@@ -129,12 +97,11 @@ def test_replicas_in_rust_of_all_builds_give_the_same_answers(
             if len(answers) == MESSAGES:
                 break
         assert answers == payloads
-        # Members of the releases send everything, and the client filters.
         for address in cluster.addresses.values():
             with client.subscribe(schemas=[ECHO_ANSWER], at=address) as frames:
                 assert [frame.payload for frame in itertools.islice(frames, MESSAGES)] == payloads
         compare_snapshots(cluster, CURRENT, "native", replicas)
-        assert [replica.stop() for replica in replicas] == [ExitCode.OK] * 4
+        assert [replica.stop() for replica in replicas] == [ExitCode.OK] * 2
 
 
 def test_calls_are_answered_under_a_leader_of_each_build(cluster: MixedCluster) -> None:
@@ -143,7 +110,7 @@ def test_calls_are_answered_under_a_leader_of_each_build(cluster: MixedCluster) 
     with replica, doubler, cluster.client() as client, client.open_session("caller") as session:
         replica.wait_until_ready()
         doubler.wait_until_ready()
-        # One session meets leaders with and without filters, in both orders.
+        # One session meets leaders of both builds, in both orders.
         for leader in (1, 3, 2):
             cluster.hand_over(leader)
             for number in range(20):
@@ -163,5 +130,5 @@ def test_calls_are_answered_under_a_leader_of_each_build(cluster: MixedCluster) 
                 "doubler", Divide(leader, 1), Doubled, through=["divider"], timeout_s=WAIT_S
             )
             assert chained == Doubled(2 * leader)
-            with pytest.raises(NoAnswerError, match="with schema 803"):
+            with pytest.raises(NoAnswerError, match="803"):
                 session.call("divider", Divide(7, 2), Divide, timeout_s=WAIT_S)

@@ -1,11 +1,13 @@
-"""The releases read what this build adds to snapshots, manifests and origins, as their replicas do."""
+"""The latest release reads the records, snapshots, manifests and origins that this build writes."""
 
+import json
 import subprocess
 from datetime import UTC, datetime
+from pathlib import Path
 from uuid import uuid4
 
-from released.build import CURRENT, RELEASES, SECOND
-from released.mixed_cluster import with_each_release
+from released.build import CURRENT
+from released.old_data import CLUSTER_VERSIONS
 from sequencer._records._anchors import Anchor
 from sequencer.backup import Origin, SnapshotFacts, SnapshotStore
 from sequencer.backup._origin import create_origin
@@ -13,17 +15,27 @@ from sequencer.backup._replacement import replace_cluster
 from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead, read_snapshot
 from sequencer.object_store import ObjectStore
 
+VECTORS = json.loads((Path(__file__).parents[2] / "data/wire/records.json").read_bytes())
+# Decodes each vector on its input with the native code of a release, and prints its name and its bytes, encoded again.
+VECTORS_OF_THE_RELEASE = """
+import json, sys
+from sequencer import _native
+
+vectors, found = json.load(sys.stdin), {}
+for case in vectors["records"]:
+    name, fields = _native.decode_record(case["kind"], bytes.fromhex(case["hex"]), epoch=0, sequence=case["sequence"])
+    found[name] = _native.encode_record(name, **fields)
+for case in vectors["requests"]:
+    found[case["name"]] = _native.encode_request(case["name"], **case["decoded"])
+print(json.dumps({name: (kind, sequence, body.hex()) for name, (kind, sequence, body) in found.items()}))
+"""
 _FETCH = """
 import sys
 from pathlib import Path
 from sequencer.backup import SnapshotStore, replacement_of
 from sequencer.object_store import ObjectStore
-try:
-    from sequencer._bodies import OwnerKind
-    from sequencer.hosting.snapshots import change_cluster, read_snapshot
-except ModuleNotFoundError:  # 0.2.0
-    from sequencer.service.bodies import OwnerKind
-    from sequencer.service.snapshots import change_cluster, read_snapshot
+from sequencer._records._bodies import OwnerKind
+from sequencer.hosting.snapshots import change_cluster, read_snapshot
 
 url, old, new, path = *sys.argv[1:4], Path(sys.argv[4])
 assert replacement_of(ObjectStore(url), old) == new
@@ -60,7 +72,6 @@ print(sum(order.cents for order in kernel.machine(Book).orders))
 """
 
 
-@with_each_release(*RELEASES)
 def test_a_state_with_messages_passes_between_a_release_and_this_build(tmp_path, released):
     def add_order(build):
         command = [build.python, "-I", "-c", _KEEP, tmp_path / "snapshot"]
@@ -69,7 +80,6 @@ def test_a_state_with_messages_passes_between_a_release_and_this_build(tmp_path,
     assert [add_order(build) for build in (CURRENT, released, CURRENT)] == [5, 10, 15]
 
 
-@with_each_release(*RELEASES, since=SECOND)
 def test_the_release_takes_a_snapshot_with_an_anchor_into_a_restored_cluster(tmp_path, released):
     old, new, url = str(uuid4()), str(uuid4()), f"file://{tmp_path}/store"
     anchor, store = Anchor(4032, 4096, 1_750_000_000 * 10**9), ObjectStore(url)
@@ -84,3 +94,17 @@ def test_the_release_takes_a_snapshot_with_an_anchor_into_a_restored_cluster(tmp
     subprocess.run([released.python, "-I", "-c", _FETCH, url, old, new, tmp_path / "fetched"], check=True)
     fetched = read_snapshot(tmp_path / "fetched")
     assert (fetched.head.cluster, fetched.head.anchor, fetched.kernel) == (new, anchor, b"state")
+
+
+def test_the_vectors_are_the_bytes_that_the_latest_release_reads_and_writes(released):
+    known = {
+        part: [case for case in VECTORS[part] if case["since"] <= CLUSTER_VERSIONS[released.name]]
+        for part in ("records", "requests")
+    }
+    program = [str(released.python), "-I", "-c", VECTORS_OF_THE_RELEASE]
+    done = subprocess.run(program, input=json.dumps(known), stdout=subprocess.PIPE, text=True, check=True)
+    assert json.loads(done.stdout) == {
+        case["name"]: [case["kind"], case["sequence"], case["hex"]]
+        for part in known.values()
+        for case in part
+    }

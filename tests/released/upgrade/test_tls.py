@@ -1,13 +1,9 @@
-"""A cluster of the first release changes to TLS under load, while one member is down.
-
-Afterwards one member runs 0.2.0, and two run the current build.
-"""
+"""A cluster of the latest release changes to this build and to TLS under load, while one member is down."""
 
 from pathlib import Path
 
 import msgspec
-import pytest
-from released.build import CURRENT, FIRST, Build
+from released.build import CURRENT, Build
 from released.mixed_cluster import MixedCluster, run_command
 from sequencer.admin.endpoint import AdminClient
 from sequencer.errors import RefusedError
@@ -26,15 +22,11 @@ class WithToken(MixedCluster):
         return AdminClient(self.configs[node].admin, token=TOKEN)
 
 
-@pytest.mark.parametrize("released", [FIRST], indirect=True)
 def test_members_switch_first_and_programs_when_the_administrator_says_so(
-    tmp_path: Path, released: Build, second: Build, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, released: Build, monkeypatch
 ) -> None:
     certificates = Certificates(tmp_path / "tls")
-    monkeypatch.setenv(
-        "SEQUENCER_NODE_TLS_DIR",
-        certificates.write("members", "plain_members = [1, 2, 3]\nplain_programs = true"),
-    )
+    directory = certificates.write("members", "plain_members = [1, 2, 3]\nplain_programs = true")
     (tmp_path / "token").write_text(TOKEN)
     cluster = WithToken(tmp_path, dict.fromkeys((1, 2, 3), released))
     for config in list(cluster.configs.values()):
@@ -62,13 +54,16 @@ def test_members_switch_first_and_programs_when_the_administrator_says_so(
     with cluster:
         cluster.wait_until_all_agree()
         with Load(cluster, rate_per_s=100) as load:
-            cluster.replace(2, second)
+            monkeypatch.setenv("SEQUENCER_NODE_TLS_DIR", directory)
+            cluster.replace(2, released)
             cluster.wait_until_caught_up(2)
             cluster.replace(1, CURRENT)
             cluster.wait_until_caught_up(1)
             cluster.kill(3)
             allow("plain_members = [3]\nplain_programs = true")
-            cluster.start(3)
+            with monkeypatch.context() as without_tls:
+                without_tls.delenv("SEQUENCER_NODE_TLS_DIR")
+                cluster.start(3)
             cluster.wait_until_caught_up(3)
             wait_for(lambda: has_plain_members(1), "only the old member without TLS")
             allow("plain_programs = true")

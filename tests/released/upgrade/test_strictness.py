@@ -1,12 +1,11 @@
-"""Release 0.3.0 knows no strict epochs. Its services keep their rules, and its replicas stay out of a strict epoch.
+"""A service that the latest release runs in a lenient epoch keeps its rules until its next switch.
 
-Input: sales that the till or the accountant cannot decode, and one at which the till fails. Processes, loopback sockets
-and files are real. The tests check which inputs get a notice, and the current build replays the log.
+Input: sales that the till or the accountant cannot decode. Processes, loopback sockets and files are real. The test
+checks which inputs get a notice, and the current build replays the log.
 """
 
 import contextlib
 import json
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -16,27 +15,12 @@ from released.log_audit import read_outputs
 from released.mixed_cluster import MixedCluster, run
 from released.rollout import promote_standby
 from released.scene import compare_snapshots, service_command
-from released.shop import FATAL_CENTS, MEMO_MAX
+from released.shop import MEMO_MAX
 from released.shop_floor import ACCOUNTANT, TILL, ShopFloor
 from sequencer.local.cluster import data_path
 from sequencer.node.status import ServiceStatus
 from sequencer.state_machine.notices import read_notice
-from support.processes.dev_cluster import WAIT_S, wait_for
-from support.processes.services import TESTS
-
-# Prints why the call has failed. A call that only times out has no cause.
-CALLER = """
-import sys
-from released.shop import FATAL_CENTS, Sell, Sold
-from sequencer.client.blocking import Client
-from sequencer.errors import NoAnswerError
-
-with Client(sys.argv[2:], cluster=sys.argv[1]) as client, client.open_session("caller") as session:
-    try:
-        session.call("till", Sell("bob", "fatal", FATAL_CENTS), Sold, timeout_s=None)
-    except NoAnswerError as error:
-        print(error.position, error.__cause__.kind, error.__cause__.facts["error"])
-"""
+from support.processes.dev_cluster import wait_for
 
 
 @pytest.fixture
@@ -54,11 +38,11 @@ def shop(cluster: MixedCluster) -> Iterator[ShopFloor]:
         yield ShopFloor(cluster, stack)
 
 
-def test_a_service_of_the_release_is_strict_only_between_a_promotion_and_its_rollback(
-    cluster: MixedCluster, shop: ShopFloor, latest: Build
+def test_a_service_of_the_release_is_strict_from_its_next_switch_on(
+    cluster: MixedCluster, shop: ShopFloor, released: Build
 ) -> None:
     run(CURRENT, "finalize", "--to-version", "4", *cluster.admin_access)
-    old, accountant = shop.start(TILL, latest, 1), shop.start(ACCOUNTANT, latest, 1)
+    old, accountant = shop.start(TILL, released, 1), shop.start(ACCOUNTANT, released, 1)
     for replica in (old, accountant):
         replica.wait_until_ready()
     cluster.finalize()
@@ -79,59 +63,26 @@ def test_a_service_of_the_release_is_strict_only_between_a_promotion_and_its_rol
 
     shop.start(TILL, CURRENT, 11, "--version", "2", "--standby").wait_until_ready()
     promote_standby(cluster, CURRENT, TILL, lambda: shop.sell("compared"))
-    noticed = shop.sell_undecodably()
+    noticed = [shop.sell_undecodably()]
     shop.sell("strict")
     shop.wait_until_counted("strict")
     assert not_strict(cluster) == [ACCOUNTANT]
 
     service_command(cluster, CURRENT, "canary", "rollback", TILL, *cluster.admin_access)
-    shop.sell_undecodably()
-    shop.sell("lenient-again")
-    counted = shop.wait_until_counted("lenient-again")
+    noticed.append(shop.sell_undecodably())
+    shop.sell("returned")
+    counted = shop.wait_until_counted("returned")
     assert shop.total(TILL).keys == ["long-memo", *counted.keys]
-    assert not_strict(cluster) == [ACCOUNTANT, TILL]
-    assert notices(cluster) == [noticed]
+    assert not_strict(cluster) == [ACCOUNTANT]
+    assert notices(cluster) == noticed
     for version in "12":
         options = ("--service", TILL, "--version", version, *cluster.access, *cluster.admin_access)
         report = json.loads(run(CURRENT, "replay", "released.shop:Till", *options, "-o", "json"))
         assert report["is_equal"] and report["outputs"], report
 
 
-def test_in_a_strict_epoch_a_replica_of_the_release_is_refused_and_its_caller_raises_at_a_notice(
-    cluster: MixedCluster, shop: ShopFloor, latest: Build
-) -> None:
-    cluster.finalize()
-    new = shop.start(TILL, CURRENT, 1)
-    new.wait_until_ready()
-    assert status_of(cluster, TILL).is_strict
-
-    new.kill()
-    shop.sell("waiting")
-    old = shop.start(TILL, latest, 2)
-    old.wait_for_text("strict_unsupported")
-    assert status_of(cluster, TILL).k == 0
-    old.kill()
-    new.again()
-    new.wait_until_ready()
-    assert shop.total(TILL).keys == ["waiting"]
-
-    command = [latest.python, "-c", CALLER, cluster.name, *cluster.addresses.values()]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, cwd=TESTS) as caller:
-        try:
-            halt = wait_for(lambda: halt_of(cluster, TILL), f"the halt at {FATAL_CENTS} cents")
-            service_command(cluster, CURRENT, "skip", TILL, str(halt))
-            assert caller.communicate(timeout=WAIT_S)[0].split() == [str(halt), "query_failed", "skipped"]
-        finally:
-            caller.kill()
-    assert shop.total(TILL).keys == ["waiting"]
-
-
 def status_of(cluster: MixedCluster, service: str) -> ServiceStatus:
     return next(one for one in cluster.admin(cluster.leader()).status().services if one.name == service)
-
-
-def halt_of(cluster: MixedCluster, service: str) -> int | None:
-    return next((one.halted_at for one in status_of(cluster, service).connected or () if one.halted_at), None)
 
 
 def not_strict(cluster: MixedCluster) -> list[str]:

@@ -1,7 +1,7 @@
-"""Canaries of a release and of the current build are promoted together, and continue the same state.
+"""Replicas of the latest release and of the current build change their version together, and continue the same state.
 
 Version 2 charges a fee, so the balance shows which version has booked each payment. Each version has a replica of each
-build. Processes, loopback sockets and files are real. The first release has no canaries.
+build. Processes, loopback sockets and files are real.
 """
 
 import contextlib
@@ -10,21 +10,22 @@ from pathlib import Path
 import pytest
 from released.bank import FATAL_CENTS, FEE
 from released.books import Books
-from released.build import CURRENT, LATEST, SECOND, Build
-from released.mixed_cluster import SERVICE, MixedCluster, with_each_release
+from released.build import CURRENT, Build
+from released.mixed_cluster import SERVICE, MixedCluster, start_replica
 from released.old_data import cluster_of, unpack
+from released.payers import PayerProcess
 from released.rollout import Rollout, stop_replicas
-from released.scene import compare_snapshots, service_command
+from released.scene import audit, compare_snapshots, service_command
 from released.stores import KEY_VARIABLE, Store
+from sequencer.cli.exits import ExitCode
 from sequencer.object_store import new_key
 
 
-@with_each_release(LATEST, since=SECOND)
 @pytest.mark.parametrize(
     "is_promoted_by_release",
     [
         pytest.param(False, id="promoted by this build, encrypted"),
-        pytest.param(True, id="promoted by the release, plain", marks=pytest.mark.soak),
+        pytest.param(True, id="promoted by the release, plain"),
     ],
 )
 def test_observers_of_the_release_are_promoted_and_rolled_back_and_the_release_restores_the_result(
@@ -65,16 +66,16 @@ def test_observers_of_the_release_are_promoted_and_rolled_back_and_the_release_r
         store.run_teller(restored, released)
 
 
-def test_canaries_of_both_builds_take_over_from_a_version_that_has_halted_and_return_after_an_upgrade(
-    tmp_path: Path, second: Build
+def test_canaries_of_both_builds_take_over_from_a_version_that_has_halted_and_return(
+    tmp_path: Path, released: Build
 ) -> None:
     books = Books()
     with (
-        MixedCluster(tmp_path, {1: second, 2: CURRENT, 3: CURRENT}) as cluster,
+        MixedCluster(tmp_path, {1: released, 2: CURRENT, 3: CURRENT}) as cluster,
         contextlib.ExitStack() as stack,
     ):
         cluster.hand_over(1)
-        rollout = Rollout(cluster, stack, (second, CURRENT), first="FragileBank")
+        rollout = Rollout(cluster, stack, (released, CURRENT), first="FragileBank")
         rollout.start_old()
         rollout.start_new()
         books.pay(cluster)
@@ -82,17 +83,44 @@ def test_canaries_of_both_builds_take_over_from_a_version_that_has_halted_and_re
         books.publish(cluster, [FATAL_CENTS, 100], fee=FEE)
         for replica in (*rollout.old, *rollout.new):
             replica.wait_for_text("a fault of this version")
-        service_command(cluster, CURRENT, "promote", SERVICE, "--version", "2", "--wait", "0")
+        service_command(
+            cluster, CURRENT, "force-promote", SERVICE, "--version", "2", "--wait", "0", "--allow-unseen"
+        )
         service_command(cluster, CURRENT, "take-over", SERVICE)
-        # A halted replica of the release may still get a query, and refuses it.
         for replica in rollout.old:
             replica.kill()
         books.pay(cluster, fee=FEE)
         compare_snapshots(cluster, CURRENT, SERVICE, rollout.new)
-        # A replica of the release cannot check a rollback, so the command of this build asks for its upgrade.
-        assert "restart the replica with this release" in rollout.roll_back(CURRENT)
-        books.pay(cluster, fee=FEE)
-        rollout.upgrade_new()
         assert rollout.roll_back(CURRENT) == ""
         books.pay(cluster)
         stop_replicas(rollout.new)
+
+
+def test_a_halted_version_is_followed_by_replicas_of_both_builds(tmp_path: Path, released: Build) -> None:
+    with (
+        MixedCluster(tmp_path, {1: CURRENT, 2: released, 3: CURRENT}) as cluster,
+        contextlib.ExitStack() as stack,
+    ):
+        cluster.hand_over(1)
+        halting = [
+            stack.enter_context(start_replica(cluster, build, number, "--replicas", "2", machine=machine))
+            for number, (build, machine) in enumerate(((released, "Bank"), (CURRENT, "WrongBank")), 1)
+        ]
+        payer = stack.enter_context(PayerProcess(cluster, "payer-1", released))
+        for replica in halting:
+            assert replica.wait() == ExitCode.FAILED, replica.text()[-2000:]
+        following = [
+            stack.enter_context(start_replica(cluster, build, number, "--replicas", "2", "--version", "2"))
+            for number, build in enumerate((released, CURRENT), 3)
+        ]
+        service_command(cluster, CURRENT, "force-promote", SERVICE, "--version", "2", "--allow-unseen")
+        payer.wait_for_more()
+        # The replay needs a digest of the new epoch. So few payments cause none.
+        service_command(cluster, CURRENT, "snapshot", SERVICE)
+        payer.stop_paying()
+        end = cluster.wait_until_all_agree()
+        payer.wait_until_read(end)
+        payer.end()
+        for replica in following:
+            assert replica.stop() == ExitCode.OK, replica.text()[-2000:]
+        audit(cluster, end, [payer], (released, CURRENT), version=2, may_differ=True)
