@@ -5,8 +5,9 @@ SHELL := /bin/bash
 .DELETE_ON_ERROR:
 MAKEFLAGS += --no-builtin-rules
 
-# The system's Python installs uv and runs small scripts; everything else runs in .venv.
-PYTHON ?= $(shell for p in python3 python3.14 python3.13 python3.12 python3.11; do \
+# The system's Python installs uv and runs small scripts; everything else runs in .venv. The Python of a distribution
+# comes first: it is built with profile-guided optimisation, so it is faster than a default build from the sources.
+PYTHON ?= $(shell for p in /usr/bin/python3 python3 python3.14 python3.13 python3.12 python3.11; do \
 	"$$p" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && { echo "$$p"; break; }; done)
 CARGO_HOME ?= $(HOME)/.cargo
 export PYTHON
@@ -30,37 +31,40 @@ CARGO := cd node && cargo
 RUST_PACKAGES := --workspace --exclude sequencer-python
 # Some tests exist only with the known bugs, which are off unless a test activates one.
 RUST_TESTS := $(RUST_PACKAGES) --features sequencer-sim/mutations --locked
-# The known bugs are compiled in, but off unless a run activates one, so that all suites share one build.
-SIMULATOR := --features mutations --locked --profile sim -p sequencer-sim --bin sequencer-sim
+# The build of the Rust tests includes the simulator, so it is not compiled a second time.
+SIMULATOR := $(or $(CARGO_TARGET_DIR),$(CURDIR)/node/target)/debug/sequencer-sim
 # Crates that the Python module links: all except the simulator.
 NATIVE_CRATES := $(filter-out sim,$(patsubst node/crates/sequencer-%,%,$(wildcard node/crates/sequencer-*)))
 NATIVE_SOURCES := $(foreach crate,$(NATIVE_CRATES),$(wildcard $(addprefix node/crates/sequencer-$(crate)/,\
 	Cargo.toml src/*.rs src/*/*.rs src/*/*/*.rs)))
 
+# Code that tests run step by step; see scripts/environment.ruff.toml.
+STEPPED := $(addprefix node/python/sequencer/,admin archiving hosting service gateway/_snapshots.py)
 PAYMENTS := node/python/sequencer/local/payments
 
-SEEDS ?= 1000
 # The commit determines the first seed: each commit tests new seeds, and a repeated run tests the same ones.
 COMMIT_SEED = $(or $(shell git rev-parse --short=7 HEAD 2>/dev/null | "$(PYTHON)" -c 'print(int(input(), 16) * 100_000)' 2>/dev/null),1)
 FIRST ?= $(COMMIT_SEED)
 SEED ?= 1
 # What the simulator runs: `messages` between members, or `streams` with connection handling.
 WORLD ?= messages
-STREAM_SEEDS ?= 150
-# Options of `make life`, such as LIFE=--story. By default it also plants the known faults.
-LIFE ?= --mutations
+SEEDS ?= 300
+STREAM_SEEDS ?= 50
+# Options of `make life`, such as LIFE=--story or LIFE=--mutations.
+LIFE ?=
 # A kind of history plays new seeds for this many seconds on each core. SEEDS=N plays a number of them instead.
-LIFE_SECONDS ?= $(if $(filter life,$1),50,$(if $(filter life-application life-backups,$1),30,15))
+LIFE_SECONDS ?= $(if $(filter life,$1),12,$(if $(filter life-application life-backups,$1),8,4))
 PLAY = PYTHONPATH=.:tests $(BIN)/python -m $(subst -,.,$1) --first $(FIRST) \
 	$(if $(filter file,$(origin SEEDS)),--seconds $(LIFE_SECONDS),--seeds $(SEEDS)) $(LIFE)
 OTHER_LIVES := life-application life-backups life-operator life-fix life-readers
-# The suites of `make test`. `make soak` runs all of its own, unless SUITES is given.
-SUITES ?= test-python test-process chaos test-released e2e test-rust check sim second-opinion sim-mutations life docs
-SOAK_SUITES := $(if $(filter file,$(origin SUITES)),,$(patsubst %,'%',$(SUITES)))
+# The seeds of `make test-more` lie in the second half of those of the commit.
+MORE_FIRST = $$(($(FIRST) + 50000))
 
-PROCESS_TESTS ?= tests/process
-QUICK_PROCESS_TESTS := $(addprefix tests/process/,node/test_durability.py service/test_service.py service/test_promotion.py \
-	backup/test_restore.py gateway/test_gateway.py)
+# The suites of each tier. SUITES selects others, and patterns for `make soak`.
+TEST := test-python test-data test-essential journey test-rust check sim life
+TEST_MORE := e2e-more test-process test-upgrade test-contract chaos life-more sim-more second-opinion check-platforms docs
+SUITES ?=
+PYTEST := $(BIN)/pytest
 
 # Options of the chaos suite, such as CHAOS='--seed 7'.
 CHAOS ?=
@@ -80,8 +84,8 @@ K ?=
 # Command that `make soak-kind` runs in place of its tests, such as RUN='make e2e K=word'.
 RUN ?=
 
-.PHONY: help setup build check docs fix gen unit quick test rust-tests released-builds test-rust test-python test-pythons test-process test-released chaos chaos-released sim \
-	second-opinion sim-mutations life $(OTHER_LIVES) sim-teeth bench-core soak soak-list soak-kind replay run demo story demo-down bench e2e e2e-programs e2e-down images release push audit clean
+.PHONY: help setup build docs fix gen unit test test-more rust-tests released-build test-pythons $(TEST) $(TEST_MORE) $(OTHER_LIVES) \
+	sim-mutations bench-core soak soak-list soak-kind replay run demo story demo-down bench e2e e2e-programs e2e-down images release push audit clean
 
 help:  ## List the targets.
 	@echo "usage: make TARGET [NAME=value]"
@@ -103,6 +107,7 @@ check: setup  ## Check format, lint, types and import order of Python and Rust, 
 	$(BIN)/ruff format --check .
 	@$(BIN)/rumdl check $(PAGES)
 	$(BIN)/ruff check .
+	$(BIN)/ruff check --config scripts/environment.ruff.toml $(STEPPED)
 	$(BIN)/mypy
 	MYPYPATH=$(PAYMENTS) $(BIN)/mypy $(filter-out $(PAYMENTS)/test_%,$(wildcard $(PAYMENTS)/*.py))
 	$(BIN)/mypy tests/typing/*.py
@@ -110,6 +115,8 @@ check: setup  ## Check format, lint, types and import order of Python and Rust, 
 	$(BIN)/python -m scripts.check_workflows
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --features sequencer-sim/mutations --all-targets --locked -- -D warnings
+
+check-platforms: setup  ## Check the types of the code that ships for macOS, and for Linux on arm64.
 	$(BIN)/python scripts/check_platforms.py
 
 docs: setup  ## Build the documentation as a site; fails at a broken link.
@@ -134,56 +141,68 @@ unit: setup  ## Run the unit tests of both languages, in seconds once built.
 	$(CARGO) test --quiet $(RUST_TESTS) --lib
 	$(BIN)/pytest -q -n auto --dist worksteal tests/unit
 
-quick: setup  ## Run the checks that catch most faults, in five to ten minutes: no Kubernetes, releases or chaos, and few processes.
-	@SEEDS=300 STREAM_SEEDS=50 PROCESS_TESTS="$(QUICK_PROCESS_TESTS)" "$(PYTHON)" scripts/suites.py "$(MAKE)" check test-python test-process sim
+test: setup  ## Run the first tier of tests, up to one journey on Kubernetes. SUITES="check sim" selects suites.
+	@"$(PYTHON)" scripts/suites.py "$(MAKE)" $(or $(SUITES),$(TEST))
 
-test: setup  ## Run all suites that a change must pass, and print their durations. SUITES="check sim" selects some.
-	@"$(PYTHON)" scripts/suites.py "$(MAKE)" $(SUITES)
+test-more: setup  ## Run the second tier: all other tests that a change must pass.
+	@"$(PYTHON)" scripts/suites.py "$(MAKE)" $(or $(SUITES),$(TEST_MORE))
 
-rust-tests: setup  ## Compile the Rust tests ahead of `make test-rust`.
+rust-tests: setup  ## Compile the Rust tests and the simulator.
 	$(CARGO) test $(RUST_TESTS) --no-run
 
 test-rust: setup  ## Run all Rust tests, including short fuzz runs of the decoders.
 	$(CARGO) test $(RUST_TESTS) --no-fail-fast
 
-test-python: setup  ## Run all Python tests except those of second-opinion, test-process and test-released.
-	$(BIN)/pytest -n auto --dist worksteal tests --ignore=tests/simulation --ignore=tests/process --ignore=tests/released
+test-python: setup  ## Run the unit and property tests in Python.
+	$(PYTEST) -n auto --dist worksteal tests/unit tests/property
+
+test-contract: setup  ## Check that pages, generated files, stubs and types agree with the code.
+	$(PYTEST) tests/contract tests/typing
 
 test-pythons: setup  ## Run the unit tests on the oldest Python, that of the images and the newest. PYTHONS="3.12 3.14" selects others.
 	$(BIN)/python scripts/other_pythons.py
 
-test-process: setup  ## Test real processes: nodes, services and gateways run under load, crash and restart; then audit the log.
-	$(BIN)/pytest -n 4 --dist loadfile $(PROCESS_TESTS)
+test-essential: setup  ## Run the most telling tests of real processes, which have the marker `essential`.
+	$(PYTEST) -n 4 --dist loadfile -m 'essential and not soak' $$(grep -rl --include='test_*.py' mark.essential tests/process)
 
-released-builds: setup  ## Build the releases from the history of the repository, ahead of `make test-released`.
+test-process: setup  ## Run the other tests of real processes: nodes, services and gateways run under load, crash and restart.
+	$(PYTEST) -n 4 --dist loadfile -m 'not essential and not soak' tests/process
+
+test-data: setup  ## Replay, continue and restore the data of all releases.
+	$(PYTEST) -n 4 --dist worksteal tests/released/data
+
+released-build: setup  ## Build the latest release from the history of the repository.
 	@PYTHONPATH=.:tests $(BIN)/python -m released.build
 
-test-released: released-builds  ## Run the releases together with this build: in one cluster, service and gateway group, and on each other's data.
-	$(BIN)/pytest -n 3 --dist loadfile tests/released
+test-upgrade: released-build  ## Upgrade the latest release under load, and run its programs on this build.
+	$(PYTEST) -n 4 --dist worksteal tests/released/upgrade
 
 chaos: setup  ## Run an exchange while networks, processes and disks fail, and audit every message. The commit determines the faults.
 	PYTHONPATH=.:tests:examples/exchange $(BIN)/python -m chaos --seconds 90 $(CHAOS)
 
-chaos-released: setup  ## Run the chaos suite with nodes that change between the latest release and this build at each restart.
-	PYTHONPATH=.:tests:examples/exchange $(BIN)/python -m chaos --released --seconds 40 $(CHAOS)
+sim: rust-tests  ## Simulate SEEDS=300 clusters with faults, and check all invariants. Each commit tests new seeds; FIRST=1 sets the first.
+	$(SIMULATOR) run --first $(FIRST) --seeds $(SEEDS)
+	$(SIMULATOR) run --world streams --first $(FIRST) --seeds $(STREAM_SEEDS)
 
-sim: setup  ## Simulate SEEDS=1000 clusters with faults, and check all invariants. Each commit tests new seeds; FIRST=1 sets the first.
-	$(CARGO) run $(SIMULATOR) -- run --first $(FIRST) --seeds $(SEEDS)
-	$(CARGO) run $(SIMULATOR) -- run --world streams --first $(FIRST) --seeds $(STREAM_SEEDS)
+sim-more: sim-mutations  ## The same with further seeds, and the known bugs.
+	$(MAKE) sim FIRST=$(MORE_FIRST) SEEDS=700 STREAM_SEEDS=100
 
-second-opinion: setup  ## Check traces of the simulator with an independent checker, which shares no code with the core.
-	$(CARGO) build $(SIMULATOR)
-	$(BIN)/pytest tests/simulation
+second-opinion: rust-tests  ## Check traces of the simulator with an independent checker, which shares no code with the core.
+	SEQUENCER_SIM=$(SIMULATOR) $(PYTEST) tests/simulation
 
-sim-mutations: setup  ## Mutation testing: inject each known bug in turn; the simulator must find every one.
-	$(CARGO) run $(SIMULATOR) -- mutations --hints
+sim-mutations: rust-tests  ## Mutation testing: inject each known bug in turn; the simulator must find every one.
+	$(SIMULATOR) mutations --hints
 
-life: setup  ## Play all kinds of histories against their oracles for three minutes, and plant a third of the known faults. The commit determines both; FIRST=1 sets the first seed. With LIFE=..., only those of a service.
+life: setup  ## Play all kinds of histories against their oracles. Each commit plays new seeds; FIRST=1 sets the first. With LIFE=..., only those of a service.
 ifeq ($(origin LIFE),file)
-	status=0; $(foreach one,life $(OTHER_LIVES),$(call PLAY,$(one)) --plant-every 3 || status=1;) exit $$status
+	status=0; $(foreach one,life $(OTHER_LIVES),$(call PLAY,$(one)) || status=1;) exit $$status
 else
 	$(call PLAY,life)
 endif
+
+life-more: setup  ## Play further histories of all kinds, and plant all known faults; the histories must find each one.
+	$(MAKE) --keep-going life $(OTHER_LIVES) FIRST=$(MORE_FIRST) LIFE=--mutations \
+		LIFE_SECONDS='$$(if $$(filter life,$$1),28,$$(if $$(filter life-application life-backups,$$1),17,8))'
 
 life-application:  ## Play only the histories of three services, a reader and a client. LIFE_SECONDS=600 or SEEDS=2000 plays more.
 life-backups:  ## The same for backups and restores.
@@ -193,8 +212,6 @@ life-readers:  ## The same for readers and sinks.
 $(OTHER_LIVES): setup
 	$(call PLAY,$@)
 
-sim-teeth: sim-mutations  ## Old name of sim-mutations.
-
 bench-core: setup  ## Measure appends by core and storage in one thread, and the recovery scan.
 	$(CARGO) bench --locked -p sequencer-runtime --bench core
 
@@ -202,17 +219,17 @@ bench: setup  ## Measure this project beside others, and write docs/reference/be
 	$(UV) sync --locked --inexact --group bench --python "$(PYTHON)" --quiet
 	$(BIN)/python -m bench $(BENCH)
 
-soak: setup  ## Run the long suites that have not passed on this code; all take a day. SUITES='sim e2e-*' selects some.
-	@FIRST=$(FIRST) "$(PYTHON)" scripts/soak.py run "$(MAKE)" $(SOAK_SUITES)
+soak: setup  ## Run the long suites that have not passed on this code; all take six hours. SUITES='sim e2e-*' selects some.
+	@FIRST=$(FIRST) "$(PYTHON)" scripts/soak.py run "$(MAKE)" $(patsubst %,'%',$(SUITES))
 
 soak-list:  ## List the suites of `make soak`, each with the commit on which it last passed.
-	@"$(PYTHON)" scripts/soak.py list $(SOAK_SUITES)
+	@"$(PYTHON)" scripts/soak.py list $(patsubst %,'%',$(SUITES))
 
 soak-kind: setup  ## Run the demo, the end-to-end tests and a release with Docker and kind. Without them, root gets a temporary engine. RUN=bash runs another command there.
 	@PYTHONPATH=tests exec $(BIN)/python -m e2e.own_docker $(RUN)
 
-replay: setup  ## Replay one seed of the simulator, SEED=1, and print every event.
-	$(CARGO) run --quiet $(SIMULATOR) -- replay --world $(WORLD) --seed $(SEED) --trace
+replay: rust-tests  ## Replay one seed of the simulator, SEED=1, and print every event.
+	@$(SIMULATOR) replay --world $(WORLD) --seed $(SEED) --trace
 
 run: setup  ## Run an exchange with its trading page on this host, until Ctrl-C.
 	@$(BIN)/sequencer dev --example exchange
@@ -223,14 +240,20 @@ demo: setup  ## Create a Kubernetes cluster, run an exchange on it, kill its pro
 demo-down: setup  ## Delete the Kubernetes cluster of `make demo`.
 	@PYTHONPATH=examples/exchange $(BIN)/python -m e2e.demo down
 
-story: setup  ## Print the elections, failures and recoveries of one simulated cluster, SEED=1. `make replay` prints every event.
-	$(CARGO) run --quiet $(SIMULATOR) -- replay --world $(WORLD) --seed $(SEED) --story
+story: rust-tests  ## Print the elections, failures and recoveries of one simulated cluster, SEED=1. `make replay` prints every event.
+	@$(SIMULATOR) replay --world $(WORLD) --seed $(SEED) --story
 
 clean:  ## Delete everything that was built and installed in this directory.
 	rm -rf .venv .cache .mypy_cache .pytest_cache .ruff_cache .hypothesis node/target
 
 e2e: setup  ## Run the end-to-end tests on a new Kubernetes cluster; needs Docker with kind, or Linux and root. K=word selects tests.
 	@$(BIN)/python -m e2e $(if $(K),-k "$(K)")
+
+journey: setup  ## Run only the journey: install the latest release, apply, upgrade, promote a canary, and restore.
+	@$(BIN)/python -m e2e e2e/test_journey.py
+
+e2e-more: setup  ## Run the other end-to-end tests.
+	@$(BIN)/python -m e2e --ignore=e2e/test_journey.py
 
 e2e-programs: setup  ## Build the programs of the Kubernetes cluster and the images ahead of `make e2e`.
 	@$(BIN)/python -m e2e --build

@@ -108,7 +108,7 @@ def main(make: str, patterns: list[str], known: dict[str, str] = SOAK) -> int:
                     f"{name} has passed, but is not recorded: the code is not that of one commit.", flush=True
                 )
     if outcomes:
-        print(suites.report(outcomes, "soak"), flush=True)
+        print(suites.report(outcomes, sum(one.minutes for one in outcomes), "soak"), flush=True)
     return 0 if all(one.passed for one in outcomes) else 1
 
 

@@ -1,41 +1,45 @@
-"""Runs the test suites one after another, and prints the duration of each.
+"""Runs test suites, shows their progress, and ends with the time of each.
 
 A suite is a target of the Makefile; `soak.py` runs the long suites in the same way. All suites run, even if one fails,
-so that a single run shows all failures. If this host cannot run a suite, the suite writes the reason to the file that
-SUITE_NOT_RUN names. For each test that it skips, it appends a line to the file that SUITE_SKIPPED names: the test, a
-tab, and the reason. The exit status is 0 if no suite has failed. The last line of the output contains the counts, what
-did not run, and the command that runs it.
+so that a single run shows all failures. The output of each goes to a file in `.cache/suites`, and is printed if it
+fails. If this host cannot run a suite, the suite writes the reason to the file that SUITE_NOT_RUN names. For each test
+that it skips, it appends a line to the file that SUITE_SKIPPED names: the test, a tab, and the reason. The exit status
+is 0 if no suite has failed. The last line of the output contains the counts, what did not run, and the command that
+runs it.
 
-Tests of processes and pods often wait. So a run with `e2e` uses the idle cores: it compiles what later suites need, and
-runs the suites without time limits, in the background and at the lowest priority. Those without cargo have a queue of
-their own, so that the last ones do not leave a core idle.
+Tests of processes and pods often wait, and have time limits. So they run one suite after another, while builds and the
+suites without time limits use the idle cores, at the lowest priority.
 
 The duration of each Python test goes to `.cache/durations.tsv`, the slowest first.
 """
 
 import contextlib
 import os
+import re
 import signal
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 from collections import Counter
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-BACKGROUND = ("check", "sim", "second-opinion", "sim-mutations", "life", "docs")
-"""Suites without time limits."""
-WITHOUT_CARGO = ("life", "docs")
-BUILDS = {"test-released": "released-builds", "e2e": "e2e-programs", "test-rust": "rust-tests"}
-"""Targets that compile what a suite needs."""
+BACKGROUND = (
+    ("released-build", "e2e-programs", "rust-tests", "sim", "check", "sim-more", "second-opinion", "check-platforms"),
+    ("life", "life-more", "test-contract", "docs"),
+)
+"""Queues of builds and of suites without time limits. Only the first one uses cargo, which locks its folder."""
+BUILDS = {"journey": ("released-build", "e2e-programs"), "test-rust": ("rust-tests",)}
+"""Targets that compile ahead what a suite needs."""
 DURATIONS = Path(".cache/durations.tsv")
+LOGS = Path(".cache/suites")
 # Linux shares the cores among sessions first, so the session needs a low priority too.
 _NICELY = '{ echo 19 > /proc/self/autogroup; } 2> /dev/null; exec nice -n 19 "$@"'
-_STOP_WITHIN_S = 0.2
+_LOOK_EVERY_S = 0.2
+_PROGRESS_EVERY_S = 30
+_SHOWN_LINES = 300
 
 
 @dataclass(frozen=True)
@@ -43,10 +47,11 @@ class Outcome:
     """Result of one suite.
 
     Attributes:
-        minutes: Time for which the run has waited for the suite.
+        minutes: Time from its start to its end.
         not_run: Reason why this host cannot run the suite; empty if it ran.
         skipped: Reason for each test that it has skipped.
         failures: A line for each test that has failed.
+        cpu_minutes: CPU time of its processes, apart from those of Kubernetes.
     """
 
     suite: str
@@ -55,6 +60,7 @@ class Outcome:
     not_run: str = ""
     skipped: dict[str, str] = field(default_factory=dict)
     failures: tuple[str, ...] = ()
+    cpu_minutes: float = 0.0
 
     @property
     def result(self) -> str:
@@ -95,79 +101,121 @@ def _notes() -> Iterator[_Notes]:
         yield _Notes(Path(not_run.name), Path(skipped.name), Path(failed.name))
 
 
-def _target(make: str, target: str) -> list[str]:
-    return ["env", f"SUITE_DURATIONS={DURATIONS.absolute()}", make, "--no-print-directory", target]
-
-
 def run(suite: str, command: list[str]) -> Outcome:
     """Run one suite, without capturing its output."""
     print(f"\n=== {suite} ===", flush=True)
-    start = time.monotonic()
-    with _notes() as notes:
-        done = subprocess.run(command, env=notes.environment, stdin=subprocess.DEVNULL, check=False)
-        return notes.outcome(suite, done.returncode, (time.monotonic() - start) / 60)
+    with _notes() as notes, _Job(suite, command, notes) as job:
+        return job.wait()
 
 
-def _run_target(make: str, suite: str) -> Outcome:
-    return run(suite, _target(make, suite))
+class _Job:
+    """The process of a suite. Leaving the `with` block interrupts it, as Ctrl-C does."""
+
+    def __init__(
+        self, suite: str, command: list[str], notes: _Notes, log: Path | None = None, *, is_nice: bool = False
+    ) -> None:
+        self.suite, self.log, self._notes, self._is_nice = suite, log, notes, is_nice
+        self._began_s = time.monotonic()
+        with log.open("wb") if log else contextlib.nullcontext() as output:
+            self._process = subprocess.Popen(
+                ["sh", "-c", _NICELY, "sh", *command] if is_nice else command,
+                env=notes.environment | {"PYTHONUNBUFFERED": "1"},
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                start_new_session=is_nice,
+            )
+
+    def __enter__(self) -> "_Job":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if self._process.poll() is None:
+            # No signal of the terminal reaches a session of its own.
+            (os.killpg if self._is_nice else os.kill)(self._process.pid, signal.SIGTERM)
+            self._process.wait()
+
+    def poll(self) -> Outcome | None:
+        """Return the outcome, once the process has ended."""
+        pid, status, used = os.wait4(self._process.pid, os.WNOHANG)
+        if not pid:
+            return None
+        self._process.returncode = os.waitstatus_to_exitcode(status)
+        outcome = self._notes.outcome(self.suite, status, (time.monotonic() - self._began_s) / 60)
+        return replace(outcome, cpu_minutes=(used.ru_utime + used.ru_stime) / 60)
+
+    def wait(self) -> Outcome:
+        """Wait for the outcome."""
+        while (outcome := self.poll()) is None:
+            time.sleep(_LOOK_EVERY_S)
+        return outcome
+
+    def lines(self) -> list[str]:
+        """Return the output so far."""
+        return self.log.read_text(errors="replace").splitlines() if self.log else []
+
+    def progress(self) -> str:
+        """Return the name of the suite with the share of its tests that are done, or else with its last line."""
+        lines = [one.strip() for one in self.lines() if one.strip(" .")] or [""]
+        shares = re.findall(r"\[ *(\d+%)\]$", lines[-1]) or re.findall(
+            r"\[ *(\d+%)\]$", "".join(lines[-2:-1])
+        )
+        return f"{self.suite} ({shares[0] if shares else lines[-1][:50]})"
 
 
-def run_quietly(make: str, target: str, stopping: threading.Event) -> tuple[Outcome, str]:
-    """Run a target at the lowest priority; return its outcome without a duration, and its output."""
-    with (
-        _notes() as notes,
-        subprocess.Popen(
-            ["sh", "-c", _NICELY, "sh", *_target(make, target)],
-            env=notes.environment,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            start_new_session=True,
-        ) as process,
-    ):
-        while not stopping.is_set():
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                output, _ = process.communicate(timeout=_STOP_WITHIN_S)
-                return notes.outcome(target, process.returncode, 0), output.decode(errors="replace")
-        os.killpg(process.pid, signal.SIGTERM)
-    return Outcome(target, passed=False, minutes=0), ""
+def run_all(make: str, suites: list[str]) -> list[Outcome]:
+    """Run suites, some of them in the background, and print their progress."""
+    # If a build fails, its suite repeats it and reports the reason.
+    wanted = {*suites, *(build for one in suites for build in BUILDS.get(one, ()))}
+    background = [[one for one in queue if one in wanted] for queue in BACKGROUND]
+    queues = [[one for one in suites if not any(one in queue for queue in background)], *background]
+    jobs: dict[int, _Job] = {}
+    outcomes: dict[str, Outcome] = {}
+    began_s = shown_s = time.monotonic()
+
+    def say(text: str) -> None:
+        minutes, seconds = divmod(int(time.monotonic() - began_s), 60)
+        print(f"{minutes:2}:{seconds:02}  {len(outcomes):2}/{len(wanted)}  {text}", flush=True)
+
+    LOGS.mkdir(parents=True, exist_ok=True)
+    say(f"{', '.join(suites)}; the output of each is in {LOGS}")
+    with contextlib.ExitStack() as stack:
+        while jobs or any(queues):
+            for index, queue in enumerate(queues):
+                if index in jobs and (outcome := jobs[index].poll()):
+                    job, outcomes[outcome.suite] = jobs.pop(index), outcome
+                    if not outcome.passed:
+                        print(f"\n=== the end of {job.log} ===", *job.lines()[-_SHOWN_LINES:], "", sep="\n")
+                    say(f"{outcome.suite}: {outcome.result}")
+                if index not in jobs and queue:
+                    suite, notes = queue.pop(0), stack.enter_context(_notes())
+                    command = [
+                        "env",
+                        f"SUITE_DURATIONS={DURATIONS.absolute()}",
+                        make,
+                        "--no-print-directory",
+                        suite,
+                    ]
+                    job = _Job(suite, command, notes, LOGS / f"{suite}.log", is_nice=index > 0)
+                    jobs[index] = stack.enter_context(job)
+            if jobs and time.monotonic() - shown_s >= _PROGRESS_EVERY_S:
+                shown_s = time.monotonic()
+                say(f"running {', '.join(jobs[index].progress() for index in sorted(jobs))}")
+            time.sleep(_LOOK_EVERY_S)
+    return [outcomes[one] for one in (*suites, *sorted(wanted.difference(suites)))]
 
 
-def run_overlapped(make: str, suites: list[str]) -> list[Outcome]:
-    """Run suites, some of them in the background."""
-    stopping = threading.Event()
-    with ThreadPoolExecutor(1) as pool, ThreadPoolExecutor(1) as beside:
-        try:
-            # If a build fails, its suite repeats it and reports the reason.
-            for build in (BUILDS[one] for one in suites if one in BUILDS):
-                pool.submit(run_quietly, make, build, stopping)
-            quiet = {
-                one: (beside if one in WITHOUT_CARGO else pool).submit(run_quietly, make, one, stopping)
-                for one in suites
-                if one in BACKGROUND
-            }
-            outcomes = [_run_target(make, one) for one in suites if one not in BACKGROUND]
-            for suite, result in quiet.items():
-                print(f"\n=== {suite}, from the background ===", flush=True)
-                start = time.monotonic()
-                outcome, output = result.result()
-                print(output, end="", flush=True)
-                outcomes.append(replace(outcome, minutes=(time.monotonic() - start) / 60))
-        finally:
-            stopping.set()
-    return outcomes
-
-
-def report(outcomes: list[Outcome], target: str = "test") -> str:
+def report(outcomes: list[Outcome], minutes: float, target: str = "test") -> str:
     """Render the table of suites with a total, the failed suites, all that did not run, and the counts.
 
     Args:
+        minutes: Time of the whole run. It is less than the sum if suites have overlapped.
         target: The target of the Makefile that selects these suites with SUITES.
     """
     width = max(len("suite"), *(len(outcome.suite) for outcome in outcomes))
-    lines = ["", f"{'suite':<{width}}  minutes  result"]
-    lines += [f"{o.suite:<{width}}  {o.minutes:7.2f}  {o.result}" for o in outcomes]
-    lines.append(f"{'total':<{width}}  {sum(o.minutes for o in outcomes):7.2f}")
+    lines = ["", f"{'suite':<{width}}  minutes  of CPU  result"]
+    lines += [f"{o.suite:<{width}}  {o.minutes:7.1f}  {o.cpu_minutes:6.1f}  {o.result}" for o in outcomes]
+    lines.append(f"{'total':<{width}}  {minutes:7.1f}  {sum(o.cpu_minutes for o in outcomes):6.1f}")
     failed = [outcome.suite for outcome in outcomes if not outcome.passed]
     if failed:
         lines += [line for outcome in outcomes for line in outcome.failures[:5]]
@@ -208,23 +256,24 @@ def main(make: str, suites: list[str]) -> int:
     """Run `suites`; return 0 if all passed, and 1 otherwise."""
     DURATIONS.parent.mkdir(exist_ok=True)
     DURATIONS.write_text("")
-    outcomes = run_overlapped(make, suites) if "e2e" in suites else [_run_target(make, one) for one in suites]
+    began_s = time.monotonic()
+    outcomes = run_all(make, suites)
     tests = sorted(DURATIONS.read_text().splitlines(True), key=lambda line: -float(line.split()[0]))
     DURATIONS.write_text("".join(tests))
-    print(f"\nThe slowest tests, in seconds; {DURATIONS} has all:\n{''.join(tests[:10])}", end="")
+    print(f"\nThe slowest tests, in seconds; {DURATIONS} has all:\n{''.join(tests[:5])}", end="")
     # Another suite may have run a skipped test: `e2e` provides helm, and runs the tests of the chart.
     ran = {line.rstrip("\n").partition("\t")[2] for line in tests}
     outcomes = [
         replace(o, skipped={t: why for t, why in o.skipped.items() if t not in ran}) for o in outcomes
     ]
-    print(report(outcomes), flush=True)
+    print(report(outcomes, (time.monotonic() - began_s) / 60), flush=True)
     return 0 if all(outcome.passed for outcome in outcomes) else 1
 
 
 if __name__ == "__main__":
     if len(sys.argv) < 3:
         sys.exit("usage: suites.py MAKE SUITE...")
-    # No signal of the terminal reaches the background, so this process has to stop it.
+    # This process has to stop the background.
     for number in (signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) is not signal.SIG_IGN:
             signal.signal(number, signal.default_int_handler)

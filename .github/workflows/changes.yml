@@ -17,12 +17,13 @@ jobs:
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with:
-          # The tests build the releases from the history.
+          # The tests build the latest release from the history.
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/prepare
       # As root, the tests install the packages that they need.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make test
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make test-more
       - if: failure()
         uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
         with:

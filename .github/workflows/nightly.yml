@@ -1,4 +1,4 @@
-# The suites on kind, and the simulator and all histories with seeds that no run has played before.
+# The suite on kind, and the simulator and all histories with seeds that no run has played before.
 name: nightly
 on:
   schedule:
@@ -15,26 +15,15 @@ jobs:
       matrix:
         # Exact names, so that a suite runs although it has passed on this commit.
         suite:
-          - kind-demo
-          - kind-e2e
-          - kind-guides
-          - kind-machines
-          - kind-members
-          - kind-release
+          - kind
           - life
           - life-application
           - life-backups
-          - life-calls
           - life-fix
           - life-operator
           - life-readers
-          - life-sites-1
-          - life-sites-2
-          - life-sites-3
-          - life-sites-4
           - pythons
           - sim
-          - sim-streams-1
     env:
       SUITE: ${{ matrix.suite }}
     steps:

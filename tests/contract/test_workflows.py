@@ -36,9 +36,9 @@ def test_the_workflows_call_targets_that_exist():
     assert called <= set(re.findall(r"^([\w-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
 
 
-def test_each_night_runs_all_suites_on_kind_and_all_histories():
+def test_each_night_runs_the_suite_on_kind_and_all_histories():
     nightly = set(yaml.safe_load(WORKFLOWS["nightly.yml"])["jobs"]["soak"]["strategy"]["matrix"]["suite"])
-    assert {name for name in SOAK if name.startswith(("kind-", "life"))} <= nightly <= SOAK.keys()
+    assert {name for name in SOAK if name.startswith(("kind", "life"))} <= nightly <= SOAK.keys()
 
 
 def test_each_foreign_action_is_pinned_to_a_commit():

@@ -22,9 +22,13 @@ def test_a_changed_text_fails_until_it_is_recorded(tmp_path):
         (tmp_path / "test_it.py").write_text(source)
         command = [sys.executable, "-B", "-m", "pytest", "-p", "support.expected", "-rf", *options]
         variables = {"PYTHONPATH": str(Path(__file__).parents[2]), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-        done = subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, check=False)
+        done = subprocess.run(
+            command, cwd=tmp_path, env=variables, capture_output=True, text=True, check=False
+        )
         assert done.returncode in (0, 1), done.stdout + done.stderr
-        return [line.split()[1].partition("::")[2] for line in done.stdout.splitlines() if line[:6] == "FAILED"]
+        return [
+            line.split()[1].partition("::")[2] for line in done.stdout.splitlines() if line[:6] == "FAILED"
+        ]
 
     both = ["test_output", "test_error"]
     assert failures(TESTS) == both

@@ -9,27 +9,34 @@ from pathlib import Path
 
 import pytest
 import soak
-from soak_suites import MARKED, ON_KIND, SOAK
+from soak_suites import MARKED, SOAK
 
 ROOT = Path(__file__).parents[3]
 SMALL = {name: f"echo {name} >> ../ran; test ! -e ../break-{name}" for name in ("a-1", "a-2", "b")}
 
 
-@pytest.mark.parametrize(
-    ("marker", "folders", "table"), [("soak", ["tests", "e2e"], MARKED), ("docker", ["e2e"], ON_KIND)]
-)
-def test_each_marked_test_is_in_exactly_one_suite(marker, folders, table):
-    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-m", marker, *folders]
+def collect(marker, *places):
+    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-m", marker, *places]
     printed = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout
-    tests = [line for line in printed.splitlines() if "::" in line]
+    return [line for line in printed.splitlines() if "::" in line]
+
+
+def test_each_long_test_is_in_one_suite():
+    # To collect all modules would take a quarter of a minute.
+    files = [
+        one for top in ("tests", "e2e") for one in (ROOT / top).rglob("test_*.py") if one != Path(__file__)
+    ]
+    tests = collect("soak", *(one for one in files if "mark.soak" in one.read_text(encoding="utf-8")))
     places = {
         place: [one for one in tests if f"{one}[".startswith((f"{place}/", f"{place}::", f"{place}["))]
-        for words in table.values()
+        for words in MARKED.values()
         for place in words.split()
     }
     assert [place for place, found in places.items() if not found] == []
-    assert sorted(one for found in places.values() for one in found) == sorted(tests)
-    assert all(SOAK[name].endswith(f"-m {marker} {words}") for name, words in table.items())
+    listed = [one for found in places.values() for one in found]
+    assert len(set(listed)) == len(listed)
+    assert {*listed, *collect("docker", "e2e")} == set(tests)
+    assert all(SOAK[name].endswith(f"-m soak {words}") for name, words in MARKED.items())
 
 
 def test_the_record_names_only_suites_that_exist(monkeypatch):

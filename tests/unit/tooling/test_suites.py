@@ -14,28 +14,33 @@ from suites import Outcome, main, report
 
 
 def test_all_passed() -> None:
-    text = report([Outcome("check", True, 0.5), Outcome("second-opinion", True, 1.25)])
-    assert text.splitlines() == [
+    outcomes = [
+        Outcome("check", True, 0.5, cpu_minutes=0.4),
+        Outcome("second-opinion", True, 1.2, cpu_minutes=2),
+    ]
+    assert report(outcomes, 1.5).splitlines() == [
         "",
-        "suite           minutes  result",
-        "check              0.50  passed",
-        "second-opinion     1.25  passed",
-        "total              1.75",
+        "suite           minutes  of CPU  result",
+        "check               0.5     0.4  passed",
+        "second-opinion      1.2     2.0  passed",
+        "total               1.5     2.4",
         "2 passed, 0 failed",
     ]
 
 
 def test_those_that_failed_are_named_before_the_closing_line() -> None:
     lines = report(
-        [Outcome("check", False, 0.5), Outcome("sim", True, 1), Outcome("rust", False, 2)]
+        [Outcome("check", False, 0.5), Outcome("sim", True, 1), Outcome("rust", False, 2)], 3
     ).splitlines()
     assert lines[-2] == "Failed: check, rust. Run a single suite with `make check`."
     assert lines[-1] == "1 passed, 2 failed"
 
 
 def test_one_that_cannot_run_here_is_counted_apart_with_its_reason() -> None:
-    lines = report([Outcome("check", True, 0.5), Outcome("e2e", True, 0, "Docker is missing.")]).splitlines()
-    assert lines[3] == "e2e       0.00  not run"
+    lines = report(
+        [Outcome("check", True, 0.5), Outcome("e2e", True, 0, "Docker is missing.")], 1
+    ).splitlines()
+    assert lines[3].split() == ["e2e", "0.0", "0.0", "not", "run"]
     assert lines[-2] == "Not supported on this host: e2e. Docker is missing."
     assert lines[-1].startswith("1 passed, 0 failed, 1 skipped. NOT RUN: e2e. ")
     assert lines[-1].endswith('run `make test SUITES="e2e"`.')
@@ -74,7 +79,7 @@ def test_a_failure_in_the_background_fails_the_run_and_is_shown(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     Path("Makefile").write_text(
-        "e2e e2e-programs: ; @true\nsim: ; @touch ended; echo priority $$(nice); false\n"
+        "e2e: ; @true\nsim: ; @touch ended; echo priority $$(nice); false\n"
         "second-opinion: ; @test -e ended && printf 'one\\tno root\\n' >> $$SUITE_SKIPPED\n"
     )
     assert main("make", ["sim", "second-opinion", "e2e"]) == 1
@@ -86,10 +91,34 @@ def test_a_failure_in_the_background_fails_the_run_and_is_shown(
 def test_a_suite_without_cargo_runs_beside_the_others_of_the_background(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("Makefile").write_text(
-        "e2e e2e-programs: ; @true\nlife: ; @touch began\n"
+        "e2e: ; @true\nlife: ; @touch began\n"
         "sim: ; @timeout 60 sh -c 'until test -e began; do sleep 0.05; done'\n"
     )
     assert main("make", ["e2e", "sim", "life"]) == 0
+
+
+def test_a_run_shows_how_far_its_suites_are_and_only_the_output_of_those_that_fail(
+    tmp_path, monkeypatch, capfd
+):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(suites, "_PROGRESS_EVERY_S", 0)
+    progress = suites._Job.progress
+
+    def show_and_go_on(job):
+        if "%" in (shown := progress(job)):
+            Path("seen").touch()
+        return shown
+
+    monkeypatch.setattr(suites._Job, "progress", show_and_go_on)
+    Path("Makefile").write_text(
+        "unit: ; @echo '.... [ 40%]'; timeout 60 sh -c 'until test -e seen; do sleep 0.05; done'; echo quiet\n"
+        "other: ; @echo loud; false\n"
+    )
+    assert main("make", ["unit", "other"]) == 1
+    printed = capfd.readouterr().out
+    assert "0/2  running unit (40%)" in printed and "1/2  unit: passed" in printed
+    assert "loud" in printed and "quiet" not in printed
+    assert "quiet" in (suites.LOGS / "unit.log").read_text()
 
 
 def test_each_test_of_all_suites_has_one_duration(tmp_path, monkeypatch):
