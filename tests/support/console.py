@@ -43,7 +43,12 @@ class Console:
 
     def text(self, target: str, status: int = 200) -> str:
         """Return the words of a part."""
-        return " ".join(html.unescape(re.sub("<[^>]*>", " ", self.html(target, status))).split())
+        return _words(self.html(target, status))
+
+    def texts(self, target: str, tag: str, classes: str = "", status: int = 200) -> list[str]:
+        """Return the words of each element with this tag whose classes begin so. It must not contain its own tag."""
+        start = f'<{tag} class="{classes}[^>]*>' if classes else rf"<{tag}\b[^>]*>"
+        return [_words(one) for one in re.findall(f"(?s){start}(.*?)</{tag}>", self.html(target, status))]
 
     def search(self, query: str) -> tuple[list[int], str | None]:
         """Follow a search as the script does. Return the positions, and the target of "Search further" or None."""
@@ -61,6 +66,10 @@ class Console:
         """Return the target that continues some results, or None; and whether the script gets it without a click."""
         found = re.search(r'<(\w+) [^>]*data-next="([^"]+)"', body)
         return (html.unescape(found[2]), found[1] != "button") if found else (None, False)
+
+
+def _words(markup: str) -> str:
+    return " ".join(html.unescape(re.sub("<[^>]*>", " ", markup)).split())
 
 
 @contextlib.contextmanager

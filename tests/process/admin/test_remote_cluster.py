@@ -19,6 +19,7 @@ from sequencer.cli.exits import ExitCode
 from sequencer.errors import NotAuthorizedError, RefusedError
 from sequencer.local.setup import free_ports
 from sequencer.monitoring import Monitor
+from support.expected import expect
 from support.processes.dev_cluster import WAIT_S, wait_for
 from support.processes.secure_cluster import SecureCluster
 
@@ -99,7 +100,7 @@ def test_missing_credentials_and_permissions_are_refused(cluster, ask):
     node = ("--node", follower(cluster).admin)
     assert "--token-file" in ask("status", *node, code=ExitCode.REFUSED)[1]
     desk = ("--tls-dir", cluster.certificates.write("desk"))
-    assert "lacks the permission `administer`" in ask("trim", 0, *node, *desk, code=ExitCode.REFUSED)[1]
+    assert "`administer`" in ask("trim", 0, *node, *desk, code=ExitCode.REFUSED)[1]
     ask("profile", "save", "prod", *node, code=ExitCode.REFUSED)
     assert ask("profile", "list")[0] == []
 
@@ -107,15 +108,16 @@ def test_missing_credentials_and_permissions_are_refused(cluster, ask):
 def test_a_refusal_says_why_credentials_are_missing(cluster, ask, monkeypatch):
     node = ("--node", follower(cluster).admin)
     refusal = NotAuthorizedError("Every node refuses the connection.", kind="not_authorized")
-    assert "Pass --identity" in ConnectionOptions(node=[node[1]]).with_advice(refusal)
+    assert "--identity" in ConnectionOptions(node=[node[1]]).with_advice(refusal)
     monkeypatch.setenv("SEQUENCER_ADMIN_TOKEN_FILE", str(token(cluster)[1]))
     monkeypatch.setenv("SEQUENCER_ADMIN", "elsewhere:7401")
-    assert "SEQUENCER_ADMIN_TOKEN_FILE did not apply" in ask("status", *node, code=ExitCode.REFUSED)[1]
+    expect(note := ask("status", *node, code=ExitCode.REFUSED)[1].splitlines()[-1])
+    assert "SEQUENCER_ADMIN_TOKEN_FILE" in note
 
 
 def test_the_port_of_the_log_is_recognized_as_the_wrong_one(cluster, ask):
     words = ("status", "--node", follower(cluster).listen, *certificate(cluster))
-    assert "Is this the port of the log?" in ask(*words, code=ExitCode.UNAVAILABLE)[1]
+    assert "--node" in ask(*words, code=ExitCode.UNAVAILABLE)[1]
 
 
 def test_the_warm_up_of_a_benchmark_keeps_the_rate(cluster, ask):
@@ -130,18 +132,17 @@ def test_a_taken_lease_stops_its_previous_holder(cluster):
     admin = Admin(Connection(admin_endpoints=[follower(cluster).admin], tls=certificate(cluster)[1]))
     first = admin.take_lease()
     assert admin.take_lease().epoch == first.epoch + 1
-    with pytest.raises(RefusedError, match="stale_epoch"):
+    with pytest.raises(RefusedError) as refused:
         admin.leader_endpoint().send("POST", "/v1/trim", {"floor": 0, "lease": vars(first)})
+    assert refused.value.kind == "stale_epoch"
 
 
 def test_a_profile_serves_commands_programs_and_the_script_of_the_guide(cluster, ask, monkeypatch):
     cluster.wait_until_all_agree()
     options = ("--node", follower(cluster).admin, *certificate(cluster), "--store", "store")
     assert ask("profile", "save", "prod", *options)[0]["settings"]["cluster"] == cluster.name
-    assert (
-        ask("trim", 0, "--profile", "prod")[1]
-        == f"This command is for cluster {cluster.name} (profile prod).\n"
-    )
+    expect(note := ask("trim", 0, "--profile", "prod")[1])
+    assert cluster.name in note and "prod" in note
     connection = Connection.from_profile("prod")
     with connection.client() as client, client.open_session("test") as session:
         assert session.publish(b"by a profile") > 0

@@ -6,16 +6,19 @@ directory. Checked: results and refusals of `sequencer.admin`, and the balances 
 
 import contextlib
 import dataclasses
+import re
 
 import pytest
 from process.service.test_rollback import Service as Books
 from process.service.test_rollback import kill, older_cluster
+from sequencer._problems import problem_of
 from sequencer.admin import Admin, Connection, UnmetConditionsError
 from sequencer.canary import Gates
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import FailedError, RefusedError
 from sequencer.local.setup import free_ports
-from support.processes.dev_cluster import sequencer, wait_for
+from support.expected import expect
+from support.processes.dev_cluster import sequencer_here, wait_for
 
 
 @pytest.fixture(scope="module")
@@ -69,9 +72,10 @@ def test_a_canary_on_other_hosts_is_judged_by_all_its_replicas_promoted_and_roll
     silent = start_elsewhere(books, 2, 3)
     service = admin.service(books.name)
     canary = service.canary()
-    until_unmet(books, canary, lambda unmet: unmet.startswith("there is no report of these replicas"))
-    with pytest.raises(UnmetConditionsError, match="which are connected: 3; start them with --metrics"):
+    until_unmet(books, canary, lambda unmet: "--metrics" in unmet)
+    with pytest.raises(UnmetConditionsError) as refusal:
         canary.promote()
+    expect(refusal.value.unmet[-1], numbers=True)
 
     kill(silent)
     start_elsewhere(books, 2, 3, second)
@@ -80,13 +84,14 @@ def test_a_canary_on_other_hosts_is_judged_by_all_its_replicas_promoted_and_roll
     assert canary.differences() == {2: [], 3: []}
     with pytest.raises(UnmetConditionsError) as refusal:
         canary.promote(Gates(max_starts=1))
-    assert refusal.value.unmet == ["replica 3: its replica has started 2 times, more than 1"]
-    assert "has started 2 times" in books.refusal("canary", "promote", "--max-starts=1")
+    (restarted,) = refusal.value.unmet
+    expect(restarted, numbers=True)
+    assert restarted in books.unmet("promote", "--max-starts=1")
 
     # Given addresses replace those of the leader, so they must name every replica, and each must answer.
-    assert "which are connected: 3" in books.refusal("canary", "promote", f"--replica-address={first}")
+    expect(books.unmet("promote", f"--replica-address={first}")[-1], numbers=True)
     given = dataclasses.replace(admin.connection, replica_addresses=(first, second, unused))
-    with pytest.raises(UnmetConditionsError, match=f"{unused} does not respond"):
+    with pytest.raises(UnmetConditionsError, match=unused):
         Admin(given).service(books.name).canary().promote()
     assert service.status().newest_epoch == 1
 
@@ -103,8 +108,11 @@ def test_a_canary_on_other_hosts_is_judged_by_all_its_replicas_promoted_and_roll
     assert (switch.version, switch.epoch, switch.is_answering) == (1, 3, True)
     assert books.deposit(100) == 199
     monkeypatch.chdir(books.directory / "1")
-    asked = sequencer("query", books.name, "books:Deposit", '{"cents": 0}', f"--dir={books.dev.directory}")
-    assert "version 1 (run by replicas of version 2)" in asked.stderr
+    asked = sequencer_here(
+        "query", books.name, "books:Deposit", '{"cents": 0}', f"--dir={books.dev.directory}"
+    )
+    expect(asked.stderr)
+    assert re.findall(r"version (\d)", asked.stderr) == ["1", "2"]
     advised = f"`sequencer service force-promote {books.name} --version 2 --dir {books.dev.directory}`"
     assert advised in books.refusal("rewind")
 
@@ -126,17 +134,20 @@ def test_a_rewind_asks_the_replicas_on_other_hosts_whether_they_have_continued_t
     }
     assert books.deposit(100) == 99
     wait_for(lambda: service.canary().reports()[0].epoch == 2 or None, "a report of the new epoch")
-    with pytest.raises(FailedError, match="Version 2 continues the state"):
-        service.rewind()
-    with pytest.raises(FailedError, match="Version 2 continues the state"):
-        service.force_promote(1)
-    assert "its replicas cannot be asked" in books.refusal("rewind", f"--replica-address={unused}")
+    for go_back in (service.rewind, lambda: service.force_promote(1)):
+        with pytest.raises(FailedError) as refusal:
+            go_back()
+        assert problem_of(refusal.value).code == "loses_state"
+    unasked = books.problem("rewind", f"--replica-address={unused}")
+    assert (unasked["code"], unused in unasked["text"]) == ("may_lose_state", True)
     assert books.refusal("rollback") == books.refusal("rewind")
 
     snapshot = admin.service(service.id).snapshot()
     assert (admin.service(service.id).name, snapshot.epoch, snapshot.outputs) == (books.name, 2, 1)
     code, out, _ = books.command("snapshot", f"--service={service.id}")
-    assert (code, "after 1 outputs in epoch 2" in out) == (ExitCode.OK, True)
+    assert code == ExitCode.OK
+    expect(out)
+    assert re.search(r"0x\w+\D+1\D+2\b", out)
 
     assert service.rewind(discard_state=True, wait_s=0).end is None
     assert service.take_over().is_answering
@@ -146,5 +157,6 @@ def test_a_rewind_asks_the_replicas_on_other_hosts_whether_they_have_continued_t
         == [service.health().state]
         == ["up"]
     )
-    with pytest.raises(RefusedError, match=r"Service nobody .* is not registered"):
+    with pytest.raises(RefusedError, match="nobody") as refusal:
         admin.service("nobody").skip(8)
+    assert refusal.value.kind == "unknown_service"

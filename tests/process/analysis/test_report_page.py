@@ -3,11 +3,14 @@
 The log has planned frames, with markup in each text that a client or a service can choose.
 """
 
+import re
+
 import msgspec
 from playwright.async_api import expect
 from sequencer._records._switch_records import Converted, SwitchKind, SwitchMethod, SwitchRecord, encode
 from sequencer.cli.app import run
 from sequencer.types import FrameKind, service_id
+from support import expected
 from support.exchange.browser import chromium_running, shot
 from support.logs.timed import TimedLog
 from support.machines.shop import Order
@@ -45,18 +48,17 @@ def test_the_report_fetches_nothing_and_text_stays_text(tmp_path):
             page.on("request", lambda request: requests.append(request.url))
             page.on("console", lambda message: complaints.append(message.text))
             await page.reload()
-            assert (requests, complaints, await page.title()) == ([path.as_uri()], [], "Analysis of the log")
+            assert (requests, complaints) == ([path.as_uri()], [])
+            expected.expect(title := await page.title())
             await expect(page.locator("script, img, iframe, link, a")).to_have_count(0)
             text = await page.locator("body").inner_text()
             shown = SERVICE.replace("\u202e", "\\u202e")
-            for part in (
-                PAYLOAD,
-                f"{shown} sent nothing for at least 10 s",
-                "<iframe src=f.html>\\u0007",
-                IMAGE,
-            ):
+            for part in (PAYLOAD, "<iframe src=f.html>\\u0007", IMAGE):
                 assert part in text
-            await expect(page.get_by_role("img", name="Round trips")).to_be_visible()
+            silence = next(one for one in text.splitlines() if shown in one and "10 s" in one)
+            expected.expect(silence)
+            charts = await page.get_by_role("img", name=re.compile(r"\w")).all()
+            expected.expect("\n".join([(await one.aria_snapshot()).split('"')[1] for one in charts]))
             # The policy admits the style sheet, by which nothing is wider than the window.
             assert await page.evaluate("document.documentElement.scrollWidth") == 360
             await shot(page, "analysis")
@@ -66,7 +68,7 @@ def test_the_report_fetches_nothing_and_text_stays_text(tmp_path):
             hostile.write_text(path.read_text().replace("<main>", f"<main>{PAYLOAD}"))
             async with page.expect_event("requestfailed") as failed:
                 await page.goto(hostile.as_uri())
-            assert ((await failed.value).failure, await page.title()) == ("csp", "Analysis of the log")
+            assert ((await failed.value).failure, await page.title()) == ("csp", title)
 
     with chromium_running() as chromium:
         chromium.run(story())

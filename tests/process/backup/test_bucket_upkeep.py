@@ -4,6 +4,7 @@ The bucket is a plain one, or has Object Lock: with versions as in S3, or withou
 replace an object. The server keeps objects as files, which the tests damage and make older.
 """
 
+import json
 import os
 import time
 from uuid import uuid4
@@ -11,7 +12,6 @@ from uuid import uuid4
 import pytest
 from sequencer.archiving._upkeep import Upkeep
 from sequencer.backup import BackupStores, LogArchive, LogPoint, SnapshotFacts, SnapshotStore, restore_cluster
-from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.client.blocking import Client
 from sequencer.environment import SYSTEM
@@ -19,10 +19,12 @@ from sequencer.errors import ConfigError
 from sequencer.object_store import ObjectStore, new_key
 from sequencer.types import Position, service_id
 from support.environment import immediate
+from support.expected import expect, expect_error
 from support.logs.aged import DAY_S, AgedArchive, shrink
 from support.logs.stored import OLD, damage
 from support.processes.archiver import CopyProcess, wait_until_copied
 from support.processes.cluster import Cluster
+from support.processes.dev_cluster import problem_in, sequencer_here
 
 REFUSING = "locked without versions"
 
@@ -34,13 +36,16 @@ def kind(request, s3):
     return request.param
 
 
-@pytest.fixture
-def command(capsys):
-    def backup(*words):
-        code, said = run(["backup", *words]), capsys.readouterr()
-        return code, " ".join((said.out + said.err).split())
+def command(*words):
+    return sequencer_here("backup", *words, "-o", "json")
 
-    return backup
+
+def records(done):
+    return list(map(json.loads, done.stdout.splitlines()))
+
+
+def count_repairs(done):
+    return sum("repaired" in one for one in records(done))
 
 
 def upload(url, directory, hours):
@@ -86,13 +91,13 @@ def test_merging_and_retention_keep_every_point_of_the_window(tmp_path, s3, kind
         aged.position,
     )
     options = {"cluster": str(uuid4()), "source": OLD}
-    with pytest.raises(ConfigError, match="recovery window"):
+    with expect_error(ConfigError):
         restore_cluster([archive.store], point=LogPoint(position=Position(start)), **options)
     restored = restore_cluster([archive.store], point=LogPoint(position=Position(window.start)), **options)
     assert restored.origin.position == window.start
 
 
-def test_a_store_gets_a_new_key(tmp_path, s3, kind, monkeypatch, command):
+def test_a_store_gets_a_new_key(tmp_path, s3, kind, monkeypatch):
     monkeypatch.setattr("sequencer.backup._encryption.LEASE_S", 0)
     monkeypatch.setenv("SEQUENCER_STORE_KEY", old := new_key())
     aged = upload(s3.url, tmp_path, hours=1)
@@ -102,17 +107,20 @@ def test_a_store_gets_a_new_key(tmp_path, s3, kind, monkeypatch, command):
     folder.save(state, SnapshotFacts("bank", 2, aged.position, digest=9, replica=0))
 
     monkeypatch.setenv("SEQUENCER_STORE_KEY", f"{(new := new_key())} {old}")
-    code, said = command("encrypt", "--store", s3.url)
+    done = command("encrypt", "--store", s3.url)
     if kind == REFUSING:
-        assert (code != ExitCode.OK, "Object Lock" in said, "Keep the old keys" in said) == (True,) * 3, said
+        problem = problem_in(done)
+        assert problem["code"] == "not_authorized"
+        assert "Object Lock" in problem["text"] and "SEQUENCER_STORE_KEY" in problem["text"]
     else:
-        assert (code, "needs no other key" in said) == (ExitCode.OK, True), said
+        assert (done.returncode, [one["left"] for one in json.loads(done.stdout)]) == (ExitCode.OK, [{}])
         monkeypatch.setenv("SEQUENCER_STORE_KEY", new)
-    code, said = command("verify", "--store", s3.url)
-    assert (code, "Intact snapshots: 2. Restorable logs: 1." in said) == (ExitCode.OK, True), said
+    done = sequencer_here("backup", "verify", "--store", s3.url)
+    assert done.returncode == ExitCode.OK, done
+    expect(done.stdout.splitlines()[-1], numbers=True)
 
 
-def test_a_bucket_is_repaired_from_another_store(tmp_path, s3, kind, command):
+def test_a_bucket_is_repaired_from_another_store(tmp_path, s3, kind):
     other = str(tmp_path / "other")
     aged = upload(other, tmp_path, hours=4)
     for one in (source := ObjectStore(other)).scan("clusters"):
@@ -121,21 +129,22 @@ def test_a_bucket_is_repaired_from_another_store(tmp_path, s3, kind, command):
     for path in (parts[0], s3.objects("*.state")[1], s3.objects("*.data")[1]):
         damage(path)
     parts[2].unlink()
-    assert command("verify", "--store", s3.url)[0] == ExitCode.FAILED
+    assert command("verify", "--store", s3.url).returncode == ExitCode.FAILED
 
-    code, said = command("verify", "--repair", "--store", s3.url, "--store", other)
+    done = command("verify", "--repair", "--store", s3.url, "--store", other)
     if kind == REFUSING:
         # The damaged objects stay, but the log is stored beside them.
-        assert (code, said.count("Stored again"), said.count("Object Lock")) == (ExitCode.FAILED, 2, 2), said
+        assert (done.returncode, count_repairs(done)) == (ExitCode.FAILED, 2), done
+        assert done.stderr.count("Object Lock") == 2
     else:
-        assert (code, said.count("Stored again")) == (ExitCode.OK, 4), said
+        assert (done.returncode, count_repairs(done)) == (ExitCode.OK, 4), done
     pieces = LogArchive(ObjectStore(s3.url), cluster=OLD).pieces(Position(0), aged.position)
     assert b"".join(piece.frames for piece in pieces) == aged.log.data
 
 
-def test_a_locked_bucket_is_filled_by_the_archiver_and_repaired_from_the_nodes(tmp_path, s3, command):
+def test_a_locked_bucket_is_filled_by_the_archiver_and_repaired_from_the_nodes(tmp_path, s3):
     s3.lock_objects(keeps_versions=True)
-    with Cluster(tmp_path / "nodes") as cluster:
+    with Cluster(tmp_path / "nodes", nodes=1) as cluster:
         cluster.leader()
         addresses, copying = list(cluster.addresses.values()), CopyProcess(cluster, s3)
         with Client(addresses, cluster=cluster.name) as client, client.open_session("test") as session:
@@ -146,8 +155,8 @@ def test_a_locked_bucket_is_filled_by_the_archiver_and_repaired_from_the_nodes(t
         first, second, *_ = parts
         damage(first)
         second.unlink()
-        assert command("verify", "--store", s3.url)[0] == ExitCode.FAILED
+        assert command("verify", "--store", s3.url).returncode == ExitCode.FAILED
         nodes = ("--connect", ",".join(addresses), "--cluster", cluster.name)
-        code, said = command("verify", "--repair", "--store", s3.url, *nodes)
-    assert (code, said.count("Stored again")) == (ExitCode.OK, 2), said
+        done = command("verify", "--repair", "--store", s3.url, *nodes)
+    assert (done.returncode, count_repairs(done)) == (ExitCode.OK, 2), done
     assert {path: path.read_bytes() for path in s3.objects("*.frames")} == parts

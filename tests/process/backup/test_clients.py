@@ -13,13 +13,14 @@ from sequencer.errors import RejectedError, SessionLostError, SubscriptionEndedE
 from sequencer.local.cluster import config_path
 from sequencer.node.config_file import read_config
 from sequencer.node.native import init_restored_node
+from support.expected import expect_error
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import WAIT_S
 
 
 @pytest.mark.parametrize(("is_finalized", "kind"), [(True, "restored"), (False, "wrong_cluster")])
 def test_clients_of_the_ancestor_end_with_an_error(tmp_path, is_finalized, kind):
-    with Cluster(tmp_path) as cluster:
+    with Cluster(tmp_path, nodes=1 if is_finalized else 3) as cluster:
         addresses, ancestor, state = list(cluster.addresses.values()), cluster.name, CoreState()
         admin = cluster.admin(cluster.leader())
         if is_finalized:
@@ -34,7 +35,7 @@ def test_clients_of_the_ancestor_end_with_an_error(tmp_path, is_finalized, kind)
             lost = session.publish(b"acknowledged and lost")
             with client.subscribe(lost) as frames:
                 cursor = next(frames).end
-                cluster.kill(1, 2, 3)
+                cluster.kill(*cluster.configs)
 
                 start, successor = CoreState.restored_start(cursor), uuid4()
                 snapshot = state.restored_at(start, is_copy=False, ancestor=ancestor)
@@ -43,9 +44,9 @@ def test_clients_of_the_ancestor_end_with_an_error(tmp_path, is_finalized, kind)
                         msgspec.structs.replace(config, cluster=successor, directory=f"new-{node}")
                     )
                     init_restored_node(read_config(config_path(tmp_path, node)), snapshot)
-                cluster.start(1, 2, 3)
+                cluster.start(*cluster.configs)
 
-                with pytest.raises(SessionLostError, match="may lack even acknowledged messages") as ended:
+                with expect_error(SessionLostError) as ended:
                     session.publish_nowait(b"next").result(WAIT_S)
                 with pytest.raises(RejectedError) as refused:
                     list(frames)

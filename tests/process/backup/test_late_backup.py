@@ -18,7 +18,7 @@ def test_a_replica_starts_from_its_registration_in_the_store(tmp_path):
         site.start_programs(["replica"])
         site.wait_until_stored(site.deposit(20))
         site.wait_for_page("archiver", "/v1/backup", lambda page: page["stores"][0]["is_restorable"])
-        assert "No snapshots" in site.run("sequencer backup list").stdout
+        assert site.run("sequencer backup list -o json").stdout.strip() == "[]"
 
         site.lose("archiver", "replica", "node-1")
         site.configure_cluster(1)

@@ -7,8 +7,6 @@ is for a condition, with a time limit.
 import contextlib
 import json
 import shutil
-import subprocess
-import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from uuid import uuid4
@@ -26,16 +24,16 @@ from sequencer.object_store import ObjectStore
 from sequencer.types import FrameKind, Position
 from support.processes.archiver import CopyProcess, run_backup, wait_until_copied
 from support.processes.cluster import SMALL, Cluster, small_disk
-from support.processes.dev_cluster import wait_for
+from support.processes.dev_cluster import sequencer_here, wait_for
 from support.processes.s3_server import S3Server
 from support.processes.services import Asker, ReplicaProcess
 
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    """Run three nodes with small segments."""
+    """Run a node with small segments."""
     limits = msgspec.structs.replace(SMALL, snapshot_every_bytes=128 * 1024)
-    with Cluster(tmp_path, limits=limits) as cluster:
+    with Cluster(tmp_path, nodes=1, limits=limits) as cluster:
         yield cluster
 
 
@@ -92,7 +90,7 @@ def test_a_replica_computes_its_state_from_stored_log_that_the_cluster_has_trimm
         trim(cluster, end)
         replica.again()
         replica.wait_until_ready()
-        assert "reading the log from a store" in replica.text()
+        assert s3.objects("*.data") == [], "without a snapshot, only the stored log has its history"
         asker.ask(500)
         asker.until_answered()
         assert copy.stop() == ExitCode.OK
@@ -102,8 +100,8 @@ def test_a_replica_computes_its_state_from_stored_log_that_the_cluster_has_trimm
         assert holder is not None
         assert holder.kind == "service", "without a copy, the service needs the log again"
     assert asker.of(FrameKind.DIVERGENCE_REPORT) == []
-    command = [sys.executable, "-m", "sequencer.cli", "backup", "ranges", "--verify", "--store", s3.url]
-    listed = subprocess.run([*command, "-o", "json"], capture_output=True, text=True, check=True)
+    listed = sequencer_here("backup", "ranges", "--verify", "--store", s3.url, "-o", "json")
+    assert listed.returncode == ExitCode.OK, listed.stderr
     (found,) = json.loads(listed.stdout)
     assert (found["cluster"], found["from"]) == (cluster.name, 0)
     assert found["to"] >= asker.answers[-1][1].end

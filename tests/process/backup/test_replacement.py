@@ -41,7 +41,7 @@ def publish(client: Client) -> str:
 
 def test_only_one_of_two_clusters_acts_on_the_outside_world(tmp_path: Path, s3: S3Server) -> None:
     options = ("--init", "--restore", "latest", "--store", s3.url)
-    with Cluster(tmp_path / "old") as old, contextlib.ExitStack() as stack:
+    with Cluster(tmp_path / "old", nodes=1) as old, contextlib.ExitStack() as stack:
         old.leader()
         client = stack.enter_context(Client(list(old.addresses.values()), cluster=old.name))
         copying = CopyProcess(old, s3)
@@ -49,7 +49,7 @@ def test_only_one_of_two_clusters_acts_on_the_outside_world(tmp_path: Path, s3: 
             acknowledged = session.publish(b"a message")
         wait_until_copied(old, s3, acknowledged)
 
-        with Cluster(tmp_path / "copy", options=(*options, "--restore-cluster", old.name)) as copy:
+        with Cluster(tmp_path / "copy", nodes=1, options=(*options, "--restore-cluster", old.name)) as copy:
             records = tmp_path / "said.jsonl"
             (tmp_path / "talker.toml").write_text(f"said = {json.dumps(str(records))}\n", encoding="utf-8")
             given = ("--config", str(tmp_path / "talker.toml"), "--store", s3.url)
@@ -64,7 +64,7 @@ def test_only_one_of_two_clusters_acts_on_the_outside_world(tmp_path: Path, s3: 
         assert publish(client) == ""
 
         with Cluster(
-            tmp_path / "next", options=(*options, "--restore-cluster", old.name, "--replace")
+            tmp_path / "next", nodes=1, options=(*options, "--restore-cluster", old.name, "--replace")
         ) as successor:
             successor.leader()
             assert publish(client) == "replaced"

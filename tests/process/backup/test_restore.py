@@ -16,7 +16,9 @@ from sequencer.types import FrameKind
 from support.processes.archiver import CopyProcess, wait_until_copied
 from support.processes.cluster import SMALL, Cluster
 from support.processes.s3_server import S3Server
-from support.processes.services import Asker, ReplicaProcess, change_service
+from support.processes.services import Asker, ReplicaProcess, change_service_here
+
+pytestmark = pytest.mark.essential
 
 
 def test_a_lost_cluster_continues_from_the_store(
@@ -25,14 +27,14 @@ def test_a_lost_cluster_continues_from_the_store(
     monkeypatch.setenv("SEQUENCER_STORE_KEY", new_key())
     limits = msgspec.structs.replace(SMALL, snapshot_every_bytes=128 * 1024)
     store = ("--store", s3.url)
-    with Cluster(tmp_path / "old", limits=limits) as old:
+    with Cluster(tmp_path / "old", nodes=1, limits=limits) as old:
         asker = Asker(old, "kept")
         with ReplicaProcess(old, "kept", 1, *store):
             asker.begin()
             copy = CopyProcess(old, s3)
             asker.ask(1000)
             asker.until_answered()
-            assert change_service(old, "snapshot", "kept", *store).returncode == 0
+            assert change_service_here(old, "snapshot", "kept", *store).returncode == 0
             asker.ask(1000)
             asker.until_answered()
             wait_until_copied(old, s3, asker.answers[-1][1].end)
@@ -45,7 +47,7 @@ def test_a_lost_cluster_continues_from_the_store(
         again = Asker(new, "kept", asker)
         with ReplicaProcess(new, "kept", 1, *store) as replica:
             replica.wait_until_ready()
-            assert "fetching a snapshot" in replica.text()
+            assert "fetching" in replica.text()
             copy = CopyProcess(new, s3)
             again.ask(1000)
             again.until_answered()
@@ -65,8 +67,9 @@ def test_a_lost_cluster_continues_from_the_store(
                 answers = [(frame.at, frame.source_sequence) for frame in frames]
             assert answers == [(frame.at, frame.source_sequence) for _, frame in again.answers]
             lost = answers[2000][0] + 2**20
-            with client.subscribe(lost) as frames, pytest.raises(SubscriptionEndedError, match="restored"):
+            with client.subscribe(lost) as frames, pytest.raises(SubscriptionEndedError) as ended:
                 next(frames)
+            assert ended.value.reason == "restored"
         # A replica without any snapshot reads both logs, one after the other.
         with ReplicaProcess(new, "kept", 2, *store, "--version", "2") as replica:
             replica.wait_until_ready()

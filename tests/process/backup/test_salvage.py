@@ -24,6 +24,7 @@ from sequencer.node.config_file import config_to_json, read_config
 from sequencer.node.native import init_node
 from sequencer.node.salvaging import salvage_log
 from sequencer.object_store import ObjectStore
+from support.expected import expect
 from support.processes.cluster import SMALL, flip_bit
 from support.processes.dev_cluster import WAIT_S
 from support.processes.site import Site
@@ -113,10 +114,13 @@ def test_any_half_has_every_message_and_never_starts_again(scene, members):
     scene.store_the_beginning()
     done = scene.take_turns(*members)
     assert scene.restore().position == done.position > scene.last
+    texts = set()
     for config in map(scene.configs.get, members):
         for start in (_native.Node, _native.Node.init):
-            with pytest.raises(StorageError, match="sealed"):
+            with pytest.raises(StorageError) as refused:
                 start(config_to_json(config))
+            texts.add(str(refused.value).replace(config.directory, "DIRECTORY"))
+    expect("\n".join(sorted(texts)))
 
 
 def test_it_can_be_interrupted_at_each_write(written, tmp_path):
@@ -156,7 +160,9 @@ def test_the_other_site_adds_nothing_when_it_returns(scene):
 
 
 def test_one_of_four_is_too_few(scene):
-    assert "members 1, 2, 3 may have committed more" in scene.refusal(4).text
+    problem = scene.refusal(4)
+    assert problem.code == "salvage_unfinished"
+    expect(problem.text, numbers=True)
 
 
 def test_a_running_member_and_memory_durability_are_refused(scene):
@@ -173,7 +179,9 @@ def test_a_running_member_and_memory_durability_are_refused(scene):
 def test_a_member_that_has_lost_acknowledged_bytes_does_not_count(scene):
     base = max(one.base for one in read_segments(scene.log(4)) if one.base <= scene.last)
     flip_bit(segment_path(scene.log(4), base), FRAMES_AT + scene.last - base + 8)
-    assert "member 4 does not count" in scene.refusal(3, 4).text
+    problem = scene.refusal(3, 4)
+    assert problem.code == "salvage_unfinished"
+    expect(problem.text, numbers=True)
     assert scene.take_turns(2, 3).position > scene.last
 
 
@@ -194,7 +202,9 @@ def test_a_backup_that_cannot_be_restored_is_refused(scene):
 def test_it_is_too_late_after_a_replacement(scene):
     scene.store_the_beginning()
     scene.restore()
-    assert "has replaced this one before the salvage" in scene.refusal(3, 4).text
+    problem = scene.refusal(3, 4)
+    assert problem.code == "salvage_conflict"
+    expect(problem.text)
 
 
 def survivor(node, end, *lists, data=1):

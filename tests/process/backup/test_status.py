@@ -19,6 +19,7 @@ from sequencer.client.blocking import Client
 from sequencer.local.setup import free_ports
 from sequencer.object_store import ObjectStore
 from support.environment import ManualClock, immediate
+from support.expected import expect
 from support.processes.archiver import CopyProcess, run_backup
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import wait_for
@@ -50,7 +51,7 @@ def test_a_cluster_is_closed_while_a_store_is_down_and_opened_only_with_its_stor
     (first / "file").touch()
     link("data")
     with ExitStack() as stack:
-        cluster = stack.enter_context(Cluster(tmp_path / "old"))
+        cluster = stack.enter_context(Cluster(tmp_path / "old", nodes=1))
         copy = CopyProcess(cluster, None, "--store", str(second), "--metrics", address, url=str(first))
         stack.callback(copy.kill)
         cluster.leader()
@@ -72,7 +73,7 @@ def test_a_cluster_is_closed_while_a_store_is_down_and_opened_only_with_its_stor
         restore_cluster([ObjectStore(str(second))], cluster=str(uuid4()), is_replacement=True)
         wait_for(lambda: is_closed() or None, "a closed cluster")
         status = Admin(Connection(admin_endpoints=[cluster.admin(cluster.leader()).url])).status()
-        assert any("has replaced it" in line for line in headlines(status))
+        expect(headlines(status)[1])
         link("data")
         for options in ((), ("--store", str(tmp_path / "typo"))):
             done = run_backup(cluster, "activate", *options)
@@ -85,7 +86,7 @@ def test_a_cluster_is_closed_while_a_store_is_down_and_opened_only_with_its_stor
 
 def test_the_commit_position_is_that_of_the_leader_or_is_known_to_be_old(tmp_path):
     store, clock = ObjectStore(str(tmp_path / "store")), ManualClock()
-    with Cluster(tmp_path / "old") as cluster:
+    with Cluster(tmp_path / "old", nodes=1) as cluster:
         addresses = list(cluster.addresses.values())
         # It reads nothing, like one that waits for its store.
         archiver = Archiver(
@@ -96,7 +97,7 @@ def test_the_commit_position_is_that_of_the_leader_or_is_known_to_be_old(tmp_pat
         clock.sleep(100)
         status = monitor.status()
         assert (status.commit_age_s, status.stores[0].waiting_s) == (None, 100.0)
-        assert "no leader answers" in status.stores[0].trouble
+        expect(status.stores[0].trouble)
         assert not status.stores[0].is_restorable
         with Client(addresses, cluster=cluster.name) as client, client.open_session("writer") as session:
             for waiting_s in (0.0, 100.0):

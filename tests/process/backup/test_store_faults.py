@@ -14,6 +14,7 @@ from sequencer.client.blocking import Client
 from sequencer.errors import StorageError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
+from support.expected import expect
 from support.logs.stored import check_listings
 from support.processes.archiver import CopyProcess, wait_until_copied
 from support.processes.cluster import Cluster, small_disk
@@ -50,7 +51,7 @@ def test_a_bucket_lists_from_a_name_on_and_deletes_in_batches(s3: S3Server) -> N
 
 def test_the_copy_follows_through_a_slow_network(tmp_path: Path, s3: S3Server) -> None:
     with (
-        Cluster(tmp_path / "nodes") as cluster,
+        Cluster(tmp_path / "nodes", nodes=1) as cluster,
         StoreProxy(s3, delay_s=0.2, lost=1) as proxy,
     ):
         cluster.leader()
@@ -72,7 +73,7 @@ def test_a_clock_that_is_an_hour_off_is_named(tmp_path: Path, s3: S3Server) -> N
     shifted = {**os.environ, "LD_PRELOAD": str(library)}
     done = subprocess.run(command, env=shifted, capture_output=True, text=True, check=False)
     assert done.returncode != 0
-    assert "clock" in done.stderr, done.stderr
+    expect(done.stderr)
 
 
 def test_a_full_disk_ends_a_download_and_leaves_nothing(tmp_path: Path, s3: S3Server) -> None:

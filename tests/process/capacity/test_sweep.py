@@ -43,7 +43,7 @@ def test_each_message_counts_once_whatever_its_outputs_and_a_halt_names_it(tmp_p
             assert max(weight for _, weight in measured.round_trips) <= in_flight
         assert service.count_unanswered() == 20
         assert service.generator.outputs == {703: 30, 704: 10}
-        with pytest.raises(FailedError, match=r"halted at message 42: .*no such number of outputs"):
+        with pytest.raises(FailedError, match=r"\b42\b.*no such number of outputs"):
             service.measure(Stretch(1, 0, 2, 2))
     assert not list(tmp_path.iterdir())
 

@@ -51,7 +51,7 @@ def test_every_message_is_answered_once(option: str, service: str, replicas: int
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    with Cluster(tmp_path) as cluster:
+    with Cluster(tmp_path, nodes=1) as cluster:
         yield cluster
 
 

@@ -4,6 +4,7 @@ Nodes, replicas, a gateway, a reader and clients are real. Commands run in this 
 """
 
 import json
+import re
 from decimal import Decimal
 from pathlib import Path
 
@@ -13,9 +14,10 @@ from sequencer.cli.app import run
 from sequencer.client.blocking import Client
 from sequencer.errors import RejectedError
 from sequencer.local import ClusterSettings, Process, run_cluster
+from support.expected import expect
 from support.machines.loose_shop import LooseOrder
 from support.machines.typed_shop import Filled, Held, Order, Side
-from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.dev_cluster import WAIT_S, problem_in, sequencer_here, wait_for
 
 SHOP = "support.machines.typed_shop"
 LOOSE = "support.machines.loose_shop:LooseCash"
@@ -41,6 +43,12 @@ def sequencer(capfd):
         return printed
 
     return command
+
+
+def problem(*words):
+    done = sequencer_here(*words, "-o", "json")
+    assert done.returncode == 1, done
+    return problem_in(done)
 
 
 def start_cash(cluster, *schemas, machine=f"{SHOP}:Cash"):
@@ -82,7 +90,8 @@ def test_tools_decode_without_the_code(cluster, sequencer):
         "log", "dump", "--kind", "message"
     )
     assert "enum" in sequencer("publish", "--type", "Order", '{"price": 1, "side": 3}', code=2)
-    assert "It has Filled, Held, Order." in sequencer("publish", "--type", "Odrer", "{}", code=1)
+    unknown = problem("publish", "--type", "Odrer", "{}")
+    assert (unknown["code"], "Filled, Held, Order" in unknown["text"]) == ("no_such_message", True)
     held = json.loads(sequencer("schema", "show", "Held", "-o", "json"))["messages"][0]
     assert held["owner"] == "service cash"
     assert {one["name"] for one in held["forms"][0]["users"]} == {"cash", "desk", "mail"}
@@ -91,9 +100,9 @@ def test_tools_decode_without_the_code(cluster, sequencer):
     table = pyarrow.parquet.read_table("orders.parquet", columns=["price", "side"])
     assert table.to_pylist() == [{"price": PRICE, "side": "SELL"}]
 
-    assert sequencer("schema", "check", LOOSE).endswith("no break.\n")
-    assert "Nothing was checked" in sequencer("schema", "check", "support.machines.services:Echo", code=1)
-    assert "is not deleted" in sequencer("schema", "forget", "cash", code=1)
+    expect(sequencer("schema", "check", LOOSE).splitlines()[-1])
+    assert problem("schema", "check", "support.machines.services:Echo")["code"] == "not_in_catalogue"
+    assert problem("schema", "forget", "cash")["code"] == "not_deleted"
     sequencer("schema", "forget", "desk")
     sequencer("reader", "delete", "mail")
     assert [one.name for one in cluster.admin.schemas.catalogue().parts] == ["cash"]
@@ -110,7 +119,7 @@ def test_a_client_refuses_what_the_service_would_skip_until_the_service_reads_it
             lambda one: session.publish_many([good, one, good]),
         ):
             send(good)
-            with pytest.raises(RejectedError, match=r"service cash would skip it: .*`side`") as refused:
+            with pytest.raises(RejectedError, match=r"cash.*`side`") as refused:
                 send(bad)
             assert refused.value.kind == "invalid_message"
         assert len(list(client.subscribe(live=False, schemas=[Order]))) == 7
@@ -127,15 +136,17 @@ def test_a_released_schema_goes_to_the_service_that_emits_it(cluster, sequencer)
         session.publish(Order(PRICE, Side.BUY))
         wait_for(lambda: "`sequencer schema release 703`" in book.log.read_text() or None, "the advice")
         book.stop()
-        assert "service cash emits schema 703, or registers it" in sequencer("schema", "release", 703, code=1)
+        expect(sequencer("schema", "release", 703, code=1), numbers=True)
         cash.stop()
         start_cash(cluster, 701)
-        assert sequencer("schema", "release", "Filled") == "Schema 703 no longer belongs to clients.\n"
-        assert sequencer("schema", "release", "Filled") == "Schema 703 has no owner.\n"
+        expect(sequencer("schema", "release", "Filled"), numbers=True)
+        assert 703 not in cluster.admin.schemas.catalogue().owners
+        expect(sequencer("schema", "release", "Filled"), numbers=True)
         cluster.start_replica([f"{SHOP}:Book"], service="book")
         assert "Filled(price=" in sequencer("subscribe", "--class", "Filled", "--count", 1)
-        with pytest.raises(RejectedError, match="not_owner"):
+        with pytest.raises(RejectedError) as refused:
             session.publish(Filled(PRICE))
+        assert refused.value.kind == "not_owner"
 
 
 def test_a_deleted_service_does_not_repeat_the_answers_of_its_successor(cluster, sequencer):
@@ -167,7 +178,7 @@ def test_a_deleted_service_does_not_repeat_the_answers_of_its_successor(cluster,
         order(3)
 
         returned = start("cash")
-        wait_for(lambda: "run its code as till" in returned.log.read_text() or None, "the advice")
+        wait_for(lambda: re.search(r"already_answered.*\btill\b", returned.log.read_text()), "the advice")
         returned.stop()
         sequencer("service", "delete", "cash")
         start("till")

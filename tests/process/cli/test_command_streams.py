@@ -15,6 +15,7 @@ from typing import IO, Any
 import pytest
 from sequencer.cli import log as log_command
 from sequencer.cli.exits import ExitCode
+from support.expected import expect
 from support.logs.files import LogWriter
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "exchange"
@@ -99,7 +100,7 @@ def test_a_reader_of_the_example_may_leave(unread: int) -> None:
 def test_a_failure_is_one_whoever_reads(tmp_path: Path, unread: int) -> None:
     result = run("log", "dump", tmp_path, stdout=unread)
     assert result.returncode == ExitCode.FAILED
-    assert b"contains no log" in result.stderr
+    expect(result.stderr.decode())
 
 
 def test_lost_diagnostics_do_not_matter(tmp_path: Path, unread: int) -> None:
@@ -112,7 +113,7 @@ def test_lost_output_is_a_failure(log: Path) -> None:
     with Path("/dev/full").open("wb") as full:
         result = run("log", "dump", log, stdout=full)
     assert result.returncode == ExitCode.FAILED
-    assert result.stderr.endswith(b"Standard output cannot be written: No space left on device.\n")
+    expect(result.stderr.replace(NOTE, b"").decode())
 
 
 def test_a_command_needs_no_standard_output(log: Path) -> None:
@@ -142,7 +143,7 @@ def test_a_closed_standard_input_is_named():
     command = f'exec "{sys.executable}" -m sequencer.cli publish - <&-'
     result = subprocess.run(["sh", "-c", command], stderr=subprocess.PIPE, check=False, timeout=WAIT_S)
     assert result.returncode == ExitCode.FAILED
-    assert result.stderr.startswith(b"Standard input is closed.")
+    expect(result.stderr.decode())
 
 
 def test_tracebacks_and_unhandled_log_records_are_escaped():

@@ -15,7 +15,14 @@ import pytest
 from sequencer._cluster_file import read_local_cluster
 from sequencer.cli.exits import ExitCode
 from sequencer.client import blocking
-from support.processes.dev_cluster import WAIT_S, DevCluster, running, sequencer, wait_for
+from support.expected import expect
+from support.processes.dev_cluster import (
+    WAIT_S,
+    DevCluster,
+    running,
+    sequencer_here,
+    wait_for,
+)
 
 
 @pytest.fixture(scope="module")
@@ -29,7 +36,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevCluster]:
 def test_the_command_line_publishes_and_reads(cluster: DevCluster) -> None:
     published = cluster.run("publish", "grüße", "\udcff", "--session", "command-line")
     assert published.returncode == 0, published.stderr
-    assert published.stderr == "2 messages published.\n"
+    expect(published.stderr, numbers=True)
     first, second = map(int, published.stdout.split())
     read = cluster.run("subscribe", "--from", str(first), "--count", "2", "--kind", "message")
     assert read.returncode == 0, read.stderr
@@ -37,7 +44,8 @@ def test_the_command_line_publishes_and_reads(cluster: DevCluster) -> None:
     assert [line.split()[0] for line in lines] == [str(first), str(second)]
     assert [line.split()[-1] for line in lines] == ["grüße", "0xff"]
     frames = [
-        json.loads(line) for line in cluster.run("subscribe", "--no-follow", "-o", "json").stdout.splitlines()
+        json.loads(line)
+        for line in cluster.run_here("subscribe", "--no-follow", "-o", "json").stdout.splitlines()
     ]
     assert [frame.get("text") for frame in frames if frame["position"] in {first, second}] == ["grüße", None]
     assert {frame["kind"] for frame in frames} >= {"new_term", "session_open", "message"}
@@ -66,7 +74,7 @@ def test_lines_of_standard_input_are_published(cluster: DevCluster) -> None:
     assert events[-1] == {"event": "finished", "messages": 20_000}
     positions = [event["position"] for event in events[:-1]]
     assert len(positions) == 20_000 and positions == sorted(set(positions))
-    read = cluster.run(
+    read = cluster.run_here(
         "subscribe", "--from", str(positions[0]), "--kind", "message", "--count", "20000", "-o", "json"
     )
     frames = [json.loads(line) for line in read.stdout.splitlines()]
@@ -86,7 +94,7 @@ def test_a_line_is_published_before_the_next_is_written(cluster: DevCluster) -> 
             assert process.stdout.readline().strip().isdigit()
         process.send_signal(signal.SIGINT)
         assert process.wait(WAIT_S) == ExitCode.FAILED
-        assert process.stderr.read() == "Interrupted: 3 messages published.\n"
+        expect(process.stderr.read(), numbers=True)
 
 
 def test_watching_ends_with_ctrl_c(cluster: DevCluster) -> None:
@@ -152,7 +160,8 @@ def test_everything_is_published_though_nobody_reads_the_positions(
         check=False,
         timeout=WAIT_S,
     )
-    assert (result.returncode, result.stderr) == (0, "20000 messages published.\n")
+    assert result.returncode == 0
+    expect(result.stderr, numbers=True)
 
 
 def test_the_log_of_a_node_that_runs_verifies(cluster: DevCluster) -> None:
@@ -166,13 +175,13 @@ def test_the_log_of_a_node_that_runs_verifies(cluster: DevCluster) -> None:
             directory = cluster.directory / f"node-{node}"
 
             def look(directory: Path = directory) -> str | None:
-                dumped = sequencer(
+                dumped = sequencer_here(
                     "log", "dump", directory, "--from", str(position), "--count", "1", "-o", "json"
                 )
                 return dumped.stdout or None
 
             assert json.loads(wait_for(look, "the frame on a follower's disk"))["text"] == payload.decode()
-            verified = sequencer("log", "verify", directory, "-o", "json")
+            verified = sequencer_here("log", "verify", directory, "-o", "json")
             assert verified.returncode == 0, verified.stderr
             assert json.loads(verified.stdout)["health"] == "clean"
-            assert sequencer("log", "tail", directory).returncode == 0
+            assert sequencer_here("log", "tail", directory).returncode == 0

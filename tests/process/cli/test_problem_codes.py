@@ -1,4 +1,7 @@
-"""One mistake has one code in all commands, and its advice works from where the user stands."""
+"""One mistake has one code in all commands, and its advice works from where the user stands.
+
+The node is real, and the commands run in this process.
+"""
 
 import json
 import re
@@ -6,14 +9,14 @@ import shlex
 
 import pytest
 from sequencer.cli.exits import ExitCode
-from support.processes.dev_cluster import running, sequencer
+from support.processes.dev_cluster import problem_in, running, sequencer_here
 
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     with running(tmp_path_factory.mktemp("codes") / "cluster", "--nodes", "1") as found:
-        assert found.ask("wait", "cluster") == {"ok": True, "state": "ready"}
-        assert found.run("publish", "hello").returncode == 0
+        assert found.ask_here("wait", "cluster") == {"ok": True, "state": "ready"}
+        assert found.run_here("publish", "hello").returncode == 0
         yield found
 
 
@@ -46,20 +49,19 @@ def cluster(tmp_path_factory):
     ],
 )
 def test_a_mistake_has_its_code(cluster, line, code):
-    done = cluster.run(*line.split(), "-o", "json")
-    (printed,) = (one for one in (done.stdout + done.stderr).splitlines() if one.startswith("{"))
-    assert json.loads(printed)["problem"]["code"] == code
+    done = cluster.run_here(*line.split(), "-o", "json")
+    assert problem_in(done)["code"] == code
 
 
 @pytest.mark.parametrize(
     ("line", "kind"), [("leader transfer 9", "not_a_member"), ("trim 99999999", "trim_held")]
 )
 def test_a_refusal_with_advice_keeps_its_object_and_its_exit_code(cluster, line, kind):
-    done = cluster.run(*line.split(), "-o", "json")
+    done = cluster.run_here(*line.split(), "-o", "json")
     assert (done.returncode, json.loads(done.stdout)["kind"]) == (ExitCode.REFUSED, kind)
 
 
 @pytest.mark.parametrize(("line", "shown"), [("trace 7", "hello"), ("leader transfer 9", "leader")])
 def test_the_advice_reads_the_same_cluster(cluster, line, shown):
-    (advised,) = re.findall("`sequencer ([^`]+)`", cluster.run(*line.split()).stderr)
-    assert shown in sequencer(*shlex.split(advised)).stdout
+    (advised,) = re.findall("`sequencer ([^`]+)`", cluster.run_here(*line.split()).stderr)
+    assert shown in sequencer_here(*shlex.split(advised)).stdout

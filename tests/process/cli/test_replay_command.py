@@ -5,10 +5,8 @@ killed node, and a copy of its data. Processes, loopback sockets and files are r
 """
 
 import json
-import os
+import re
 import shutil
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -16,55 +14,51 @@ import pytest
 from sequencer.cli.exits import ExitCode
 from sequencer.local.cluster import data_path
 from sequencer.types import FrameKind
+from support.expected import expect
 from support.machines.services import LATER
 from support.processes.cluster import SMALL, Cluster
-from support.processes.dev_cluster import WAIT_S
+from support.processes.dev_cluster import problem_in, sequencer, sequencer_here
 from support.processes.services import TESTS, Asker, ReplicaProcess
 
 COUNT = 3000
 
 
-@pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    """Run three nodes with small segments, so that their logs have several files."""
-    with Cluster(tmp_path, limits=SMALL) as cluster:
-        yield cluster
+@pytest.fixture(scope="module")
+def recorded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Cluster, Asker, Path, int]]:
+    """Return a cluster with several segments, its client, the state of a stopped replica, and the killed leader."""
+    with Cluster(tmp_path_factory.mktemp("recorded"), limits=SMALL) as cluster:
+        asker = Asker(cluster, "echo")
+        with ReplicaProcess(cluster, "echo", 1) as one, ReplicaProcess(cluster, "echo", 2):
+            asker.begin()
+            asker.ask(COUNT)
+            # The leader is killed, so that the log has a second term.
+            cluster.kill(leader := cluster.leader())
+            asker.ask(20, LATER, 10_000_000)
+            asker.until_answered()
+            asker.until(lambda: bool(asker.of(FrameKind.PROGRESS)), "progress")
+            assert one.stop() == ExitCode.OK
+            asker.ask(500)
+            asker.until_answered()
+        yield cluster, asker, one.state, leader
 
 
-def replay(machine: str, log: Path, *options: str | Path) -> subprocess.CompletedProcess[str]:
-    """Run the command, and wait until it exits."""
-    return subprocess.run(
-        [
-            *(sys.executable, "-m", "sequencer.cli", "replay", f"support.machines.services:{machine}"),
-            *("--log", str(log), "--service", "echo", *map(str, options)),
-        ],
-        cwd=TESTS,
-        capture_output=True,
-        text=True,
-        check=False,
-        timeout=WAIT_S,
-        env={**os.environ, "COLUMNS": "200"},
-    )
+@pytest.fixture(autouse=True)
+def _beside_the_code(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(TESTS)
 
 
-def test_what_a_cluster_has_recorded_is_replayed(cluster: Cluster) -> None:
-    asker = Asker(cluster, "echo")
-    with ReplicaProcess(cluster, "echo", 1) as one, ReplicaProcess(cluster, "echo", 2):
-        asker.begin()
-        asker.ask(COUNT)
-        # The leader is killed, so that the log has a second term.
-        cluster.kill(leader := cluster.leader())
-        asker.ask(20, LATER, 10_000_000)
-        asker.until_answered()
-        asker.until(lambda: bool(asker.of(FrameKind.PROGRESS)), "progress")
-        assert one.stop() == ExitCode.OK
-        asker.ask(500)
-        asker.until_answered()
+def replay(machine, log, *options, run=sequencer_here):
+    """Run the command, by default in this process."""
+    return run("replay", f"support.machines.services:{machine}", "--log", log, "--service", "echo", *options)
+
+
+def test_what_a_cluster_has_recorded_is_replayed(recorded) -> None:
+    cluster, asker, state, leader = recorded
     (node, *_) = cluster.running
     log = data_path(cluster.directory, node)
     assert cluster.closed_segments(node)
 
-    same = replay("Echo", log, "-o", "json")
+    same = replay("Echo", log, "-o", "json", run=sequencer)
     assert (same.returncode, same.stderr) == (ExitCode.OK, ""), (same.stdout, same.stderr)
     facts = json.loads(same.stdout)
     assert (facts["is_equal"], facts["outputs"], facts["messages"]) == (True, asker.asked, asker.asked)
@@ -88,12 +82,15 @@ def test_what_a_cluster_has_recorded_is_replayed(cluster: Cluster) -> None:
     )
     told = replay("Wrong", log)
     assert told.returncode == ExitCode.DIFFERENT
-    assert f"first difference: output at position {frame.at} (epoch 1, k 10)" in told.stdout
+    (line,) = (
+        one for one in told.stdout.splitlines() if re.findall(r"\d+", one)[:3] == [str(frame.at), "1", "10"]
+    )
+    expect(line)
 
     # The replay starts from the snapshot that a replica saved when it stopped, and compares all later outputs.
-    (snapshot,) = one.state.glob("snapshot-*")
+    (snapshot,) = state.glob("snapshot-*")
     begin = int(snapshot.name.rpartition("-")[2])
-    rest = replay("Echo", log, "--state", one.state, "--from", str(begin), "-o", "json")
+    rest = replay("Echo", log, "--state", state, "--from", str(begin), "-o", "json")
     assert rest.returncode == ExitCode.OK, rest.stderr
     facts = json.loads(rest.stdout)
     assert (facts["begin"], facts["is_equal"]) == (begin, True)
@@ -107,16 +104,11 @@ def test_what_a_cluster_has_recorded_is_replayed(cluster: Cluster) -> None:
     assert 0 < json.loads(part.stdout)["outputs"] <= asker.asked
 
 
-def test_what_cannot_be_replayed_is_said(cluster: Cluster) -> None:
-    asker = Asker(cluster, "echo")
-    with ReplicaProcess(cluster, "echo", 1):
-        asker.begin()
-        asker.until_answered()
-    log = data_path(cluster.directory, 1)
-    cluster.wait_until_all_agree()
-    for options, code, text in (
-        (("--service", "nobody"), ExitCode.CONFIGURATION, "Registered services: echo"),
-        (("--log", cluster.directory / "nowhere"), ExitCode.FAILED, "nowhere"),
-    ):
-        result = replay("Echo", log, *options)
-        assert (result.returncode, text in result.stderr) == (code, True), (options, result.stderr)
+def test_what_cannot_be_replayed_is_said(recorded) -> None:
+    cluster, *_ = recorded
+    log = data_path(cluster.directory, cluster.running[0])
+    unknown = replay("Echo", log, "--service", "nobody", "-o", "json")
+    assert (unknown.returncode, problem_in(unknown)["facts"]["path"]) == (ExitCode.CONFIGURATION, "service")
+    assert "echo" in problem_in(unknown)["text"]
+    missing = replay("Echo", cluster.directory / "nowhere")
+    assert (missing.returncode, "nowhere" in missing.stderr) == (ExitCode.FAILED, True)

@@ -8,7 +8,8 @@ from pathlib import Path
 
 from sequencer._native import CLUSTER_VERSION
 from sequencer.cli.exits import ExitCode
-from support.processes.dev_cluster import WAIT_S, running, sequencer, wait_for
+from support.expected import expect
+from support.processes.dev_cluster import WAIT_S, problem_in, running, sequencer_here, wait_for
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "accounts"
 
@@ -25,7 +26,7 @@ def started(*words, cwd=None):
 
 def test_a_wait_may_begin_before_the_cluster_and_the_service_exist(tmp_path):
     place = ("--dir", str(folder := tmp_path / "cluster"))
-    early = sequencer("wait", "cluster", *place, "--timeout", "2")
+    early = sequencer_here("wait", "cluster", *place, "--timeout", "2")
     assert (early.returncode, str(folder) in early.stderr) == (ExitCode.UNAVAILABLE, True)
     with (
         started("wait", "cluster", *place) as for_cluster,
@@ -37,14 +38,17 @@ def test_a_wait_may_begin_before_the_cluster_and_the_service_exist(tmp_path):
         assert for_service.poll() is None
         with started("service", "accounts:Accounts", "--client-schema", 101, *place, cwd=EXAMPLE) as replica:
             assert for_service.wait(WAIT_S) == 0
-            other = cluster.run("wait", "service", "accounts", "--replica", "7", "--timeout", "2")
+            other = cluster.run_here("wait", "service", "accounts", "--replica", "7", "--timeout", "2")
             assert (other.returncode, other.stdout) == (ExitCode.UNAVAILABLE, "")
             replica.send_signal(signal.SIGSTOP)
-            stopped = cluster.run("wait", "service", "accounts", "--timeout", "2")
+            stopped = cluster.run_here("wait", "service", "accounts", "--timeout", "2")
             assert stopped.returncode == ExitCode.UNAVAILABLE
             replica.kill()
             replica.wait()
-        assert cluster.run("wait", "service", "accounts", "--timeout", "2").returncode == ExitCode.UNAVAILABLE
+        assert (
+            cluster.run_here("wait", "service", "accounts", "--timeout", "2").returncode
+            == ExitCode.UNAVAILABLE
+        )
 
 
 def test_a_service_is_ready_with_as_many_replicas_as_must_agree_and_a_failed_canary_never(tmp_path):
@@ -58,15 +62,15 @@ def test_a_service_is_ready_with_as_many_replicas_as_must_agree_and_a_failed_can
     code = "import accounts\nfrom sequencer import migrates\nclass Accounts(accounts.Accounts):"
     (tmp_path / "accounts.py").write_text((EXAMPLE / "accounts.py").read_text())
     (tmp_path / "failing.py").write_text(code + failing)
-    with running(folder, "--durability", "memory") as cluster:
+    with running(folder, "--durability", "memory", "--nodes", "1") as cluster:
 
         def waits(*options):
-            return cluster.run("wait", "service", "accounts", *options)
+            return cluster.run_here("wait", "service", "accounts", *options)
 
-        assert cluster.run("wait", "cluster").returncode == 0
+        assert cluster.run_here("wait", "cluster").returncode == 0
         with started(*words, "--replica", 1, cwd=tmp_path):
             assert waits("--replica", "1").returncode == 0
-            assert "1 of 2" in waits("--timeout", "2").stderr
+            expect(problem_in(waits("--timeout", "2", "-o", "json"))["text"], numbers=True)
             canary = (
                 "service",
                 "canary",
@@ -81,7 +85,7 @@ def test_a_service_is_ready_with_as_many_replicas_as_must_agree_and_a_failed_can
             with started(*words, "--replica", 2, cwd=tmp_path), started(*canary, cwd=tmp_path):
                 assert waits().returncode == 0
                 status = ("service", "canary", "status", "accounts")
-                wait_for(lambda: "KeyError" in cluster.run(*status).stdout, "the failure of the canary")
+                wait_for(lambda: "KeyError" in cluster.run_here(*status).stdout, "the failure of the canary")
                 assert waits("--replica", "3", "--timeout", "2").returncode == ExitCode.UNAVAILABLE
 
 
@@ -89,16 +93,19 @@ def test_a_backup_is_ready_once_each_store_can_restore_this_cluster(tmp_path):
     place = ("--dir", folder := tmp_path / "cluster")
     (empty := tmp_path / "empty").mkdir()
     with started("wait", "backup", *place) as early, running(folder, "--nodes", "1") as cluster:
-        assert cluster.run("wait", "cluster").returncode == 0
-        assert cluster.run("wait", "backup", "--timeout", "2").returncode == ExitCode.UNAVAILABLE
+        assert cluster.run_here("wait", "cluster").returncode == 0
+        assert cluster.run_here("wait", "backup", "--timeout", "2").returncode == ExitCode.UNAVAILABLE
         assert early.poll() is None
         with started("backup", "archiver", *place):
             assert early.wait(WAIT_S) == 0
         assert cluster.run("backup", "verify").returncode == 0
-        both = cluster.run("wait", "backup", "--store", folder / "store", "--store", empty, "--timeout", "2")
+        both = cluster.run_here(
+            "wait", "backup", "--store", folder / "store", "--store", empty, "--timeout", "2"
+        )
         assert (both.returncode, str(empty) in both.stderr) == (ExitCode.UNAVAILABLE, True)
-        assert cluster.run("publish", "unstored").returncode == 0
-        stale = cluster.run("wait", "backup", "--timeout", "2")
-        assert (stale.returncode, "lacks the messages" in stale.stderr) == (ExitCode.UNAVAILABLE, True)
+        assert cluster.run_here("publish", "unstored").returncode == 0
+        stale = cluster.run_here("wait", "backup", "--timeout", "2")
+        assert stale.returncode == ExitCode.UNAVAILABLE
+        expect(stale.stderr)
         with started("backup", "archiver", *place):
-            assert cluster.run("wait", "backup").returncode == 0
+            assert cluster.run_here("wait", "backup").returncode == 0

@@ -13,12 +13,14 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from sequencer._problems import problem_of
 from sequencer.client import Client as AsyncClient
 from sequencer.client.blocking import Client
 from sequencer.errors import FencedError, NoAnswerError, SessionClosedError, TimedOutError
 from sequencer.node.config import Durability
 from sequencer.state_machine import MisuseError
 from sequencer.types import FrameKind
+from support.expected import expect, expect_error
 from support.machines.typed import Divide, Doubled, Quotient, Rest
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import WAIT_S, wait_for
@@ -191,8 +193,9 @@ def test_a_call_follows_a_chain_only_on_request(cluster, session):
     machine = "support.machines.typed:Doubler"
     with ReplicaProcess(cluster, "doubler", 1, machine=machine, schemas=()) as doubler:
         doubler.wait_until_ready()
-        with pytest.raises(NoAnswerError, match="name it in `through`"):
+        with expect_error(NoAnswerError) as raised:
             session.call("doubler", Divide(4, 1), Doubled, timeout_s=WAIT_S)
+        assert raised.value.kind == "unknown_query"
         answer = session.call("doubler", Divide(21, 1), Doubled, through=["divider"], timeout_s=WAIT_S)
         assert answer == Doubled(42)
 
@@ -235,12 +238,17 @@ def test_a_condition_sees_each_output_once(session):
 
 
 def test_a_timeout_says_where_the_message_is(cluster, session):
-    # The timeout also covers the way into the log, which a busy host may delay for seconds.
-    with pytest.raises(NoAnswerError, match=r"absent did not answer Divide within 8\.0 s") as raised:
-        session.call("absent", Divide(1, 1), Quotient, timeout_s=8.0)
-    assert raised.value.position == messages_of(cluster, session)[-1].at
-    assert "may have sent nothing" in str(raised.value)
-    with pytest.raises(TimedOutError, match="with Quotient within 0 s"):
+    def time_out():
+        with pytest.raises(NoAnswerError) as raised:
+            session.call("absent", Divide(1, 1), Quotient, timeout_s=0.5)
+        # The timeout also covers the way into the log, which a busy host may delay for seconds.
+        return raised.value.position and raised.value
+
+    error = wait_for(time_out, "a timeout after the acknowledgement")
+    assert error.position == messages_of(cluster, session)[-1].at
+    assert problem_of(error).code == "call_timed_out" and "0.5" in str(error)
+    expect(error)
+    with expect_error(TimedOutError, numbers=True):
         session.ask("absent", Divide(1, 1), Quotient, timeout_s=0)
     with pytest.raises(MisuseError):
         session.call("divider", Divide(1, 1), [Quotient, Rest])
@@ -249,7 +257,7 @@ def test_a_timeout_says_where_the_message_is(cluster, session):
 
 def test_the_first_call_of_a_session_learns_that_the_service_has_sent_nothing(tmp_path):
     with (
-        Cluster(tmp_path, durability=Durability.MEMORY) as cluster,
+        Cluster(tmp_path, nodes=1, durability=Durability.MEMORY) as cluster,
         ReplicaProcess(
             cluster,
             "picky",
@@ -265,8 +273,9 @@ def test_the_first_call_of_a_session_learns_that_the_service_has_sent_nothing(tm
             with connect(cluster) as client, client.open_session(name) as session:
                 # The second call finds a progress with the same state and the same outputs in the log.
                 for _ in range(2):
-                    with pytest.raises(NoAnswerError, match="The service sent nothing for the input"):
+                    with pytest.raises(NoAnswerError) as raised:
                         session.call("picky", Divide(1, 0), Quotient, timeout_s=WAIT_S)
+                    assert raised.value.kind == "unknown_query"
                 assert session.call("picky", Divide(6, 2), Quotient, timeout_s=WAIT_S) == Quotient(3)
 
 
@@ -318,4 +327,5 @@ def test_the_end_of_a_session_tells_each_caller_what_is_known(cluster):
     session, errors = asyncio.run(story())
     assert list(map(type, errors)) == [asyncio.CancelledError, NoAnswerError, SessionClosedError]
     assert errors[1].position == messages_of(cluster, session)[1].at
-    assert str(errors[1]).endswith(f"The message is in the log at {errors[1].position}.")
+    assert str(errors[1].position) in str(errors[1])
+    expect(errors[1])

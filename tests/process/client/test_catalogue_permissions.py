@@ -42,8 +42,9 @@ async def play(cluster):
         ):
             assert (await desk._facts().command(body, source_id=source))["facts"]["permission"] == permission
         assert (await desk._facts().lookup("inputs", "0"))["parts"] == []
-        with pytest.raises(NotAuthorizedError, match="read"):
+        with pytest.raises(NotAuthorizedError) as refused:
             await desk._facts().lookup("catalogue", "0")
+        assert refused.value.facts["permission"] == "read"
 
         first = await operator._facts().lookup("catalogue", "0")
         second = await operator._facts().lookup("catalogue", str(first["next"]))

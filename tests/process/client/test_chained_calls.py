@@ -1,15 +1,18 @@
 """Calls that follow a chain through two services, in both clients. Nodes, replicas and kills are real."""
 
 import asyncio
+import re
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
 import msgspec
 import pytest
+from sequencer._problems import problem_of
 from sequencer.admin import Admin, Connection
 from sequencer.client import Client as AsyncClient
 from sequencer.client.blocking import Client
 from sequencer.errors import NoAnswerError, RejectedError
+from support.expected import expect_error
 from support.machines.chain import IGNORED, LOW, Accepted, Bid, Reserved, TooLow
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import WAIT_S, wait_for
@@ -74,12 +77,13 @@ def test_any_named_service_may_answer(session):
 
 
 def test_a_call_without_an_answer_says_where_its_chain_has_ended(session):
-    with pytest.raises(NoAnswerError, match=r"with schema 812\..*name it in `through`"):
+    with expect_error(NoAnswerError) as raised:
         bid(session, 1, 5, through=[])
-    with pytest.raises(
-        NoAnswerError, match=r"ends with schema 812 of accounts at \d+\. If another"
-    ) as raised:
+    assert (raised.value.kind, problem_of(raised.value).facts["schema_id"]) == ("unexpected_answer", 812)
+    with expect_error(NoAnswerError) as raised:
         bid(session, 2, IGNORED, timeout_s=None)
+    (step,) = problem_of(raised.value).steps
+    assert (raised.value.kind, step.words) == ("unexpected_answer", "schema show 812")
     assert raised.value.position > 0
 
 
@@ -88,12 +92,10 @@ def test_a_wrong_chain_publishes_nothing(house, session):
     with pytest.raises(RejectedError, match="auctoins") as raised:
         bid(session, 1, 5, through=["auctoins"])
     assert raised.value.kind == "unknown_service"
-    with pytest.raises(RejectedError, match="at most 31"):
+    with expect_error(RejectedError, numbers=True):
         bid(session, 1, 5, through=range(1, 33))
     for _ in range(2):
-        with pytest.raises(
-            RejectedError, match="Bid was not sent, because it is handled only by accounts"
-        ) as raised:
+        with pytest.raises(RejectedError, match=r"Bid.*accounts") as raised:
             session.call("auctions", Bid(1, 5), Accepted)
         assert raised.value.kind == "wrong_service"
     after = session.publish(Bid(0, IGNORED))
@@ -101,30 +103,34 @@ def test_a_wrong_chain_publishes_nothing(house, session):
         assert [next(frames).at, next(frames).at] == [before, after]
 
 
+def timeout_after_first_output(session, cents, **options):
+    """Repeat a call until it times out after the output of `accounts`, and return the problem."""
+
+    def look():
+        with pytest.raises(NoAnswerError) as raised:
+            bid(session, 1, cents, **options)
+        problem = problem_of(raised.value)
+        return problem if re.search(r"\b812\b", problem.text) else None
+
+    problem = wait_for(look, "a timeout after the first output")
+    assert (problem.code, [step.command for step in problem.steps]) == ("call_timed_out", ["service status"])
+    return problem
+
+
 def test_a_service_that_is_only_announced_is_waited_for_like_one_that_is_down(house, session):
     admin = Admin(Connection(addresses=tuple(house.cluster.addresses.values()), cluster=house.cluster.name))
     admin.expect(["fraud"])
-
-    def text():
-        with pytest.raises(NoAnswerError) as raised:
-            bid(session, 1, IGNORED, through=["auctions", "fraud"], timeout_s=0.5)
-        return str(raised.value) if "waits for" in str(raised.value) else None
-
-    assert "fraud. See `sequencer service status`" in wait_for(text, "a timeout behind the message")
+    assert (
+        "fraud"
+        in timeout_after_first_output(session, IGNORED, through=["auctions", "fraud"], timeout_s=0.5).text
+    )
     assert bid(session, 2, 5, through=["auctions", "fraud"]) == Accepted(2)
 
 
 def test_a_timeout_names_the_service_that_is_behind(house, session):
-    def text():
-        with pytest.raises(NoAnswerError) as raised:
-            bid(session, 1, 5, timeout_s=1.0)
-        return str(raised.value) if "schema 812" in str(raised.value) else None
-
     house.auctions.pause()
     try:
-        assert "auctions. See `sequencer service status`" in wait_for(
-            text, "a timeout behind the first output"
-        )
+        assert "auctions" in timeout_after_first_output(session, 5, timeout_s=1.0).text
     finally:
         house.auctions.resume()
 

@@ -29,7 +29,7 @@ from sequencer.errors import (
     WindowFullError,
 )
 from sequencer.types import FrameKind, Position
-from support.processes.dev_cluster import WAIT_S, DevCluster, running, sequencer, wait_for
+from support.processes.dev_cluster import WAIT_S, DevCluster, running, sequencer_here, wait_for
 
 T = TypeVar("T")
 
@@ -238,7 +238,7 @@ def test_another_cluster_is_not_talked_to(cluster: DevCluster) -> None:
         await client.close()
 
     asyncio.run(body())
-    result = sequencer("publish", "x", "--connect", addresses[0], "--cluster", OTHER_CLUSTER)
+    result = sequencer_here("publish", "x", "--connect", addresses[0], "--cluster", OTHER_CLUSTER)
     assert result.returncode == ExitCode.FAILED
     assert "wrong_cluster" in result.stderr
 
@@ -439,7 +439,7 @@ def test_publishing_goes_on_over_a_change_of_leader(cluster: DevCluster) -> None
         thread = threading.Thread(target=lambda: session.publish_many(numbers, into=into))
         thread.start()
         wait_for(lambda: len(into) or None, "the first acknowledgement")
-        assert cluster.ask("leader", "transfer")
+        assert sequencer_here("leader", "transfer", "--dir", cluster.directory).returncode == ExitCode.OK
         thread.join(WAIT_S)
         assert len(into) == 30_000
         # The load may have ended before the leader did, so one more message is needed.

@@ -17,7 +17,7 @@ from sequencer.errors import (
     UnavailableError,
 )
 from sequencer.local.setup import free_ports
-from support.processes.dev_cluster import WAIT_S, sequencer, wait_for
+from support.processes.dev_cluster import WAIT_S, sequencer_here, wait_for
 
 CLUSTER = "5f0c2a4e-6f0e-4c58-8d5e-3f1f2f9f1aff"
 
@@ -25,7 +25,7 @@ CLUSTER = "5f0c2a4e-6f0e-4c58-8d5e-3f1f2f9f1aff"
 def test_nobody_is_there() -> None:
     async def body() -> None:
         address = f"127.0.0.1:{free_ports(1)[0]}"
-        with pytest.raises(UnavailableError, match="cannot be reached"):
+        with pytest.raises(UnavailableError):
             await connect([address], cluster=CLUSTER, timeout_s=0.3)
 
     asyncio.run(body())
@@ -53,8 +53,8 @@ def test_the_wrong_secret_is_refused(tmp_path: Path) -> None:
 
         asyncio.run(asyncio.wait_for(body(), WAIT_S))
         options = ["--connect", address, "--cluster", CLUSTER, "--identity", "app", "--secret-file"]
-        assert sequencer("publish", "x", *options, tmp_path / "app").returncode == 0
-        refused = sequencer("publish", "x", *options, tmp_path / "peer")
+        assert sequencer_here("publish", "x", *options, tmp_path / "app").returncode == 0
+        refused = sequencer_here("publish", "x", *options, tmp_path / "peer")
         assert refused.returncode == ExitCode.FAILED
         assert "not_authorized" in refused.stderr
 

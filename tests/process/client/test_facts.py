@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Iterator
+from contextlib import contextmanager
 
 import pytest
 from sequencer._records._reader_records import READER_DATA_BYTES_MAX, reader_group
@@ -37,6 +38,13 @@ def order(cluster, kind, position=0):
     return cluster.tell_leader("/v1/readers/report/orders", body)
 
 
+@contextmanager
+def refused(error, kind, **facts):
+    with pytest.raises(error) as raised:
+        yield
+    assert raised.value.kind == kind and facts.items() <= raised.value.facts.items()
+
+
 async def role_of(client, session):
     """Wait until the session holds the role, and return the arguments of its reports."""
     while (facts := await client._facts().reader("report")).holder != session.id:  # noqa: ASYNC110
@@ -68,15 +76,15 @@ async def play(cluster):
         assert own["cursor"] <= token < found.end
 
         # Each identity has its own groups and sessions, and needs no permission to publish.
-        with pytest.raises(NotAuthorizedError, match="groups"):
+        with refused(NotAuthorizedError, "not_permitted", permission="groups"):
             await facts.reader("other")
-        with pytest.raises(NotAuthorizedError, match="`read` for the whole log"):
+        with refused(NotAuthorizedError, "not_permitted", permission="read"):
             await other._facts().reader("other")
-        with pytest.raises(NotAuthorizedError, match="sessions"):
+        with refused(NotAuthorizedError, "not_permitted", permission="sessions"):
             await other._facts().store_cursor("report", **own)
-        with pytest.raises(NotAuthorizedError, match="publish"):
+        with refused(NotAuthorizedError, "not_permitted", permission="publish"):
             await client.open_session("report/without a role")
-        with pytest.raises(RefusedError, match="stop all instances"):
+        with refused(RefusedError, "reader_active"):
             await asyncio.to_thread(order, cluster, "delete")
 
         await first.close()
@@ -87,7 +95,7 @@ async def play(cluster):
         (shown,) = (await asyncio.to_thread(lambda: cluster.admin(cluster.leader()).status())).readers
         assert shown.is_source and 0 < shown.vacant_ns <= shown.reported_ns
         rewind = (await asyncio.to_thread(order, cluster, "rewind", token))["facts"]["position"]
-        with pytest.raises(RejectedError, match="reader_rewound"):
+        with refused(RejectedError, "reader_rewound"):
             await facts.store_cursor("report", **successor)
 
         cluster.kill(cluster.leader())
@@ -100,4 +108,4 @@ def test_only_the_active_instance_moves_the_cursor_which_survives_the_leader(clu
     cursor = asyncio.run(asyncio.wait_for(play(cluster), 3 * WAIT_S))
     status = cluster.admin(cluster.leader()).status()
     assert [(one.name, one.cursor, one.held_from) for one in status.readers] == [("report", cursor, cursor)]
-    assert status.retention.holder.title == "Reader report"
+    assert (status.retention.holder.kind, status.retention.holder.name) == ("reader", "report")

@@ -7,6 +7,7 @@ import asyncio
 import itertools
 
 import pytest
+from sequencer._problems import problem_of
 from sequencer.client import Client as AsyncClient
 from sequencer.client._batch import select_schemas
 from sequencer.client.blocking import Client
@@ -14,6 +15,7 @@ from sequencer.errors import RejectedError, SubscriptionEndedError
 from sequencer.local.echo_service import NAME
 from sequencer.node.config import Durability
 from sequencer.service.echo import ECHO_ANSWER, ECHO_MESSAGE, EchoAnswer, EchoMessage
+from support.expected import expect_error
 from support.processes.cluster import Cluster
 from support.processes.services import ReplicaProcess
 
@@ -86,15 +88,12 @@ def test_a_follower_filters_and_its_subscriber_continues_after_a_restart(cluster
 
 def test_a_wrong_filter_or_position_is_refused(cluster):
     with connect(cluster) as client:
-        for schemas, text in (
-            ([], "1 to 1024 schemas, not 0"),
-            (range(1025), "not 1025"),
-            ([70_000], "id 70000"),
-        ):
-            with pytest.raises(RejectedError, match=text):
+        for schemas in ([], range(1025), [70_000]):
+            with expect_error(RejectedError, numbers=True):
                 next(client.subscribe(schemas=schemas))
-        with pytest.raises(SubscriptionEndedError, match=r"no_such_position.*no frame begins there"):
+        with pytest.raises(SubscriptionEndedError) as ended:
             next(client.subscribe(8, schemas=[EchoAnswer]))
+        assert (ended.value.reason, problem_of(ended.value).code) == ("no_such_position", "no_frame")
 
 
 def test_each_of_100_callers_receives_at_most_twice_its_answers(cluster):

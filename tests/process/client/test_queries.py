@@ -7,10 +7,8 @@ limit.
 
 import asyncio
 import json
-import os
 import signal
 import subprocess
-import sys
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
@@ -22,9 +20,10 @@ from sequencer.client.blocking import Client, Session
 from sequencer.errors import RejectedError, TimedOutError, UnavailableError
 from sequencer.state_machine import MisuseError
 from sequencer.types import FrameKind, Position, service_id
+from support.expected import expect
 from support.machines.services import ASK, FAIL, HOW_MANY, POISON, Answer, Ask, Counted, Fail, HowMany
 from support.processes.cluster import Cluster
-from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.dev_cluster import WAIT_S, sequencer, sequencer_here, wait_for
 from support.processes.services import ReplicaProcess
 
 TESTS = Path(__file__).parents[2]
@@ -280,23 +279,16 @@ def test_what_cannot_be_answered_is_refused_with_a_reason(cluster: Cluster) -> N
 
 
 @pytest.mark.usefixtures("replicas")
-def test_the_command_prints_the_answer(cluster: Cluster) -> None:
-    def query(*arguments: str) -> subprocess.CompletedProcess[str]:
-        command = [sys.executable, "-m", "sequencer.cli", "query", *arguments]
+def test_the_command_prints_the_answer(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    def query(*arguments: str, run=sequencer_here) -> subprocess.CompletedProcess[str]:
         where = ["--connect", ",".join(cluster.addresses.values()), "--cluster", cluster.name]
-        return subprocess.run(
-            [*command, *where],
-            capture_output=True,
-            text=True,
-            check=False,
-            timeout=WAIT_S,
-            cwd=TESTS,
-            env={**os.environ, "PYTHONPATH": str(TESTS)},
-        )
+        return run("query", *arguments, *where)
+
+    monkeypatch.setenv("PYTHONPATH", str(TESTS))
 
     with client_of(cluster) as client:
         count = count_of(client)
-    found = query(NAME, "support.machines.services:HowMany", '{"padding": 2}', "-o", "json")
+    found = query(NAME, "support.machines.services:HowMany", '{"padding": 2}', "-o", "json", run=sequencer)
     assert found.returncode == 0, found.stderr
     printed = json.loads(found.stdout)
     assert printed["answer"] == {"count": count, "padding": "xx"}
@@ -305,7 +297,7 @@ def test_the_command_prints_the_answer(cluster: Cluster) -> None:
         str(service_id(NAME)), "support.machines.services:HowMany", "--at-least", str(printed["position"])
     )
     assert (by_id.returncode, json.loads(by_id.stdout)["count"]) == (0, count)
-    assert "at position" in by_id.stderr
+    expect(by_id.stderr)
     assert query("nobody", "support.machines.services:HowMany").returncode == 1
     assert query(NAME, "support.machines.services:HowMany", '{"paddin": 2}').returncode == 2
     assert query(NAME, "support.machines.services:Nothing").returncode == 3

@@ -11,11 +11,11 @@ import sys
 from sequencer.client import Client as AsyncClient
 from sequencer.client.blocking import Client
 from sequencer.types import FrameKind
-from support.processes.dev_cluster import WAIT_S, running, sequencer, wait_for
+from support.processes.dev_cluster import WAIT_S, running, sequencer_here, wait_for
 
 
 def copied_end(cluster):
-    shown = cluster.run("backup", "show", "-o", "json")
+    shown = sequencer_here("backup", "show", "-o", "json", "--dir", cluster.directory)
     return max((one["end"] for one in json.loads(shown.stdout or "[]")), default=0)
 
 
@@ -31,7 +31,7 @@ def test_both_clients_read_the_log_from_before_the_restore(tmp_path):
             finally:
                 copy.terminate()
                 copy.wait(WAIT_S)
-    restored = sequencer("backup", "restore", "--dir", old, "--into", new, "--nodes", "1")
+    restored = sequencer_here("backup", "restore", "--dir", old, "--into", new, "--nodes", "1")
     assert restored.returncode == 0, restored.stderr
 
     async def read():

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 import shlex
 import subprocess
 import sys
@@ -18,9 +19,10 @@ from sequencer.local import LocalCluster, LocalNode
 from sequencer.local.cluster import write_cluster
 from sequencer.state_machine import message, upcast
 from sequencer.types import FrameKind, service_id
+from support.expected import expect, expect_error
 from support.machines.typed import Divide, Drift, Pay, Quotient, Rest
 from support.processes.cluster import Cluster
-from support.processes.dev_cluster import WAIT_S, sequencer, wait_for
+from support.processes.dev_cluster import WAIT_S, problem_in, sequencer, sequencer_here, wait_for
 from support.processes.services import TESTS, ReplicaProcess
 
 
@@ -47,7 +49,7 @@ def replica(cluster: Cluster, machine: str, number: int) -> ReplicaProcess:
 def health(cluster: Cluster, name: str, state: str) -> dict[str, Any]:
     def look() -> dict[str, Any] | None:
         (found,) = json.loads(
-            sequencer("service", "status", name, "--dir", cluster.directory, "-o", "json").stdout
+            sequencer_here("service", "status", name, "--dir", cluster.directory, "-o", "json").stdout
         )
         return found if found["state"] == state and (state == "up" or found["down_s"]) else None
 
@@ -74,11 +76,12 @@ def test_a_call_selects_its_answer_or_says_where_its_message_is(cluster: Cluster
         assert session.call(
             "divider", Divide(7, 2), Quotient | Rest, where=lambda one: one.value == 1
         ) == Rest(1)
-        with pytest.raises(NoAnswerError, match="divider did not answer Divide as expected") as raised:
+        with expect_error(NoAnswerError) as raised:
             session.call("divider", Divide(7, 2), Drift, timeout_s=WAIT_S)
-        assert raised.value.position
-        with pytest.raises(RejectedError, match="ervice nobody"):
+        assert raised.value.position and raised.value.kind == "unexpected_answer"
+        with pytest.raises(RejectedError, match="nobody") as refused:
             client.query("nobody", Divide(7, 2), Rest)
+        assert refused.value.kind == "unknown_service"
 
 
 @message(schema=803, version=2)
@@ -108,7 +111,7 @@ def test_a_typed_subscription_converts_old_versions_and_ends_at_an_undecodable_o
             first,
             service_id("divider"),
         )
-        with pytest.raises(UndecodableError, match="Remainder of version 1 at position") as raised:
+        with pytest.raises(UndecodableError, match=r"Remainder\D+1\b") as raised:
             next(messages)
         assert list(messages) == []
     assert asyncio.run(read(raised.value.end)) == [Divide(9, 2), Remainder("1/1")]
@@ -117,7 +120,7 @@ def test_a_typed_subscription_converts_old_versions_and_ends_at_an_undecodable_o
 def test_messages_and_bytes_are_published_in_order(cluster: Cluster) -> None:
     with Client.from_directory(cluster.directory) as client, client.open_session("mixed") as session:
         positions = session.publish_many([Divide(1, 1), b"raw", Divide(2, 1)])
-        with pytest.raises(RejectedError, match="another schema"):
+        with expect_error(RejectedError):
             session.publish(Divide(3, 1), schema_id=9)
         frames = list(client.subscribe(positions[0], live=False, kinds=[FrameKind.MESSAGE]))
     assert [frame.schema_id for frame in frames] == [801, 0, 801]
@@ -133,7 +136,7 @@ def test_a_misspelt_service_and_a_wrong_type_are_refused_before_the_log(cluster)
     wrong = Divide("7", 2)
     with Client.from_directory(cluster.directory) as client, client.open_session("wrong") as session:
         for _ in range(2):
-            with pytest.raises(RejectedError, match="service dividr is not registered") as raised:
+            with pytest.raises(RejectedError, match="dividr") as raised:
                 session.call("dividr", Divide(7, 2), Rest, timeout_s=WAIT_S)
             assert raised.value.kind == "unknown_service"
         positions = Positions()
@@ -185,19 +188,20 @@ def test_indented_json_is_published_and_a_line_without_an_end_is_refused(cluster
 
     (tmp_path / "two.json").write_text(2 * (json.dumps({"whole": 4, "by": 2}, indent=2) + "\n"))
     result = publish(tmp_path / "two.json", "--type", "support.machines.typed:Divide")
-    assert (result.returncode, result.stderr) == (0, "2 messages published.\n")
+    assert result.returncode == 0
+    expect(result.stderr, numbers=True)
     result = publish(Path("/dev/zero"))
     assert result.returncode == 1
-    assert result.stderr.startswith("The message in line 1 of standard input is longer than")
+    expect(result.stderr, numbers=True)
 
 
 def test_a_wrong_field_is_named_and_nothing_is_published(cluster: Cluster) -> None:
     texts = ('{"whole": 1, "by": 1}', '{"whole": 1, "by": "x"}')
-    result = sequencer(
-        "publish", "--type", "support.machines.typed:Divide", *texts, "--dir", cluster.directory
+    result = sequencer_here(
+        "publish", "--type", "support.machines.typed:Divide", *texts, "--dir", cluster.directory, "-o", "json"
     )
     assert (result.returncode, result.stdout) == (2, "")
-    assert "in message 2" in result.stderr
+    expect(problem_in(result)["text"], numbers=True)
 
 
 def test_the_printed_command_repairs_a_halted_service_also_after_an_election(cluster: Cluster) -> None:
@@ -208,11 +212,12 @@ def test_the_printed_command_repairs_a_halted_service_also_after_an_election(clu
     cluster.start(leader)
     cluster.wait_until_all_agree()
     found = health(cluster, "divider", "halted")
-    assert f"service divider has stopped at position {at}" in found["why"]
+    assert (found["problem"]["code"], found["problem"]["facts"]["position"]) == ("service_halted", at)
+    assert str(at) in found["why"]
     (command,) = found["remedies"].values()
     for words in (["status"], ["top", "--once", "--every", "0.1"]):
-        assert command in sequencer(*words, "--dir", cluster.directory).stdout
-    assert sequencer(*shlex.split(command)[1:]).returncode == 0
+        assert command in sequencer_here(*words, "--dir", cluster.directory).stdout
+    assert sequencer_here(*shlex.split(command)[1:]).returncode == 0
     assert health(cluster, "divider", "up")["replicas"] == [1]
 
 
@@ -226,24 +231,25 @@ def test_the_name_of_a_service_and_the_text_of_a_client_stay_text(cluster):
             session.publish(Pay(account))
         assert account in health(cluster, name, "halted")["why"]
         for words in (["status"], ["service", "status"], ["top", "--once", "--every", "0.1"]):
-            shown = sequencer(*words, "--dir", cluster.directory).stdout
+            shown = sequencer_here(*words, "--dir", cluster.directory).stdout
             assert r"no account x\u001b]0;title\u0007\nSecond line" in shown
-            assert f"Service {name}" in shown
+            assert f" {name}" in shown
 
 
 def test_a_divergence_is_traced_to_its_attribute(cluster: Cluster) -> None:
     with replica(cluster, "Drifter", 1) as one:
         one.wait_until_ready()
-    assert "--name drifter" in health(cluster, "drifter", "down")["remedies"]["Start one"]
+    (command,) = health(cluster, "drifter", "down")["remedies"].values()
+    assert "--name drifter" in command
     with replica(cluster, "Drifter", 2) as one, replica(cluster, "Drifter", 3) as other:
         with Client.from_directory(cluster.directory) as client, client.open_session("drift") as session:
             session.publish(Drift())
-        sequencer("service", "snapshot", "drifter", "--dir", cluster.directory)
+        sequencer_here("service", "snapshot", "drifter", "--dir", cluster.directory)
         assert one.wait() == other.wait() == 1
     health(cluster, "drifter", "diverged")
     options = ("--log", cluster.log_directory(1), "--diverged", one.state / "diverged-state-1")
     result = sequencer("replay", "support.machines.typed:Drifter", *options)
-    assert f"Drifter.host is {one.process.pid} instead of" in result.stdout, result.stderr
+    assert re.search(rf"Drifter\.host\D+{one.process.pid}\b", result.stdout), result.stderr
 
 
 @pytest.mark.parametrize("end", ["flush", "close"])
@@ -284,4 +290,4 @@ def test_a_module_that_exits_is_no_success(cluster, tmp_path, monkeypatch):
         [sys.executable, "-m", "sequencer.cli", *words], capture_output=True, text=True, check=False
     )
     assert done.returncode == 3
-    assert "script.py, line 2" in done.stderr
+    assert re.search(r"script\.py\D+2\b", done.stderr)

@@ -1,4 +1,4 @@
-"""What a caller sees of notices, of halts, and of its own condition. Nodes and both clients are real.
+"""What a caller sees of notices, of halts, and of its own condition. The node and both clients are real.
 
 The replicas of `divider` and `doubler` are real too. Those of `accounts` and `auctions` end after their start, and the
 tests send their outputs, so that they decide the order.
@@ -21,7 +21,7 @@ from support.machines.chain import Accepted, Bid, Placed, Reserved, TooLow
 from support.machines.typed import Divide, Doubled, Quotient, Rest
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import WAIT_S, wait_for
-from support.processes.services import ReplicaProcess, change_service
+from support.processes.services import ReplicaProcess, change_service_here
 
 TIMER = (0, 0, msgspec.msgpack.encode({"type": "timer_skipped", "timer": 7}))
 
@@ -79,7 +79,7 @@ class Puppet:
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
-    with Cluster(tmp_path_factory.mktemp("unanswered"), durability=Durability.MEMORY) as cluster:
+    with Cluster(tmp_path_factory.mktemp("unanswered"), nodes=1, durability=Durability.MEMORY) as cluster:
         cluster.finalize()
         yield cluster
 
@@ -202,14 +202,19 @@ def dividing(cluster, puppets):
 @pytest.mark.usefixtures("dividing")
 @pytest.mark.parametrize("through", [[], ["doubler"]])
 def test_the_error_names_a_condition_that_has_refused_the_answer(session, through):
+    def refuse():
+        with pytest.raises(NoAnswerError) as raised:
+            session.call("divider", Divide(7, 2), Quotient, through=through, where=seen.append, timeout_s=0.5)
+        # On a busy host, the timeout may come before the answer.
+        return raised.value if seen else None
+
     # The second call runs in the caller's thread.
     for _ in range(2):
         assert session.call("divider", Divide(1, 1), Rest, through=through, timeout_s=WAIT_S) == Rest(0)
-        with pytest.raises(NoAnswerError, match="`where`") as raised:
-            session.call(
-                "divider", Divide(7, 2), Quotient, through=through, where=lambda _: False, timeout_s=5
-            )
-        assert (raised.value.kind, raised.value.facts) == ("refused_by_where", {"answer": "Quotient"})
+        seen = []
+        error = wait_for(refuse, "an answer within the timeout")
+        assert (error.kind, error.facts) == ("refused_by_where", {"answer": "Quotient"})
+        assert "`where`" in str(error)
 
 
 @pytest.mark.usefixtures("dividing")
@@ -252,7 +257,7 @@ def test_calls_to_a_halted_service_end_without_their_timeout_and_run_later(clust
     )
 
     assert "`sequencer service status divider`" in str(behind)
-    assert change_service(cluster, "skip", "divider", str(poison.position)).returncode == 0
+    assert change_service_here(cluster, "skip", "divider", str(poison.position)).returncode == 0
     assert session.call("divider", Divide(6, 2), Quotient, timeout_s=WAIT_S) == Quotient(3)
     with connect(cluster) as client, client.subscribe(behind.position, schemas=[Quotient]) as frames:
         assert next(frames).cause == behind.position

@@ -5,6 +5,7 @@ import sqlite3
 
 from sequencer.connectors.sql import Projection, Table
 from sequencer.reader import Reader, handles
+from support.expected import expect
 from support.kafka.connectors import Received, Sent
 from support.kafka.scene import running_scene
 from support.processes.dev_cluster import wait_for
@@ -22,6 +23,13 @@ class New(Old):
     @handles(Received)
     def received(self, message, delivery):
         self.sent(message, delivery)
+
+
+def change(scene, name):
+    """Wait until a reader has stopped at a change of its handlers, which the text must name."""
+    problem = scene.problem(name, "handlers_changed")
+    expect(problem.text, numbers=True)
+    return problem
 
 
 def test_a_projection_that_gains_or_loses_a_handler_stops_until_a_person_decides(tmp_path):
@@ -43,14 +51,14 @@ def test_a_projection_that_gains_or_loses_a_handler_stops_until_a_person_decides
         with scene.reader(Old, "report", database=f"sqlite:///{path}"):
             wait_for_rows(2)
         with scene.reader(New, "report", database=f"sqlite:///{path}"):
-            scene.follow(scene.problem("report", "now handles Received"), "rebuild", "--yes")
+            scene.follow(change(scene, "report"), "rebuild", "--yes")
             wait_for_rows(1, 2)
         with scene.reader(Old, "report", database=f"sqlite:///{path}"):
-            scene.follow(scene.problem("report", "no longer handles schema 3702"), "skip")
+            scene.follow(change(scene, "report"), "skip")
         # An order covers one change.
         scene.publish([Received(3), Sent(4)])
         with scene.reader(New, "report", database=f"sqlite:///{path}"):
-            problem = scene.problem("report", "now handles Received")
+            problem = change(scene, "report")
             wait_for_rows(1, 2)
             scene.follow(problem, "skip")
             wait_for_rows(1, 2, 3, 4)
@@ -80,10 +88,10 @@ def test_a_plain_reader_may_gain_a_handler_but_stops_if_it_loses_one(tmp_path):
         deliver(Wide, Received(2))
         scene.publish([Received(3), Sent(4)])
         with scene.reader(Narrow, "mail"):
-            scene.problem("mail", "no longer handles schema 3702")
+            change(scene, "mail")
         deliver(Wide, Sent(5))
         scene.publish([Received(6), Sent(7)])
         with scene.reader(Narrow, "mail"):
-            scene.follow(scene.problem("mail", "no longer handles schema 3702"), "skip")
+            scene.follow(change(scene, "mail"), "skip")
             wait_for(lambda: 7 in numbers or None, "the last message")
     assert numbers == [1, 2, 3, 4, 5, 7]

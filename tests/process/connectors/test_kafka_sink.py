@@ -21,7 +21,7 @@ from sequencer.local import free_ports
 from sequencer.reader import Checkpoint, CheckpointMoved, EffectRefused, Retry, StopReading
 from support.kafka.broker import PASSWORD, broker, login, running_broker, token
 from support.kafka.connectors import Forwarder, Sent
-from support.kafka.fixtures import name, numbers_in, scene, values, wait_for_all
+from support.kafka.fixtures import expect_with, name, numbers_in, scene, values, wait_for_all
 from support.processes.dev_cluster import WAIT_S, wait_for
 
 __all__ = ["broker", "name", "scene"]
@@ -57,6 +57,12 @@ def at(position):
 
 def records(topic, *values, key=None):
     return [Record(topic, value, key, []) for value in values]
+
+
+def stop_of(function, *arguments):
+    with pytest.raises(StopReading) as caught:
+        function(*arguments)
+    return problem_of(caught.value)
 
 
 class TestTransactions:
@@ -110,8 +116,9 @@ class TestTransactions:
     def test_a_topic_that_would_expire_the_checkpoint_is_refused(self, broker, connect, policy):
         topic = broker.create_topic(cleanup_policy=policy)
         sink = connect(checkpoint_topic=topic)
-        with pytest.raises(StopReading, match=r"Set cleanup\.policy=compact for that topic"):
-            sink.read()
+        problem = stop_of(sink.read)
+        assert (problem.code, problem.facts) == ("topic_unfit", {"topic": topic})
+        assert "cleanup.policy=compact" in problem.advice()
         entry = ConfigEntry("cleanup.policy", "compact", incremental_operation=AlterConfigOpType.SET)
         change = ConfigResource(ResourceType.TOPIC, topic, incremental_configs=[entry])
         broker.admin.incremental_alter_configs([change])[change].result(WAIT_S)
@@ -141,7 +148,7 @@ class TestTransactions:
             "MSG_SIZE_TOO_LARGE": records(topic, bytes(6000)),
             "too large": records(topic, bytes(2_000_000)),
             "INVALID_RECORD": records(compacted, b"without a key"),
-            "cannot write to topic 'no name'": records("no name", b""),
+            "'no name'": records("no name", b""),
         }
         for words, wrong in refused.items():
             assert sink.read() is None
@@ -154,7 +161,7 @@ class TestTransactions:
     def test_a_record_may_be_as_large_as_its_topic_permits(self, broker, connect):
         topic, large = broker.create_topic(max_message_bytes="8000000"), [bytes(1_020_000), bytes(7_000_000)]
         narrow, sink = connect(client={"message.max.bytes": 2_000_000}), connect()
-        with pytest.raises(EffectRefused, match=r"`message.max.bytes` \(2000000\)"):
+        with pytest.raises(EffectRefused, match=r"message\.max\.bytes\D+2000000"):
             narrow.commit(records(topic, *large), narrow.read(), at(8))
         # Small records must still go in batches that a usual topic takes.
         small = records(broker.create_topic(), *[bytes(10_000)] * 300)
@@ -215,9 +222,7 @@ class TestTransactions:
         sink.sink.client_properties = lambda: {"oauth_cb": fetch}
         broker.grant("TOPIC", f"sequencer.{name}.checkpoint", "CREATE", "READ", "WRITE", "DESCRIBE_CONFIGS")
         broker.grant("TRANSACTIONAL_ID", f"sequencer.{name}", "WRITE")
-        with pytest.raises(
-            Retry, match=r"`oauth_cb` has failed: ValueError in test_kafka_sink.py, line \d+$"
-        ):
+        with pytest.raises(Retry, match=r"oauth_cb.*ValueError.*test_kafka_sink\.py\D+\d+$"):
             sink.read()
         is_down = False
         sink.commit([], sink.read(), at(8))
@@ -225,8 +230,9 @@ class TestTransactions:
     def test_a_missing_topic_is_created_only_on_request(self, broker, connect, name):
         sink = connect()
         sink.read()
-        with pytest.raises(StopReading, match=f"no topic {name}. Create it, or set `create_topics = true`"):
-            sink.commit(records(name, b"1"), None, at(8))
+        problem = stop_of(sink.commit, records(name, b"1"), None, at(8))
+        assert (problem.code, problem.facts) == ("topic_unfit", {"topic": name})
+        assert "create_topics = true" in problem.advice()
         assert not broker.partitions(name)
         sink = connect(create_topics=True)
         sink.read()
@@ -235,16 +241,15 @@ class TestTransactions:
 
     def test_the_permissions_in_the_advice_suffice(self, broker, connect, name):
         topic, sink = broker.create_topic(), connect(brokers=broker.sasl_address, client=login())
-        with pytest.raises(
-            StopReading, match=r"Write on the transactional id .* Create, Read, Write and Describe"
-        ):
-            sink.read()
+        problem = stop_of(sink.read)
+        assert problem.code == "kafka_denied"
+        expect_with(problem.advice(), name=name)
         own = f"sequencer.{name}.checkpoint"
         broker.grant("TOPIC", own, "CREATE", "READ", "WRITE", "DESCRIBE_CONFIGS")
         broker.grant("TRANSACTIONAL_ID", f"sequencer.{name}", "WRITE")
         assert once_accepted(sink.read) is None
-        with pytest.raises(StopReading, match=f"denies access to topic {topic}"):
-            sink.commit(records(topic, b"1"), None, at(8))
+        problem = stop_of(sink.commit, records(topic, b"1"), None, at(8))
+        assert problem.code == "kafka_denied" and topic in problem.text
         broker.grant("TOPIC", topic, "WRITE")
         once_accepted(lambda: sink.commit(records(topic, b"1"), sink.read(), at(8)))
         wait_for_all(lambda: values(broker, topic), [b"1"])
@@ -301,7 +306,8 @@ class TestSinkInItsHost:
 
         with scene.reader(Impatient, name, brokers=broker.address, topic=topic):
             positions = scene.publish([Sent(0), Sent(1, padding=6000), Sent(2)])
-            problem = scene.problem(name, "Kafka refuses a record")
+            problem = scene.problem(name, "delivery_failed")
+            assert "MSG_SIZE_TOO_LARGE" in problem.text
             assert scene.facts(name).problem_at == positions[1]
             wait_for_all(lambda: numbers_in(broker, topic), [0])
             scene.follow(problem, "skip")
@@ -321,9 +327,11 @@ class TestSinkInItsHost:
         broker.create_topic(topic)
         with scene.reader(Forwarder, name, brokers=broker.address, topic=topic):
             scene.publish([Sent(1)])
-            problem = scene.problem(name, "was deleted and created again")
+            problem = scene.problem(name, "topic_recreated")
             assert not broker.records(topic)
-            scene.follow(problem, "rebuild", "--yes", *re.search(r"`(--from) (\d+)`", problem).groups())
+            scene.follow(
+                problem, "rebuild", "--yes", *re.search(r"`(--from) (\d+)`", problem.advice()).groups()
+            )
             wait_for_all(lambda: numbers_in(broker, topic), [1])
 
     @pytest.mark.parametrize("is_mirrored", [True, False])
@@ -348,7 +356,8 @@ class TestSinkInItsHost:
             if is_mirrored:
                 scene.follow(problem, "rebuild", "--yes")
             else:
-                reader.rebuild(int(re.search(r"use --from (\d+)", problem)[1]))
+                assert f"--from {problem.facts['checkpoint']} " in problem.advice()
+                reader.rebuild(problem.facts["checkpoint"])
             wait_for_all(lambda: numbers_in(broker, first), [0, 1, 2])
 
     def test_a_renamed_sink_continues_with_its_transactional_id(self, broker, scene, name):
@@ -370,6 +379,6 @@ class TestSinkInItsHost:
         with running_broker(tmp_path) as other:
             other.send(other.create_topic(topic), [b"0"])
             with scene.reader(Forwarder, name, brokers=other.address, topic=topic):
-                position = re.search(r"--from (\d+)", scene.problem(name, "reader rebuild"))[1]
+                position = re.search(r"--from (\d+)", scene.problem(name, "checkpoint_missing").advice())[1]
                 scene.cluster.admin.reader(name).rebuild(int(position))
                 wait_for_all(lambda: numbers_in(other, topic), [0, 1])

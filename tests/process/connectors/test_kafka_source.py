@@ -34,10 +34,13 @@ from sequencer.node.config import Limits
 from sequencer.reader import Retry, StopReading
 from sequencer.state_machine import message
 from sequencer.types import FrameKind
+from support.expected import expect
 from support.kafka.broker import broker, login, running_broker, token
 from support.kafka.connectors import Received, Receiver
 from support.kafka.fixtures import (
+    advises,
     commands,
+    expect_with,
     name,
     numbers_in,
     numbers_of,
@@ -48,7 +51,7 @@ from support.kafka.fixtures import (
     wait_for_all,
 )
 from support.kafka.scene import running_scene
-from support.processes.dev_cluster import WAIT_S, sequencer, wait_for
+from support.processes.dev_cluster import WAIT_S, problem_in, wait_for
 from support.shown_output import ROOT, blocks
 
 __all__ = ["broker", "commands", "name", "scene"]
@@ -78,11 +81,11 @@ class TestSource:
         config = {"brokers": broker.address, "topics": [topic := broker.create_topic(partitions=2)]}
         broker.send(topic, [b"no number"], partition=1)
         with scene.reader(Receiver, name, **config):
-            problem = scene.problem(name, "has failed in `command`")
-        begin = scene.facts(name).end
+            problem = scene.obstacle(name, "record", 1, 0)
+        begin, recorded = scene.facts(name).end, scene.facts(name).problem
         with scene.reader(Receiver, name, **config):
             assert scene.cluster.admin.reader(name).retry(wait_s=WAIT_S).outcome == "stopped"
-            assert {one["problem"] for one in reports(scene, name, begin)} == {problem}
+            assert {one["problem"] for one in reports(scene, name, begin)} == {recorded}
             scene.follow(problem, "skip")
 
     def test_attempts_during_an_outage_add_no_records(self, broker, scene, name):
@@ -95,7 +98,7 @@ class TestSource:
 
         broker.send(topic := broker.create_topic(), texts([0]))
         with scene.reader(Waiting, name, brokers=broker.address, topics=[topic]):
-            scene.problem(name, "The directory is down", "retrying")
+            assert "The directory is down" in scene.problem(name, "delivery_stuck", "retrying").text
             begin, count = scene.facts(name).end, len(attempts)
             wait_for(lambda: len(attempts) > count + 3 or None, "more attempts")
             # On a slow host, the report of each minute may fall into this time.
@@ -134,9 +137,9 @@ class TestSource:
         with scene.reader(
             Receiver, name, brokers=broker.sasl_address, client=login(), topics=[topic], begin="latest"
         ):
-            scene.problem(name, f"Grant Read on the topics {topic}")
+            expect_with(scene.problem(name, "kafka_denied").advice(), topic=topic)
             broker.grant("TOPIC", topic, "READ")
-            done = sequencer("reader", "retry", name, "--dir", scene.cluster.directory)
+            done = scene.run("reader", "retry", name)
             assert done.returncode == 0, done.stderr
             wait_for(lambda: next_offsets(scene, name, topic) == [1] or None, "the first offsets")
             broker.admin.create_partitions([NewPartitions(topic, 2)])[topic].result(WAIT_S)
@@ -148,10 +151,9 @@ class TestSource:
         topic = broker.create_topic()
         broker.send(topic, [b"0", b"Alice Example", b"1"])
         with scene.reader(Receiver, name, brokers=broker.address, topics=[topic]):
-            problem = scene.problem(
-                name, f"offset 1 of topic {topic}, partition 0, has failed in `command`: ValueE"
-            )
-        assert "Alice" not in problem and commands() == [0]
+            problem = scene.obstacle(name, "record", 0, 1)
+        assert topic in problem.text and "ValueError" in problem.text
+        assert "Alice" not in scene.facts(name).problem and commands() == [0]
         assert scene.facts(name).waiting_ns > 0
         # The order also reaches a successor.
         scene.follow(problem, "skip")
@@ -173,14 +175,15 @@ class TestSource:
         topic = broker.create_topic()
         broker.send(topic, [b"0", b"late", *texts(range(1, 3000)), b"wrong", b"3000"])
         with scene.reader(Faulty, name, brokers=broker.address, topics=[topic]):
-            scene.problem(name, "when a service that handles the command has registered", "retrying")
+            expect(scene.problem(name, "target_unavailable", "retrying").text, numbers=True)
             assert commands() == [0]
             begin, count = scene.facts(name).end, scene.failures(name)
             wait_for(lambda: scene.failures(name) > count + 2 or None, "more attempts")
             assert not [frame for frame in scene.frames(begin) if frame.kind == FrameKind.MESSAGE]
             scene.allow(3703)
-            problem = scene.problem(name, "offset 3001 of topic")
-            assert "a value does not match its field" in problem and "Alice" not in problem
+            problem = scene.obstacle(name, "record", 0, 3001)
+            expect_with(problem.text, topic=topic)
+            assert "Alice" not in scene.facts(name).problem
             assert commands() == list(range(3000))
             scene.follow(problem, "skip")
             wait_for_all(commands, range(3001))
@@ -193,19 +196,21 @@ class TestSource:
         broker.send(topic, texts([-1, -2, 1]))
         delete_records(broker, topic, 3)
         with scene.reader(Receiver, name, brokers=broker.address, topics=[topic]):
-            scene.follow(scene.problem(name, "Kafka has deleted offsets 1 to 2"), "skip")
+            problem = scene.obstacle(name, "gap", 0, 1)
+            expect_with(problem.text, topic=topic)
+            scene.follow(problem, "skip")
             wait_for_all(commands, [0, 1])
             broker.delete_topic(topic)
             broker.create_topic(topic)
             broker.send(topic, texts(range(2, 10)))
             # The source may have stopped at the missing topic, and would look again only after half a minute.
-            sequencer("reader", "retry", name, "--wait=0", "--dir", scene.cluster.directory)
-            problem = scene.problem(name, "was deleted and created again")
+            scene.run("reader", "retry", name, "--wait=0")
+            problem = scene.obstacle(name, "topic")
             assert commands() == [0, 1]
             scene.follow(problem, "skip")
             wait_for_all(commands, range(10))
-        refused = sequencer("reader", "rebuild", name, "--yes", "--dir", scene.cluster.directory)
-        assert refused.returncode and "is a source" in refused.stderr
+        refused = scene.run("reader", "rebuild", name, "--yes", "-o", "json")
+        assert problem_in(refused)["code"] == "rebuild_of_source"
 
     def test_a_renamed_source_stops_until_it_may_continue_at_the_old_offsets(
         self, broker, scene, name, commands
@@ -217,9 +222,10 @@ class TestSource:
             old.enter_context(scene.reader(Receiver, name, **config))
             wait_for_all(commands, [0])
             with scene.reader(Receiver, new, **config):
-                problem = scene.problem(new, f"The source {name} already reads topic {topic}")
-                retried = sequencer("reader", "retry", new, "--dir", scene.cluster.directory)
-                assert retried.returncode and "already reads" in retried.stdout + retried.stderr
+                problem = scene.obstacle(new, "shared")
+                expect_with(problem.text, name=name, topic=topic)
+                retried = scene.run("reader", "retry", new)
+                assert retried.returncode and problem.text in retried.stdout + retried.stderr
                 broker.send(topic, texts([1]), partition=0)
                 wait_for_all(commands, [0, 1])
                 old.close()
@@ -231,7 +237,7 @@ class TestSource:
         scene.cluster.admin.reader(new).delete()
         broker.send(topic, texts([3]), partition=1)
         with scene.reader(Receiver, name, **config):
-            scene.problem(name, f"The deleted source {new} has read topic {topic}")
+            expect_with(scene.obstacle(name, "shared").text, new=new, topic=topic)
             scene.cluster.admin.reader(name).retry()
             wait_for_all(commands, [0, 1, 2, 3])
 
@@ -247,7 +253,7 @@ class TestSource:
             (second,) = wait_for(
                 lambda: [one for one in names if scene.facts(one).problem_at] or None, "a stop"
             )
-            scene.follow(scene.problem(second, "already reads topic"), "skip")
+            scene.follow(scene.obstacle(second, "shared"), "skip")
             wait_for_all(commands, [0, 0])
 
     def test_a_renamed_source_stays_stopped_if_a_trim_removes_the_old_offsets(self, broker, name, tmp_path):
@@ -266,12 +272,13 @@ class TestSource:
                 lambda: at if (at := admin.leader().positions.snapshot) > beyond else None, "a snapshot"
             )
             with scene.reader(Receiver, new, **config):
-                scene.problem(new, f"The source {name} already reads")
+                assert advises(scene.obstacle(new, "shared"), f"reader delete {name}")
             admin.reader(name).delete()
             admin.trim(floor)
             start = wait_for(lambda: admin.leader().positions.start or None, "the trim")
             with scene.reader(Receiver, new, **config):
-                problem = scene.problem(new, "the nodes no longer have its offsets")
+                problem = scene.obstacle(new, "shared", where=lambda one: not advises(one, "reader delete"))
+                expect_with(problem.text, topic=topic)
                 assert not received(scene, start)
                 scene.follow(problem, "skip")
                 wait_for_all(lambda: received(scene, start), [0])
@@ -284,7 +291,8 @@ class TestSource:
         config = {"brokers": broker.address, "topics": [topic]}
         with running_scene(tmp_path / "first") as first:
             first.allow(3702)
-            with first.reader(Receiver, name, **config):
+            # The restored log has this session, so its successor waits for the timeout.
+            with first.reader(Receiver, name, takeover_s=3, **config):
                 wait_for_all(lambda: sorted(received(first)), range(100))
             first_frames = first.frames()
             pairs = itertools.pairwise(first_frames)
@@ -299,7 +307,7 @@ class TestSource:
             start = second.facts(name).restores[0].start
             kept = [frame for frame in first_frames if frame.at < point.position]
             with second.reader(Receiver, name, **config):
-                second.problem(name, "Give it the stores of the cluster with --store")
+                expect(second.problem(name, "").render().replace(name, "NAME"))
             with second.reader(Receiver, name, stores=(str(store),), **config):
                 wait_for_all(lambda: sorted(numbers_of(kept) + received(second, start)), range(100))
                 wait_for(lambda: next_offsets(second, name, topic) == [50, 50] or None, "the last offsets")
@@ -350,29 +358,34 @@ def test_a_source_moves_twice_with_kept_and_with_given_offsets(broker, scene, na
     topic, reader = broker.create_topic(), scene.cluster.admin.reader(name)
     broker.send(topic, texts([-1, 0, 1]))
     with running([9]):
-        scene.problem(name, "reaches from 0 to 3, which excludes 9")
+        expect_with(scene.problem(name, "kafka_setting").text, topic=topic)
     with running([1]):
         wait_for_all(commands, [0, 1])
         assert refusal(reader, topic, "kept") == "move_not_offered"
     copy([-1, 0])
     with running([9]):
-        scene.problem(name, "The kept offsets do not fit")
+        expect_with(scene.obstacle(name, "topic").text, topic=topic)
         assert refusal(reader, topic, "kept") == refusal(reader, topic, "given") == "move_not_offered"
         broker.send(topic, texts([1, 2]))
         assert reader.retry(wait_s=WAIT_S).outcome == "stopped"
-        scene.follow(scene.problem(name, "The kept offsets are 3."), "move")
+        problem = scene.obstacle(name, "topic", where=lambda one: advises(one, "--offsets kept"))
+        expect_with(problem.text, topic=topic)
+        scene.follow(problem, "move")
         wait_for_all(commands, [0, 1, 2])
         assert refusal(reader, topic, "kept") == "move_not_offered"
     copy([1, 2, 3, 4])
     with running([1]):
-        assert "--offsets given" not in scene.problem(name, "is from an earlier start or move")
+        problem = scene.obstacle(name, "topic")
+        expect_with(problem.text, topic=topic)
+        assert not advises(problem, "--offsets given")
         assert refusal(reader, topic, "given") == "offsets_reused"
-    shown = sequencer("reader", "offsets", name, "-o", "json", "--dir", scene.cluster.directory)
+    shown = scene.run("reader", "offsets", name, "-o", "json")
     assert json.loads(shown.stdout) == {"offsets": {topic: [4]}}
     # An order counts only for the offsets that were shown.
     move(reader, topic, "given", wait_s=0, reuse=True)
     with running([2]):
-        scene.problem(name, "The given offsets are 2.")
+        problem = scene.obstacle(name, "topic", where=lambda one: advises(one, "--offsets given"))
+        expect_with(problem.text, topic=topic)
     # A successor obeys the newest order.
     for way in ("kept", "given"):
         move(reader, topic, way, wait_s=0)
@@ -395,7 +408,7 @@ def test_two_topics_move_to_another_cluster_and_back(broker, scene, name, comman
                     one.send(topic, texts([2 * step + index]), partition=index)
             with scene.reader(Receiver, name, brokers=current.address, topics=topics):
                 for topic in topics if step else ():
-                    scene.problem(name, f"Topic {topic} is not the one")
+                    scene.obstacle(name, "topic", where=lambda one, topic=topic: topic in one.text)
                     move(reader, topic, "kept", wait_s=WAIT_S)
                 wait_for_all(lambda: sorted(commands()), range(2 * step + 2))
     assert not read_summary(reader).tickets
@@ -410,9 +423,9 @@ def test_records_behind_an_open_transaction_count_as_lag(broker, scene, name, co
     assert not other.flush(WAIT_S)
     broker.send(topic, texts([1]), partition=0)
     with scene.reader(Receiver, name, brokers=broker.address, topics=[topic], timeout_s=1.5):
-        scene.problem(
-            name, f"holds back the records of topic {topic}, partition 0, from offset 0", "retrying"
-        )
+        problem = scene.problem(name, "open_transaction", "retrying")
+        assert problem.facts == {"topic": topic, "partition": 0}
+        expect_with(problem.text, topic=topic)
         order = reader.retry(wait_s=0).order
         broker.send(topic, texts([0]), partition=1)
         wait_for_all(commands, [0])
@@ -441,7 +454,7 @@ def test_a_mapping_gets_its_attempts_for_each_record_however_large(broker, scene
         producer.produce(topic, value)
     assert not producer.flush(WAIT_S)
     with scene.reader(Registry, name, brokers=broker.address, topics=[topic]):
-        scene.problem(name, "offset 2 of topic")
+        scene.obstacle(name, "record", 0, 2)
         assert (commands(), calls[2]) == ([0, 1], 3)
         assert scene.cluster.admin.reader(name).retry(wait_s=WAIT_S).outcome == "running"
         wait_for_all(commands, range(3))
@@ -482,7 +495,9 @@ def test_a_token_service_that_hangs_is_named_and_asked_again(broker, scene, name
     broker.send(topic, texts([0]))
     with scene.reader(WithTokens, name, brokers=broker.sasl_address, topics=[topic], timeout_s=3):
         try:
-            scene.problem(name, "`oauth_cb` has failed: no answer within the timeout", "retrying")
+            expect(
+                scene.problem(name, "target_unavailable", "retrying", lambda one: "oauth_cb" in one.text).text
+            )
             is_down = False
             wait_for_all(commands, [0])
         finally:
@@ -496,3 +511,119 @@ def test_a_warm_source_proves_that_it_finds_its_topics(broker, name):
     assert problem_of(caught.value).code == "topic_unfit"
     broker.create_topic(name)
     asyncio.run(source.prove_login())
+
+
+# Code that hangs or keeps failing, and mirrors.
+
+
+@pytest.fixture
+def answer():
+    """Return an event for which a method waits until the test is over."""
+    event = threading.Event()
+    yield event
+    event.set()
+
+
+def test_a_record_that_hangs_is_named_and_a_successor_skips_only_that_one(
+    broker, scene, name, commands, answer
+):
+    class Hanging(Receiver):
+        timeout_s = 1
+
+        def command(self, record):
+            if record.value() == b"-1":
+                answer.wait()
+            return super().command(record)
+
+    broker.send(topic := broker.create_topic(), texts([0, -1, 1]))
+    with scene.reader(Hanging, name, brokers=broker.address, topics=[topic]):
+        problem = scene.problem(name, "handler_hangs", "retrying")
+        assert "Hanging.command" in problem.text and problem.facts["message"] in problem.text
+        expect_with(problem.facts["message"], topic=topic)
+        assert scene.facts(name).waiting_ns
+        wait_for(lambda: not scene.facts(name).holder, "the end of the role")
+    scene.follow(problem, "skip")
+    with scene.reader(Hanging, name, brokers=broker.address, topics=[topic]):
+        wait_for_all(commands, [0, 1])
+
+
+@pytest.mark.parametrize("method", ["first_offsets", "client_properties"])
+def test_any_other_method_that_hangs_ends_the_role(broker, scene, name, answer, method):
+    hanging = type("Hanging", (Receiver,), {"timeout_s": 0.5, method: lambda *_: answer.wait()})
+    with scene.reader(hanging, name, brokers=broker.address, topics=[broker.create_topic()]):
+        assert not advises(scene.problem(name, "handler_hangs", "retrying"), "reader skip")
+
+
+def test_the_timeout_is_for_a_record_and_not_for_its_batch(broker, scene, name, commands):
+    class Slow(Receiver):
+        timeout_s = 0.5
+
+        def command(self, record):
+            time.sleep(0.05)
+            return super().command(record)
+
+    broker.send(topic := broker.create_topic(), texts(range(50)))
+    with scene.reader(Slow, name, brokers=broker.address, topics=[topic]):
+        wait_for_all(commands, range(50))
+
+
+def test_each_record_that_fails_like_an_outage_needs_its_own_skip(broker, scene, name, commands):
+    class Failing(Receiver):
+        def command(self, record):
+            if record.value() == b"-1":
+                raise FileNotFoundError
+            return super().command(record)
+
+    broker.send(topic := broker.create_topic(), texts([0, -1, -1, 1]))
+    reader = scene.cluster.admin.reader(name)
+    with scene.reader(Failing, name, brokers=broker.address, topics=[topic]):
+        first = scene.problem(name, "delivery_stuck", "retrying")
+        expect_with(first.facts["message"], topic=topic)
+        reader.skip(scene.facts(name).problem_at, wait_s=0)
+        problem = scene.problem(name, "delivery_stuck", "retrying", lambda one: one.facts != first.facts)
+        expect_with(problem.facts["message"], topic=topic)
+        assert commands() == [0]
+        scene.follow(problem, "skip")
+        wait_for_all(commands, [0, 1])
+    assert not read_summary(reader).tickets
+
+
+def test_a_source_that_is_renamed_and_moved_at_once_stops_for_both(broker, scene, name, commands):
+    broker.send(topic := broker.create_topic(), texts([-1, 0, 1]))
+    new, config = f"{name}-2", {"brokers": broker.address, "topics": [topic], "first_offsets": {topic: [1]}}
+    with scene.reader(Receiver, name, **config):
+        wait_for_all(commands, [0, 1])
+    broker.delete_topic(topic)
+    broker.send(broker.create_topic(topic), texts([1, 2]))
+    with scene.reader(Receiver, new, **config):
+        problem = scene.obstacle(new, "shared")
+        expect_with(problem.text, name=name, topic=topic)
+        scene.follow(problem, "delete", "--yes")
+        scene.cluster.admin.reader(new).retry(wait_s=WAIT_S)
+        problem = scene.obstacle(new, "topic")
+        expect_with(problem.text, topic=topic)
+        assert not advises(problem, "reader move")
+        assert commands() == [0, 1]
+        done = scene.run("reader", "move", new, topic, "--offsets=given", "--reuse")
+        assert done.returncode == 0, done.stderr
+        wait_for_all(commands, [0, 1, 2])
+
+
+def test_the_source_of_an_unrelated_topic_of_that_name_hinders_no_renaming(broker, scene, name, commands):
+    broker.send(topic := broker.create_topic(), texts([0]))
+    old, new, config = f"{name}-2", f"{name}-3", {"brokers": broker.address, "topics": [topic]}
+    with scene.reader(Receiver, name, **config):
+        wait_for_all(commands, [0])
+    broker.delete_topic(topic)
+    broker.send(broker.create_topic(topic), texts([1]))
+    with scene.reader(Receiver, old, **config):
+        problem = scene.obstacle(old, "shared")
+        expect_with(problem.text, name=name, topic=topic)
+        scene.follow(problem, "skip")
+        wait_for_all(commands, [0, 1])
+    scene.cluster.admin.reader(old).delete()
+    broker.send(topic, texts([2]))
+    with scene.reader(Receiver, new, **config):
+        expect_with(scene.obstacle(new, "shared").text, old=old, topic=topic)
+        scene.cluster.admin.reader(new).retry(wait_s=0)
+        wait_for_all(commands, [0, 1, 2])

@@ -20,8 +20,10 @@ from enum import Enum
 from uuid import UUID
 
 import pytest
+from sequencer._problems import problem_of
 from sequencer.connectors.sql import ProjectionConfig, Table
 from sequencer.reader import CheckpointMoved, EffectRefused, Retry, StopReading
+from support.expected import expect_error
 from support.processes.dev_cluster import wait_for
 from support.readers.instances import ADD, BALANCES, INSERT, ONE, Instance, balances, sql, start
 from support.readers.postgres import PASSWORD, PostgresServer, fetch
@@ -61,6 +63,16 @@ def url(request, tmp_path):
     else:
         with request.getfixturevalue("server").route(request.param[0], delay_s=request.param[1]) as server:
             yield server.new_schema()
+
+
+@contextlib.contextmanager
+def stops(code, step, match=None, **facts):
+    """Require a stop whose problem has this code and these facts, and advises `sequencer reader STEP`."""
+    with pytest.raises(StopReading, match=match) as caught:
+        yield
+    problem = problem_of(caught.value)
+    assert (problem.code, problem.facts) == (code, facts)
+    assert f"reader {step}" in [one.words for one in problem.steps]
 
 
 def test_each_type_comes_back_unchanged(start, url):
@@ -153,7 +165,7 @@ def test_bad_data_is_refused_and_leaves_neither_rows_nor_checkpoint(start, url, 
 
 
 def test_wrong_sql_needs_a_person(start, url):
-    with pytest.raises(StopReading, match=r"colour.*UPDATE balances SET colour.*restart the reader"):
+    with stops("statement_refused", "retry report", "colour.*UPDATE balances SET colour"):
         start(url).commit(("UPDATE balances SET colour = 1",))
 
 
@@ -186,12 +198,12 @@ def test_two_readers_share_a_database_but_no_table(start, url):
     start(url).commit(ONE, clear=True)
     assert sql(url, "SELECT * FROM other") == [(1,)]
     third = start(url, other, name="third")
-    with pytest.raises(StopReading, match=r"belongs to the reader second.*drop the table"):
+    with stops("table_foreign", "retry third", table="other", owner="second"):
         third.commit(clear=True)
     sql(url, "DROP TABLE other")
     third.commit()
     second = start(url, other, name="second")
-    with pytest.raises(StopReading, match=r"belongs to the reader third.*drop the table.*rebuild second`"):
+    with stops("table_foreign", "rebuild second", table="other", owner="third"):
         second.commit()
     sql(url, "DROP TABLE other")
     second.commit(("INSERT INTO other VALUES (2)",), clear=True)
@@ -199,28 +211,34 @@ def test_two_readers_share_a_database_but_no_table(start, url):
 
 
 @pytest.mark.parametrize(
-    ("damage", "tables", "sentence"),
+    ("damage", "tables", "code", "table", "forms"),
     [
-        ("DELETE FROM sequencer_checkpoints", [BALANCES], "no checkpoint says which messages it contains"),
-        ("DROP TABLE balances", [BALANCES], "Table balances is missing in"),
+        ("DELETE FROM sequencer_checkpoints", [BALANCES], "table_exists", "balances", None),
+        ("DROP TABLE balances", [BALANCES], "table_differs", "balances", None),
         (
             "SELECT 1",
             [BALANCES, Table("more", {"n": int})],
-            r"Table more is missing in .* but \(n int\) in Report",
+            "table_differs",
+            "more",
+            r"\(n int\)",
         ),
         (
             "SELECT 1",
             [Table("balances", {"account": str, "amount": Decimal, "moves": int | None}, key="account")],
-            r"moves int, key \(account\)\) in .* moves int \| None",
+            "table_differs",
+            "balances",
+            r"moves int, key \(account\)\).* moves int \| None",
         ),
     ],
 )
-def test_tables_that_are_not_as_declared_stop_it_until_a_rebuild(start, url, damage, tables, sentence):
+def test_tables_that_are_not_as_declared_stop_it_until_a_rebuild(
+    start, url, damage, tables, code, table, forms
+):
     start(url).commit(ONE, ONE)
     sql(url, damage)
     report = start(url, *tables)
     before = report.expected
-    with pytest.raises(StopReading, match=f"{sentence}.*`sequencer reader rebuild report`"):
+    with stops(code, "rebuild report", forms, table=table):
         report.commit(ONE)
     assert report.read() == before
     report.commit(clear=True)
@@ -230,7 +248,7 @@ def test_tables_that_are_not_as_declared_stop_it_until_a_rebuild(start, url, dam
 
 def test_a_rebuild_drops_a_table_that_is_no_longer_declared(start, url):
     start(url, BALANCES, Table("old", {"n": int})).commit()
-    with pytest.raises(StopReading, match=r"Table old is \(n int\) in .* but missing in Report"):
+    with stops("table_differs", "rebuild report", r"\(n int\)", table="old"):
         start(url).commit()
     start(url).commit(clear=True)
     sql(url, "CREATE TABLE old (n int)")
@@ -363,7 +381,7 @@ def test_a_view_stops_a_rebuild_until_it_is_dropped(start, postgres):
     report = start(url)
     report.commit(ONE)
     sql(url, "CREATE VIEW rich AS SELECT * FROM balances")
-    with pytest.raises(StopReading, match=r"view rich depends on table balances.*reader retry report"):
+    with stops("statement_refused", "retry report", "view rich depends on table balances"):
         report.commit(clear=True)
     sql(url, "DROP VIEW rich")
     report.commit(clear=True)
@@ -383,17 +401,18 @@ def test_readers_start_at_the_same_time_in_an_empty_database(postgres):
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "sentence"),
+    ("old", "new", "code", "reason"),
     [
-        (PASSWORD, f"{PASSWORD}-2", "password authentication failed"),
-        ("/postgres?", "/none?", "does not exist"),
-        ("?", f"?sslmode={PASSWORD}&", "invalid parameter"),
+        (PASSWORD, f"{PASSWORD}-2", "database_login_failed", "password authentication failed"),
+        ("/postgres?", "/none?", "database_login_failed", "does not exist"),
+        ("?", f"?sslmode={PASSWORD}&", "database_url_invalid", None),
     ],
 )
-def test_a_wrong_url_needs_a_person_and_shows_no_password(start, postgres, old, new, sentence):
+def test_a_wrong_url_needs_a_person_and_shows_no_password(start, postgres, old, new, code, reason):
     url = postgres.new_schema().replace(old, new)
-    with pytest.raises(StopReading, match=sentence) as caught:
+    with pytest.raises(StopReading, match=reason) as caught:
         start(url)
+    assert problem_of(caught.value).code == code
     assert PASSWORD not in "".join(traceback.format_exception(caught.value)) + repr(
         ProjectionConfig(database=url)
     )
@@ -403,7 +422,7 @@ def test_a_wrong_url_needs_a_person_and_shows_no_password(start, postgres, old, 
 def test_a_change_of_portable_stops_sqlite_until_a_rebuild(start, url, portable):
     start(url, portable=not portable).commit()
     if url.startswith("sqlite:"):
-        with pytest.raises(StopReading, match=r"portable.*`sequencer reader rebuild report`"):
+        with stops("table_differs", "rebuild report", "portable", table="balances"):
             start(url, portable=portable).commit(ONE)
         start(url, portable=portable).commit(clear=True)
     start(url, portable=portable).commit(ONE)
@@ -416,7 +435,7 @@ def test_a_locked_file_is_an_outage(start, tmp_path):
     report.run(report.projection.close())
     with contextlib.closing(sqlite3.connect(tmp_path / "report.db")) as other:
         other.execute("BEGIN IMMEDIATE")
-        with pytest.raises(Retry, match=r"report\.db is locked"):
+        with expect_error(Retry):
             report.commit(ONE)
     report.commit(ONE)
 
@@ -424,7 +443,7 @@ def test_a_locked_file_is_an_outage(start, tmp_path):
 def test_a_deleted_file_gets_no_more_rows_and_is_created_again(start, tmp_path):
     report = start(f"sqlite:///{tmp_path}/data/report.db")
     shutil.rmtree(tmp_path / "data")
-    with pytest.raises(Retry, match=r"report\.db was deleted"):
+    with expect_error(Retry):
         report.commit(ONE)
     report.run(report.projection.close())
     assert report.read() is None and (tmp_path / "data/report.db").exists()

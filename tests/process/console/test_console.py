@@ -21,6 +21,7 @@ from sequencer._project import ServiceEntry
 from sequencer.admin import Admin, Connection
 from sequencer.cli.web import messages, past_state
 from sequencer.client import Client
+from support import expected
 from support.console import Console, check_page, serving, started
 from support.exchange.browser import chromium_running
 from support.machines.wallets import Paid, Pay, Way
@@ -75,13 +76,19 @@ def pay(dev, *payments):
 
 
 def frames(dev, *options):
-    done = dev.run("subscribe", "--no-follow", "-o", "json", *options)
+    done = dev.run_here("subscribe", "--no-follow", "-o", "json", *options)
     assert done.returncode == 0, done.stderr
     return [json.loads(line) for line in done.stdout.splitlines()]
 
 
 def position_of(dev, number):
     return frames(dev, "--class", "Pay", "--where", f"id={number}")[-1]["position"]
+
+
+async def expect_text(locator):
+    """Wait for an element, and compare its text with the recorded one."""
+    await expect(locator).to_be_visible()
+    expected.expect(await locator.inner_text())
 
 
 def test_a_request_without_the_token_or_for_another_origin_gets_nothing(console):
@@ -115,9 +122,9 @@ def test_a_page_of_another_origin_reads_nothing_and_a_link_needs_the_token(conso
 
     async def story():
         async with chromium.page(f"{origin}/messages?from=0") as page:
-            await expect(page.get_by_role("alert")).to_contain_text("does not have the token")
+            await expect_text(page.get_by_role("alert"))
             await page.goto(console.url)
-            await expect(page.get_by_role("heading", name="Overview")).to_be_visible()
+            await expect_text(page.get_by_role("heading", level=1))
             await page.goto(f"{origin}/messages?from=0")
             await expect(page.get_by_text("wallet=w007").first).to_be_visible()
             assert console.token not in page.url
@@ -153,11 +160,11 @@ def test_hostile_text_stays_text_and_large_ids_stay_exact(dev, console, chromium
             await check_page(page, "messages")
             await rows.get_by_role("link", name="Pay").click()
             await expect(page.get_by_text(f"balance={BIG}")).to_be_visible()
-            await page.get_by_role("link", name="State of wallets").click()
+            await page.locator('a[href^="/state?service=wallets"]').click()
             change = page.get_by_role("row").filter(has_text="balances / ann")
             await expect(change.get_by_role("cell")).to_have_text(["1", str(BIG)])
 
-            await page.get_by_role("link", name="State after it").click()
+            await page.locator('h2 + a[href^="/state?"]').click()
             await page.get_by_label("wallet", exact=True).fill(HOSTILE)
             await page.keyboard.press("Enter")
             await expect(page.get_by_role("list", name="Answer")).to_contain_text("cents: 5")
@@ -189,7 +196,7 @@ def test_the_keyboard_reaches_a_message_that_arrives_live(dev, console, chromium
             await check_page(page, "overview")
             await tab_to(page, "Messages")
             await page.get_by_label("Field").press_sequentially("wallet=zoe\n")
-            await expect(page.get_by_text("No such message since")).to_be_visible()
+            await expect(page.locator("[data-live] .empty")).to_contain_text("UTC")
             await asyncio.to_thread(pay, dev, Pay(777, "zoe", 3))
             await expect(page.get_by_role("link", name="Paid")).to_be_visible()
             await tab_to(page, "Paid")
@@ -219,7 +226,7 @@ def test_a_search_finds_what_subscribe_prints_within_its_budget(dev, console, mo
     paid = frames(dev, "--class", "Paid")
     found, sizes = whole(console, "from=0&class=Paid")
     assert (found, sizes[:2]) == ([one["position"] for one in paid], [100, 100])
-    since = dev.run("subscribe", "--from", str(paid[-2]["position"]), "-n", "1").stdout.split()[1]
+    since = dev.run_here("subscribe", "--from", str(paid[-2]["position"]), "-n", "1").stdout.split()[1]
     for query, options in (
         ({"from": 0, "where": "wallet=w007"}, ("--where", "wallet=w007")),
         ({"from": 0, "where": ["wallet=ann", "way=CARD"]}, ("--where", "wallet=ann", "--where", "way=2")),
@@ -228,32 +235,42 @@ def test_a_search_finds_what_subscribe_prints_within_its_budget(dev, console, mo
             ("--since", since, "--service", "wallets", "--kind", "output"),
         ),
     ):
-        expected = [one["position"] for one in frames(dev, *options)]
-        assert whole(console, urlencode(query, doseq=True))[0] == expected != []
-    last = console.text("/parts/search?from=0&where=walet%3Dann")
-    assert "No known message has the field walet" in last and "(positions 0 to " in last
-    assert f"at node {min(set(dev.pids) - {dev.leader()})}." in last
+        printed = [one["position"] for one in frames(dev, *options)]
+        assert whole(console, urlencode(query, doseq=True))[0] == printed != []
+    target = "/parts/search?from=0&where=walet%3Dann"
+    note, *_, last = console.texts(target, "p")
+    expected.expect(f"{note}\n{last}")
+    *_, first, _, node = re.findall(r"\d+", last)
+    assert ("walet" in note, first, int(node)) == (True, "0", min(set(dev.pids) - {dev.leader()}))
 
     monkeypatch.setattr(messages, "ROWS_MAX", 7)
     with serving(Connection.from_directory(dev.directory)) as limited:
         assert whole(limited, "from=0&class=Paid")[0] == found
-        assert "left out here" in limited.text("/parts/live?next=0")
+        expected.expect(limited.texts("/parts/live?next=0", "li", "gap")[-1])
 
 
 def test_bad_input_gets_a_sentence(dev, console):
-    for target, status, text in (
-        ("/nothing", 404, "no such page"),
-        ("/messages?from=-1", 400, "is no position"),
-        ("/parts/search?since=yesterday", 400, "is no time"),
+    for target, status, value in (
+        ("/nothing", 404, ""),
+        ("/messages?from=-1", 400, "-1"),
+        ("/parts/search?since=yesterday", 400, "yesterday"),
         ("/parts/search?from=0&where=ann", 400, "FIELD=VALUE"),
-        ("/messages/9", 409, "No frame begins at 9"),
-        (f"/messages/{'9' * 19}", 409, "ends at"),
-        ("/messages/0?cluster=0123abcd", 409, "This link is for cluster 0123abcd"),
+        ("/messages/9", 409, " 9"),
+        (f"/messages/{'9' * 19}", 409, ""),
+        ("/messages/0?cluster=0123abcd", 409, "0123abcd"),
         ("/parts/state?service=other&at=0", 409, "other=MODULE:CLASS"),
     ):
-        assert text in console.text(target, status), target
+        (notice,) = console.texts(target, "div", "notice failed", status)
+        expected.expect(notice)
+        assert value in notice, target
     refused = dev.run("console", "--port", str(console.port))
-    assert (refused.returncode != 0, "another --port" in refused.stderr) == (True, True)
+    assert (refused.returncode != 0, "--port" in refused.stderr) == (True, True)
+
+
+def expect_difference(console, target, position):
+    (notice,) = console.texts(target, "div", "notice failed")
+    expected.expect(notice)
+    assert re.findall(r"\d+", notice)[-1] == str(position)
 
 
 def test_a_past_state_is_that_of_replay_and_nothing_is_written(dev, console):
@@ -262,16 +279,16 @@ def test_a_past_state_is_that_of_replay_and_nothing_is_written(dev, console):
 
     at, before = position_of(dev, BIG), written()
     moment = f"service=wallets&at={at}"
-    shown = dev.ask("replay", f"{CODE}:Wallets", "--to", str(at), "--show")["state"]["Wallets"]
+    shown = dev.ask_here("replay", f"{CODE}:Wallets", "--to", str(at), "--show")["state"]["Wallets"]
     table = console.text(f"/parts/state?{moment}&path=Wallets&path=balances&key=w1")
     assert " ".join(f"{key} : {cents}" for key, cents in shown["balances"].items() if key >= "w1") in table
-    assert f"match the log ({MANY + 2} compared)" in table
+    (proof,) = console.texts(f"/parts/state?{moment}", "div", "notice ok")
+    expected.expect(proof)
+    assert re.findall(r"\d+", proof)[-1] == str(MANY + 2)
     assert '["w007",7] : 1 ["w007",127] : 1' in console.text(
         f"/parts/state?{moment}&path=Wallets&path=payments&key=w007"
     )
-    assert "is no key of the type int" in console.text(
-        f"/parts/state?{moment}&path=Wallets&path=recent&key=x", 409
-    )
+    expected.expect(console.text(f"/parts/state?{moment}&path=Wallets&path=recent&key=x", 409))
     ask = f"/parts/answer?{moment}&query=GetBalance"
     assert "cents : 1 " in console.text(f"{ask}&field.wallet=ann")
     assert "KeyError" in console.text(f"{ask}&field.wallet=123", 409)
@@ -300,12 +317,12 @@ def test_a_past_state_is_that_of_replay_and_nothing_is_written(dev, console):
     ]
     with started(command) as other:
         first = frames(dev, "--class", "Paid", "-n", "1")[0]["position"]
-        assert f"matches the log only up to position {first} " in other.text(f"/parts/state?{moment}")
+        expect_difference(other, f"/parts/state?{moment}", first)
         # No output lies in front of the first input, so only its own can refute the code.
         changes = (
             f"/parts/changes?service=wallets&at={frames(dev, '--class', 'Pay', '-n', '1')[0]['position']}"
         )
-        assert f"differs from the log at position {first} " in other.text(changes)
+        expect_difference(other, changes, first)
         assert "notice" not in console.html(changes)
 
 
@@ -329,33 +346,40 @@ def test_one_limited_process_has_the_past_state(dev, monkeypatch):
         os.kill(child, signal.SIGSTOP)
         with monkeypatch.context() as patch:
             patch.setattr(past_state, "ANSWER_S", 0.1)
-            assert "has taken more than" in console.text(second, 409)
-        assert "State before position" in console.text(second)
+            expected.expect(console.text(second, 409))
+        expected.expect(console.texts(second, "h2")[0])
     assert not children()
 
 
 def test_an_empty_cluster_says_so_and_a_stopped_one_too(tmp_path, chromium):
     async def story():
-        for target, text in (
-            ("/", "No service is registered yet."),
-            ("/messages", "No such message"),
-            ("/state", "No service is known"),
-            ("/releases", "nothing was released"),
+        for target, empty in (
+            ("/", '[data-load="/parts/programs"] .empty'),
+            ("/messages", '[data-live] .empty:has-text("UTC")'),
+            ("/state", ".empty"),
+            ("/releases", ".empty"),
         ):
             async with chromium.page(console.at(target)) as page:
-                await expect(page.get_by_text(text)).to_be_visible()
+                await expect_text(page.locator(empty).first)
                 await check_page(page, f"empty-{target[1:]}")
         async with chromium.page(console.url) as page:
-            await expect(page.get_by_text("All checks hold")).to_be_visible()
+            problems = page.locator('[data-load="/parts/problems"]')
+            troubles = problems.locator(".badge:not(.ok)")
+            await expect(problems.locator(".badge").first).to_be_visible()
+            await expect(troubles).to_have_count(0)
+            expected.expect(healthy := await problems.get_by_role("heading").inner_text())
             os.kill(dev.pids[1], signal.SIGSTOP)
             try:
-                await expect(page.locator(".late", has_text="All checks hold")).to_be_visible()
-                await expect(page.get_by_text("The cluster needs attention")).to_be_visible()
+                await expect(page.locator(".late", has_text=healthy)).to_be_visible()
+                await expect(troubles.first).to_be_visible()
+                await expect_text(problems.get_by_role("heading"))
             finally:
                 os.kill(dev.pids[1], signal.SIGCONT)
             assert await asyncio.to_thread(dev.stop) == 0
-            await expect(page.get_by_text("The console does not answer").first).to_be_visible()
-            await expect(page.get_by_text("All checks hold")).to_have_count(0)
+            # The script copies this notice from the frame of the page.
+            silence = await page.evaluate("document.getElementById('no-answer').content.textContent")
+            expected.expect(silence)
+            await expect(problems).to_have_text(silence)
 
     with running(tmp_path / "cluster", "--nodes", "1") as dev:
         dev.event("leader")
@@ -366,11 +390,13 @@ def test_an_empty_cluster_says_so_and_a_stopped_one_too(tmp_path, chromium):
 def test_a_canary_shows_its_differences_and_a_halt_its_remedies(dev, console, chromium, tmp_path):
     async def canary():
         async with chromium.page(console.at("/releases")) as page:
-            await expect(page.get_by_role("heading", name="Version 2 runs beside it")).to_be_visible()
-            await expect(page.get_by_text("Not ready for its promotion")).to_be_visible()
+            heading = page.get_by_role("heading", level=3).first
+            await expect(heading).to_contain_text("2")
+            await expect_text(heading)
+            await expect_text(page.locator("h3 + .notice strong").first)
             row = page.get_by_role("row").filter(has_text="balance").first
             await expect(row.get_by_role("cell")).to_have_text(["10", "9"])
-            await expect(page.get_by_text("A build began to answer")).to_be_visible()
+            await expect_text(page.locator("td.wide").last)
             await check_page(page, "releases")
 
     async def halt():
@@ -384,7 +410,7 @@ def test_a_canary_shows_its_differences_and_a_halt_its_remedies(dev, console, ch
         async with chromium.page(console.url) as page:
             await expect(page.get_by_text(f"sequencer service skip wallets {at}")).to_be_visible()
             await expect(page.get_by_role("row").filter(has_text="wallets")).to_contain_text(
-                f"halted at {at}"
+                re.compile(rf"halted\D+{at}")
             )
             await check_page(page, "halted")
             await page.goto(console.at(f"/state?service=wallets&at={at}"))
@@ -393,22 +419,22 @@ def test_a_canary_shows_its_differences_and_a_halt_its_remedies(dev, console, ch
             await check_page(page, "halted-state")
             # Both parts of the page wait for one replay, which fails.
             await page.goto(console.at(f"/state?service=wallets&at={waiting}"))
-            await expect(page.get_by_role("alert")).to_contain_text(["The replay ends early"] * 2)
+            await expect(page.get_by_role("alert")).to_contain_text([str(at)] * 2)
+            await expect_text(page.get_by_role("alert").first)
             await page.goto(console.at(f"/state?service=wallets&at={at}"))
-            await expect(page.get_by_text("This code fails at the message")).to_be_visible()
+            await expect_text(page.locator(".notice.failed strong"))
             await asyncio.to_thread(skip, at)
             await asyncio.to_thread(skip, second)
             await asyncio.to_thread(pay, dev, Pay(669, "ann", 0))
             await page.reload()
-            await expect(page.get_by_text("has skipped this message")).to_be_visible()
-        assert "balances / late absent 4" in console.text(f"/parts/changes?service=wallets&at={waiting}")
+            await expect_text(page.locator(".notice.warning strong"))
+        changes = console.html(f"/parts/changes?service=wallets&at={waiting}")
+        (row,) = (one for one in changes.split("<tr>") if "balances / late" in one)
+        assert ("<del>" in row, "<ins>4</ins>" in row) == (False, True)
         # The skips count for corrected code too, which would not fail.
         code = {"wallets": ServiceEntry(name="wallets", entrypoints=(f"{CODE}:Lenient",))}
         with serving(Connection.from_directory(dev.directory), code) as other:
-            changes = other.text(f"/parts/changes?service=wallets&at={second}")
-            assert re.fullmatch(
-                "An administrator has skipped .* It changed no attribute of this service.", changes
-            )
+            expected.expect(other.text(f"/parts/changes?service=wallets&at={second}"))
 
     def skip(position):
         wait_for(

@@ -33,6 +33,7 @@ def guide() -> Iterator[Guide]:
         yield found
 
 
+@pytest.mark.essential
 def test_the_first_page_leads_from_an_empty_directory_to_curl(tmp_path, monkeypatch):
     need("curl", package="curl")
     port = os.environ["PORT"]

@@ -13,6 +13,7 @@ from exchange.ws.crowd import gather
 from sequencer.gateway import DemoteReason
 from support.exchange.memory_gateway import WAIT_S, door
 from support.exchange.processes import until
+from support.expected import expect
 from websockets.protocol import State
 
 
@@ -95,6 +96,7 @@ def test_a_crowd_hears_every_increment_and_notices_its_end() -> None:
             await until(lambda: {it.increments for it in crowd} == {10}, "all have heard all")
             assert not any(it.fault for it in crowd)
             one.link.demote()
-            await until(lambda: all("active" in it.fault for it in crowd), "all are sent away")
+            await until(lambda: all(it.fault for it in crowd), "all are sent away")
+            expect("\n".join(it.fault for it in crowd))
 
     asyncio.run(story())

@@ -6,6 +6,7 @@ and in a client's record.
 """
 
 import json
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -19,6 +20,7 @@ from exchange.messages import NewOrder
 from exchange.risk import Risk
 from exchange.wire import RISK
 from sequencer.cli.exits import ExitCode
+from support.expected import expect
 from support.processes.dev_cluster import WAIT_S, sequencer
 
 ROOT = Path(__file__).parents[3]
@@ -85,7 +87,7 @@ def seen_in(directory: Path) -> list[Seen]:
 
 def test_the_audit_finds_other_code(figures: dict[str, Any], directory: Path) -> None:
     found = audit(directory / "node-1", seen_in(directory), machines={**MACHINES, RISK: [DearRisk]})
-    assert any(fault.startswith("risk: the output at") for fault in found.faults)
+    assert any(re.match(rf"{RISK}:\D*\boutput\b", fault) for fault in found.faults)
 
 
 def test_the_audit_finds_an_order_that_was_acknowledged_and_is_not_there(
@@ -94,13 +96,12 @@ def test_the_audit_finds_an_order_that_was_acknowledged_and_is_not_there(
     north, south = seen_in(directory)
     north.commands.append(msgspec.structs.replace(south.commands[0], position=0))
     found = audit(directory / "node-2", [north, south])
-    assert found.faults == [
-        f"Session {north.session}: the log lacks 1 acknowledged commands, and contains 0 that were not sent."
-    ]
+    (fault,) = found.faults
+    expect(fault.replace(str(north.session), "NORTH", 1), numbers=True)
 
 
 def test_the_command_becomes_the_example(figures: dict[str, Any], directory: Path) -> None:
     """Like the example itself, the command refuses a directory that already contains a cluster."""
     result = sequencer("dev", "--example", "exchange:run", "--dir", directory)
     assert result.returncode == ExitCode.CONFIGURATION
-    assert f"{directory} already contains a cluster" in result.stderr
+    expect(result.stderr.replace(str(directory), "DIRECTORY"))

@@ -21,7 +21,17 @@ from exchange.ws.protocol import CloseCode, Level
 from exchange.ws.view import INCREMENTS_MAX
 from sequencer.gateway import DemoteReason
 from sequencer.local import rss_kib
-from support.exchange.memory_gateway import NEW, WAIT_S, Door, door, masked, raw, serves_others, upgraded
+from support.exchange.memory_gateway import (
+    NEW,
+    WAIT_S,
+    Door,
+    door,
+    masked,
+    raw,
+    read_frame,
+    serves_others,
+    upgraded,
+)
 from support.exchange.processes import until
 
 
@@ -208,11 +218,13 @@ def test_who_has_sent_much_is_sent_away_at_once_all_the_same(monkeypatch: pytest
         async with door() as one:
             reader, writer = await upgraded(one)
             writer.write(masked(json.dumps({"type": "login", "token": "token-1"}).encode()))
-            await reader.readuntil(b'"welcome"')
+            assert json.loads((await read_frame(reader))[1])["type"] == "welcome"
             # More than the library buffers while nothing is read; the client's close frame comes after it.
             writer.write(100 * masked(b'{"type": "unsubscribe", "instrument": 1}'))
             one.link.demote()
-            await reader.readuntil(b"this gateway is no longer active")
+            while (frame := await read_frame(reader))[0] != 8:
+                pass
+            assert int.from_bytes(frame[1][:2], "big") == CloseCode.STANDBY
             writer.write(masked(int(CloseCode.STANDBY).to_bytes(2, "big"), 8))
             async with asyncio.timeout(WAIT_S):
                 assert await reader.read() == b""

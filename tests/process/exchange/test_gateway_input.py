@@ -27,6 +27,7 @@ from support.exchange.memory_gateway import (
     serves_others,
     upgraded,
 )
+from support.expected import expect_error
 from websockets.exceptions import ConnectionClosed
 from wsproto import ConnectionType, WSConnection
 from wsproto.events import AcceptConnection, Request, TextMessage
@@ -282,7 +283,7 @@ def test_what_is_no_websocket_is_answered_as_http() -> None:
 def test_a_client_with_a_wrong_token_is_told_so() -> None:
     async def story() -> None:
         async with door() as one:
-            with pytest.raises(RejectedError, match="the token is not known"):
+            with expect_error(RejectedError):
                 async with WsClient([one.url], "nobody's"):
                     pass
 

@@ -21,6 +21,7 @@ from exchange.itch_messages import (
     write_record,
 )
 from exchange.processes import running, wait_for
+from support.expected import expect
 from support.processes.dev_cluster import WAIT_S
 
 ROOT = Path(__file__).parents[3]
@@ -64,7 +65,7 @@ def send(directory: Path, *options: str | Path) -> dict[str, Any]:
         timeout=WAIT_S,
     )
     assert result.returncode == 0, result.stdout + result.stderr
-    assert result.stderr.endswith("the file ends within it.\n")
+    expect(result.stderr.splitlines()[-1])
     found: dict[str, Any] = json.loads(result.stdout)
     return found
 
@@ -79,7 +80,7 @@ def test_a_day_is_sent_up_to_its_cut_and_every_command_is_answered(tmp_path: Pat
     # Per order: the order itself, two reductions and a replace; and for two of three orders an execution or a cancel.
     assert found["commands"] == found["answered"] == 4 * ORDERS + 2 * ORDERS // 3
     assert (found["unanswered"], found["rejected"], found["too_late"]) == (0, 0, 0)
-    assert f"at byte {len(records)}: " in found["not_read"]
+    assert str(len(records)) in found["not_read"]
     assert found["traded_at_once"] == ORDERS // 3
     assert found["passed_over"] == {"StockDirectory: not wanted": 1, "AddOrder: not wanted": ORDERS}
     audited = audit(directory / "node-1", read_seen([seen]))

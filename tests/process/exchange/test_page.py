@@ -5,13 +5,15 @@ active. Checked: the content of the page, at a width of 360 pixels and on a desk
 Screenshots are saved in the directory PAGE_SCREENSHOTS.
 """
 
+import re
 from collections.abc import Iterator
 from contextlib import AsyncExitStack
 
 import pytest
 from exchange.messages import CASH, CancelOrder, Deposit, Kind, NewOrder, Side
 from playwright.async_api import expect
-from support.exchange.browser import Chromium, chromium_running, log_in, shot
+from support import expected
+from support.exchange.browser import Chromium, chromium_running, log_in, shot, wait_for_answer
 from support.exchange.memory_gateway import Door, door
 
 
@@ -34,7 +36,7 @@ def test_orders_by_keyboard_show_in_the_book_and_among_ones_own(chromium: Chromi
             for key in range(1, 4):
                 rest(one, key, Side.SELL, 10 * key, 101 + key)
             await log_in(page, "token-1")
-            await expect(page.locator("#connection")).to_have_text("Connected")
+            await expect(page.locator("#connection")).to_have_attribute("data-state", "active")
             await expect(page.locator("#asks tbody tr")).to_have_count(3)
             # The focus starts at the quantity, then moves to the price; Enter sends the order.
             await page.keyboard.press("Control+A")
@@ -42,7 +44,7 @@ def test_orders_by_keyboard_show_in_the_book_and_among_ones_own(chromium: Chromi
             await page.keyboard.press("Tab")
             await page.keyboard.type("102")
             await page.keyboard.press("Enter")
-            await expect(page.locator("#answer")).to_have_text("Buy 15 at 102: accepted")
+            await wait_for_answer(page, "accepted", "buy", 15, 102)
             await expect(page.locator("#trades tbody tr").first).to_have_text("10210bought")
             await expect(page.locator("#last")).to_have_text("102")
             own = page.locator("#orders tbody tr").first
@@ -68,7 +70,7 @@ def test_cash_and_position_follow_trades_and_deposits_also_across_a_pause(chromi
             await page.locator("#quantity").press("Enter")
             await expect(figures).to_have_text(["4,900", "1"])
             one.link.demote()
-            await expect(page.locator("#connection")).to_have_text("On standby")
+            await expect(page.locator("#connection")).to_have_attribute("data-state", "standby")
             rest(one, 2, Side.BUY, 2, 100, account=3)
             one.link.promote()
             await expect(figures).to_have_text(["4,700", "3"])
@@ -89,7 +91,7 @@ def test_a_price_that_is_pressed_stays_under_the_finger_while_the_book_moves(chr
             await expect(page.locator("#asks tbody tr")).to_have_text(["10315", "1045"])
             await page.mouse.up()
             await expect(page.locator("#price")).to_have_value("103")
-            await expect(page.locator("#send")).to_have_text("Buy 1 at 103")
+            await expect(page.locator("#send")).to_have_text(re.compile(r"Buy\D+1\D+103"))
 
     chromium.run(story())
 
@@ -101,7 +103,7 @@ def test_it_fits_a_telephone_and_says_what_was_refused(chromium: Chromium) -> No
             await log_in(page, "token-3")
             await page.locator("#quantity").press("Alt+S")
             await page.keyboard.press("Enter")
-            await expect(page.locator("#answer")).to_have_text("Sell 1 at 100: rejected, bad account")
+            await wait_for_answer(page, "rejected", "sell", 1, 100, "bad.account")
             assert await page.locator('input[value="sell"]').is_checked()
             assert await page.evaluate("document.documentElement.scrollWidth") <= 360
             await shot(page, "telephone")
@@ -113,10 +115,11 @@ def test_a_wrong_token_is_said_and_may_be_mended(chromium: Chromium) -> None:
     async def story() -> None:
         async with door() as one, chromium.page(one.port) as page:
             await log_in(page, "nobody's")
-            await expect(page.locator("#refusal")).to_have_text("The token is not known.")
+            await expect(page.locator("#refusal")).not_to_be_empty()
+            expected.expect(await page.locator("#refusal").text_content())
             await page.locator("#token").fill("")
             await log_in(page, "token-1")
-            await expect(page.locator("#account")).to_have_text("Account 1")
+            await expect(page.locator("#account")).to_have_text(re.compile(r"\b1$"))
 
     chromium.run(story())
 
@@ -137,16 +140,16 @@ def test_when_its_gateway_is_gone_it_goes_on_at_the_other_with_nothing_lost_or_t
             # Of two orders, only one enters the log, and the client does not receive its decision.
             east.link.is_lapsed = True
             await page.locator("#quantity").press("Enter")
-            await expect(page.locator("#answer")).to_have_text("Buy 1 at 100: sent")
+            await wait_for_answer(page, "sent", "buy", 1, 100)
             west.link.log.publish(NewOrder(1, 1, 1, Side.BUY, Kind.LIMIT, 1, 100, 1))
             await page.locator("#quantity").press("Enter")
             # The gateway address in the log is outdated.
             west.link.active_address = east.url
             await gone.aclose()
-            await expect(page.locator("#connection")).to_have_text("On standby")
+            await expect(page.locator("#connection")).to_have_attribute("data-state", "standby")
             rest(west, 2, Side.SELL, 7, 103)
             west.link.promote()
-            await expect(page.locator("#gateway")).to_contain_text("role epoch 2")
+            await expect(page.locator("#gateway")).to_contain_text(re.compile(r"epoch 2\b"))
             await expect(page.locator("#asks tbody tr")).to_have_text(["10110", "1037"])
             await expect(page.locator("#orders tbody tr")).to_have_count(2)
             assert [order.key for order in west.link.published if isinstance(order, NewOrder)] == [2]
@@ -161,7 +164,7 @@ def test_after_more_than_a_gateway_keeps_it_shows_the_orders_that_are_open(chrom
             await page.locator("#quantity").press("Enter")
             await expect(page.locator("#orders tbody tr")).to_have_count(1)
             one.link.demote()
-            await expect(page.locator("#connection")).to_have_text("On standby")
+            await expect(page.locator("#connection")).to_have_attribute("data-state", "standby")
             for key in range(2, 22):
                 rest(one, key, Side.BUY, 1, 50 + key, account=1)
             one.link.log.publish(CancelOrder(1, 1, 22))
@@ -169,6 +172,6 @@ def test_after_more_than_a_gateway_keeps_it_shows_the_orders_that_are_open(chrom
             await expect(page.locator("#orders tbody tr")).to_have_count(20)
             await expect(page.locator("#orders tbody tr").first).to_contain_text("21buy71")
             await page.locator("#quantity").press("Enter")
-            await expect(page.locator("#answer")).to_have_text("Buy 1 at 100: accepted")
+            await wait_for_answer(page, "accepted", "buy", 1, 100)
 
     chromium.run(story())

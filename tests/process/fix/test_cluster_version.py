@@ -7,11 +7,11 @@ from support.fix.wire import Peer, order
 
 
 def test_sessions_begin_after_the_finalization_and_continue_from_a_snapshot(tmp_path):
-    with run_venue(tmp_path, counterparties(Terms("ACME")), names=("a",), finalizes=False) as venue:
+    with run_venue(tmp_path, counterparties(Terms("ACME")), nodes=1, names=("a",), finalizes=False) as venue:
         gateway = venue.active()
         with Peer(venue.port, "ACME") as peer:
             assert peer.log_on() is None
-        gateway.wait_for_text("was refused: FIX sessions need cluster version 4")
+        gateway.wait_for_text("version 4")
 
         venue.cluster.finalize()
         wait_for_session(venue, "acme", lambda one: one.mapping, "with its terms")
@@ -19,7 +19,7 @@ def test_sessions_begin_after_the_finalization_and_continue_from_a_snapshot(tmp_
         venue.counterparties |= counterparties(Terms("LATE"))
         venue.rewrite()
         venue.restart(gateway)
-        assert "a snapshot was taken up" in gateway.text()
+        assert gateway.snapshots_loaded() == 1
         with Peer(venue.port, "LATE") as peer:
             assert peer.log_on().type == "A"
             peer.send(order("first"))

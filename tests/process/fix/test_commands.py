@@ -19,6 +19,7 @@ from sequencer.fix import MessageFilter, read_day
 from sequencer.fix._requests import HoldSessions
 from sequencer.gateway._requests import Request, admin_group, encode_exchange
 from sequencer.gateway._settings import group_id
+from support.expected import expect
 from support.fix.operation import (
     administration,
     fix,
@@ -74,6 +75,20 @@ def venue(tmp_path_factory):
             yield venue
 
 
+def printed(venue, *arguments):
+    """Run a command that must succeed, and return its output."""
+    result = fix(venue, *arguments)
+    assert result.code == 0, result.error
+    return result.out
+
+
+def refusal(venue, *arguments):
+    """Run a command that the gateway must refuse, and return the kind of the refusal."""
+    result = fix(venue, *arguments, "-o", "json")
+    assert result.code == 5, result
+    return json.loads(result.out)["kind"]
+
+
 def follow(venue, text):
     """Run the last command that a text recommends."""
     return fix(venue, *shlex.split(re.findall(r"`sequencer fix ([^`]+)`", text)[-1]))
@@ -87,42 +102,42 @@ def test_sessions_shows_numbers_addresses_and_refusals_without_being_told_the_gr
         (one,) = json.loads(fix(venue, "sessions", "shown", "-o", "json").out)["sessions"]
 
     assert shown.code == 0, shown.error
-    assert re.search(r"^shown +shown +logged on +127.0.0.1 +3 +3 +0 +1 +-", shown.out, re.MULTILINE), (
-        shown.out
-    )
-    assert re.search(r"^moved +moved +absent +- +1 +1 +- +1 +-", shown.out, re.MULTILINE), shown.out
-    assert "SenderCompID 'NOBODY'" in shown.out
+    rows = [line for line in shown.out.splitlines() if line.startswith(("moved ", "shown "))]
+    expect("\n".join(rows), numbers=True)
+    assert "'NOBODY'" in shown.out
     assert (one["address"], one["next_in"], one["next_out"], one["is_logged_on"]) == ("127.0.0.1", 3, 3, True)
 
 
 def test_an_unknown_name_changes_no_other_session_and_an_unknown_group_fails(venue):
-    refused = fix(venue, "hold", "shown", "acme", "-o", "json")
-    assert (refused.code, json.loads(refused.out)["kind"]) == (5, "unknown_session")
+    assert refusal(venue, "hold", "shown", "acme") == "unknown_session"
     assert not session(venue, "shown").held_by
 
-    missing = fix(venue, "sessions", "--group", "other", "--timeout", 1)
+    missing = fix(venue, "sessions", "--group", "other", "--timeout", 1, "-o", "json")
     assert (missing.code, missing.out) == (4, "")
-    assert "No FIX gateway of the group other is active" in missing.error or "no message" in missing.error
+    problem = json.loads(missing.error.splitlines()[0])["problem"]
+    assert problem["facts"] == {"no_active_gateway": {"group": "other"}, "not_admitted": {}}[problem["code"]]
 
 
 def test_a_hold_logs_out_keeps_the_numbers_and_ends_with_the_recommended_release(venue):
     with log_on(venue, "held") as peer, ThreadPoolExecutor() as pool:
         trade(peer, "a")
         holding = pool.submit(administration(venue).hold, ["held"])
-        assert "suspended" in receive(peer, "5")[58]
+        expect(receive(peer, "5")[58])
         peer.send("35=5")
         (one,) = holding.result().status.sessions
     assert (one.held_by, one.address, one.next_in, one.next_out) == ("administrator", "", 5, 5)
     assert one.undelivered == 0
     assert is_refused(venue, "held", next_out=5)
-    assert "held was held already" in fix(venue, "hold", "held").out
-
-    assert (
-        "held is released" in follow(venue, fix(venue, "sessions", "held").out.split("Of no counter")[0]).out
+    expect(printed(venue, "hold", "held"), numbers=True)
+    advice = next(
+        line for line in printed(venue, "sessions", "held").splitlines() if "fix release held" in line
     )
+    expect(follow(venue, advice).out, numbers=True)
 
     with log_on(venue, "held", next_out=5) as peer:
-        assert "held was not held" in fix(venue, "release", "--all").out
+        expect(
+            *(line for line in printed(venue, "release", "--all").splitlines() if line.startswith("held "))
+        )
         assert trade(peer, "b").number == 6
 
 
@@ -134,24 +149,22 @@ def test_numbers_change_only_while_held_and_fall_only_with_consent(venue):
     assert refused.code == 5
     assert follow(venue, refused.error).code == 0
 
-    assert "can only rise" in fix(venue, "release", "numbers", "--next-out", 3).error
-    assert "must be 1 to" in fix(venue, "release", "numbers", "--next-out", 2**31).error
-    assert (
-        "run twice. If that is intended, add --accept-repeats"
-        in fix(venue, "release", "numbers", "--next-in", 2).error
-    )
+    assert refusal(venue, "release", "numbers", "--next-out", 3) == "lowers_outgoing"
+    assert refusal(venue, "release", "numbers", "--next-out", 2**31) == "invalid"
+    assert refusal(venue, "release", "numbers", "--next-in", 2) == "lowers_incoming"
+    expect(fix(venue, "release", "numbers", "--next-in", 2).error, numbers=True)
     one = session(venue, "numbers")
     assert (one.held_by, one.next_in, one.next_out) == ("administrator", 5, 5)
 
     command = ("release", "numbers", "--next-in", 2, "--next-out", 50, "--accept-repeats")
-    assert "2 in and 50 out" in fix(venue, *command).out
+    expect(printed(venue, *command), numbers=True)
     assert fix(venue, *command).code == 0
     with log_on(venue, "numbers", next_out=2) as peer:
         assert trade(peer, "b").number == 51
         log_out(peer)
     assert fix(venue, *command).code == 5
     assert session(venue, "numbers").next_in == 6
-    assert "numbers 5 to 49 were skipped" in fix(venue, "log", "numbers").out
+    assert re.search(r"\b5[a-z ]+49\b", printed(venue, "log", "numbers"))
 
 
 def test_a_reset_needs_an_absent_counterparty_and_its_repetition_spares_the_next_day(venue, monkeypatch):
@@ -160,21 +173,22 @@ def test_a_reset_needs_an_absent_counterparty_and_its_repetition_spares_the_next
         trade(peer, "yesterday")
         for arguments in ((), ("--day", session(venue, "reset").day)):
             refused = fix(venue, "reset", "reset", *arguments)
-            assert (refused.code, "is connected from 127.0.0.1" in refused.error) == (5, True)
+            assert (refused.code, "127.0.0.1" in refused.error) == (5, True)
+            assert refusal(venue, "reset", "reset", *arguments) == "connected"
         log_out(peer)
     unconfirmed = fix(venue, "reset", "reset")
     assert (unconfirmed.code, session(venue, "reset").next_in) == (1, 5)
 
-    assert "reset is reset. Its next numbers are 1 in and 1 out." in follow(venue, unconfirmed.error).out
+    expect(follow(venue, unconfirmed.error).out, numbers=True)
     with log_on(venue, "reset") as peer:
         assert trade(peer, "today").number == 2
         log_out(peer)
 
-    assert "was reset already. Its next numbers are 5 in" in follow(venue, unconfirmed.error).out
+    expect(follow(venue, unconfirmed.error).out, numbers=True)
     days = [fix(venue, "log", "reset", "--msg-type", "D", *more).out for more in ((), ("--previous-day",))]
     assert [re.findall(r"\|11=(\w+)", day) for day in days] == [["today"], ["yesterday"]]
     monkeypatch.setattr("sys.stdin", io.StringIO("y\n"))
-    assert "1 in and 1 out" in fix(venue, "reset", "reset").out
+    expect(printed(venue, "reset", "reset"), numbers=True)
 
 
 def test_a_delayed_reset_is_refused_after_the_session_has_traded(venue):
@@ -268,43 +282,44 @@ def test_only_an_identity_with_the_group_of_the_administrators_may_ask(venue):
 
     for identity in ("client", "gateway"):
         refused = hold(identity)
-        assert (refused.code, "with fix_admin in `groups`" in refused.error) == (5, True), refused
+        assert (refused.code, "fix_admin" in refused.error and "`groups`" in refused.error) == (5, True), (
+            refused
+        )
     assert not session(venue, "guarded").held_by
-    assert hold("support").out.startswith("guarded is held.")
+    assert (hold("support").code, session(venue, "guarded").held_by) == (0, "administrator")
 
 
 def test_only_a_session_that_has_left_the_file_is_removed(venue):
     log_out(log_on(venue, "gone"))
-    assert "Delete it from the files" in fix(venue, "remove", "gone").error
+    assert refusal(venue, "remove", "gone") == "configured"
     del venue.counterparties["gone"]
     venue.rewrite()
     wait_for_session(venue, "gone", lambda one: not one.is_configured, "has left the file")
     advice = next(line for line in fix(venue, "sessions", "gone").out.splitlines() if "fix remove" in line)
 
-    assert follow(venue, advice).out == "gone is removed.\n"
-
-    assert "nothing was changed" in follow(venue, advice).out
+    for _ in range(2):
+        expect(follow(venue, advice).out)
     assert "gone" not in [one.name for one in administration(venue).sessions().sessions]
 
 
 def test_the_plugin_asks_through_its_tunnel_and_recommends_its_own_command(venue, tmp_path):
     with plugin_stage(tmp_path) as stage:
         stage.add_nodes(venue.cluster)
-        assert stage.lines("fix", "hold", "tunnel")[0].startswith("tunnel is held.")
+        expect(stage.lines("fix", "hold", "tunnel")[0])
         shown = "\n".join(stage.lines("fix", "sessions", "tunnel"))
         (advice,) = re.findall(r"`kubectl sequencer (fix release [^`]+)`", shown)
-        assert stage.lines(*advice.split())[0].startswith("tunnel is released.")
+        expect(stage.lines(*advice.split())[0])
 
 
 def test_with_two_groups_a_command_needs_a_name_and_reaches_only_that_group(venue, monkeypatch):
     config = venue.cluster.directory / "second.toml"
     config.write_text('port = 0\ncomp_id = "SECOND"\n')
     with GatewayProcess(venue.cluster, GATEWAY, "second", "a", "--config", str(config)):
-        assert fix(venue, "hold", "--all", "--group", "second").out == "The group second has no sessions.\n"
+        expect(printed(venue, "hold", "--all", "--group", "second"))
         assert not session(venue, "moved").held_by
         # A gateway that replies later than this is not seen, and a busy host may pause one.
         monkeypatch.setattr("sequencer.gateway._asking._SURVEY_EVERY_S", 5.0)
-        assert "gateways: fix, second. Name one" in fix(venue, "sessions", "--group", "").error
+        expect(fix(venue, "sessions", "--group", "").error)
 
 
 def test_commands_outlast_elections(venue):

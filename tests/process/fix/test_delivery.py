@@ -4,6 +4,7 @@ import select
 import socket
 
 import pytest
+from support.expected import expect
 from support.fix.operation import log_on, log_out, receive, trade, wait_for_session
 from support.fix.quickfix import Terms
 from support.fix.venue import counterparties, run_venue
@@ -14,7 +15,9 @@ from support.processes.dev_cluster import WAIT_S
 @pytest.fixture(scope="module")
 def venue(tmp_path_factory):
     parties = counterparties(*map(Terms, ("DEAD", "DEAF", "GONE", "STAYS")), confirm_every_s=1)
-    with run_venue(tmp_path_factory.mktemp("delivery"), parties, options=("--timeout", "60")) as running:
+    with run_venue(
+        tmp_path_factory.mktemp("delivery"), parties, nodes=1, options=("--timeout", "60")
+    ) as running:
         yield running
 
 
@@ -56,7 +59,7 @@ def test_a_gateway_that_stops_logs_out_and_its_successor_repeats_no_report(venue
         trade(stays, "a")
         log_out(gone)
         first.process.terminate()
-        assert receive(stays, "5")[58] == "The gateway hands over. Please log on again."
+        expect(receive(stays, "5")[58])
         stays.send(order("crossing"), "35=5")
         assert first.process.wait(WAIT_S) == 0
     wait_for_session(venue, "stays", lambda one: one.undelivered, "has the report of its last order")

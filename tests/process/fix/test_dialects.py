@@ -3,6 +3,7 @@
 import re
 
 import pytest
+from support.expected import expect
 from support.fix.operation import (
     administration,
     fix,
@@ -42,7 +43,9 @@ EURO = "€".encode().decode("latin-1")
 def venue(tmp_path_factory):
     parties = counterparties(*(Terms(name.upper()) for name in SETTINGS), **UNTIMED)
     parties = {name: one | SETTINGS[name] for name, one in parties.items()}
-    with run_venue(tmp_path_factory.mktemp("dialects"), parties, options=("--timeout", "60")) as running:
+    with run_venue(
+        tmp_path_factory.mktemp("dialects"), parties, nodes=1, options=("--timeout", "60")
+    ) as running:
         yield running
 
 
@@ -99,20 +102,21 @@ def test_an_old_order_behind_a_logon_does_not_run(venue):
         cancel = f"35=F|41=a|11=b|55=ABC|54=1|60={timestamp()}|38=1"
         for text, age_s in ((order("old"), 3600), (cancel, 3600), (order("young"), 60)):
             peer.send(text.replace("|", f"|43=Y|122={timestamp(-age_s)}|", 1))
-        assert "600 s ago" in receive(peer, "j")[58]
+        expect(why := receive(peer, "j")[58])
+        assert "600" in why
         # The cancel has reached the mapping, which has no method for it.
         assert receive(peer, "j")[380] == "3"
         assert receive(peer, "8")[11] == "young"
 
 
 @pytest.mark.parametrize(
-    ("fields", "heartbeat_s", "why"),
-    [("", 0, "5 to 60"), ("", 61, "5 to 60"), ("925=new", 30, "NewPassword")],
+    ("fields", "heartbeat_s"), [("", 0), ("", 61), ("925=new", 30)], ids=["short", "long", "password"]
 )
-def test_a_logon_that_cannot_be_granted_gets_a_logout_with_the_reason(venue, fields, heartbeat_s, why):
+def test_a_logon_that_cannot_be_granted_gets_a_logout_with_the_reason(venue, fields, heartbeat_s):
     with Peer(venue.port, "PICKY") as peer:
         reply = peer.log_on(fields, heartbeat_s=heartbeat_s)
-    assert reply.type == "5" and why in reply[58]
+    assert reply.type == "5"
+    expect(reply[58], numbers=True)
 
 
 def test_a_wrong_expectation_holds_no_session_that_was_never_reset(venue):

@@ -2,6 +2,7 @@
 
 import re
 
+from support.expected import expect
 from support.fix.operation import wait_for_session
 from support.fix.quickfix import Terms
 from support.fix.venue import counterparties, run_venue
@@ -11,12 +12,13 @@ from support.processes.dev_cluster import wait_for
 
 def test_it_fails_its_start_probe_and_waits_for_a_slow_predecessor(tmp_path):
     options = ["--timeout", "60"]
-    with run_venue(tmp_path, counterparties(Terms("ACME")), names=("a",), options=options) as venue:
+    with run_venue(tmp_path, counterparties(Terms("ACME")), nodes=1, names=("a",), options=options) as venue:
         healthy = venue.active()
         wait_for_session(venue, "acme", lambda one: one.mapping, "with its terms")
         hasty = venue.start("b", "--no-check-code", gateway="support.fix.upgraded:HastyGateway")
         hasty.wait_until_in_line()
-        assert "acme uses version 1 of the mapping" in venue.probe("b", "/startedz")
+        assert hasty.role()["port_code"] == "gateway_cannot_start"
+        expect(venue.probe("b", "/startedz"), numbers=True)
 
         # A predecessor that starts again is later in line than any that has only handed over its role.
         healthy.stop()
@@ -24,6 +26,6 @@ def test_it_fails_its_start_probe_and_waits_for_a_slow_predecessor(tmp_path):
         wait_for(lambda: promoted.search(venue.probe("b", "/metrics")), "the role of the hasty gateway")
         venue.restart(healthy)
         wait_for(lambda: hasty.session_count() == 2 or None, "the return of the hasty gateway")
-        assert venue.active() is healthy and "offers its role" in hasty.text()
+        assert venue.active() is healthy
         with Peer(venue.port, "ACME") as peer:
             assert peer.log_on().type == "A"

@@ -1,4 +1,4 @@
-"""FIX can be added to a cluster whose first log is gone. Nodes, the service and the gateways are real."""
+"""FIX can be added to a cluster whose first log is gone. The node, the service and the gateways are real."""
 
 import msgspec
 from sequencer.admin import Admin, Connection
@@ -14,7 +14,7 @@ LIMITS = msgspec.structs.replace(SMALL, snapshot_every_bytes=1 << 16, payload_by
 
 
 def test_both_gateways_of_a_new_group_start_in_a_trimmed_log_and_agree_on_the_numbers(tmp_path):
-    with Cluster(tmp_path, limits=LIMITS) as cluster:
+    with Cluster(tmp_path, nodes=1, limits=LIMITS) as cluster:
         cluster.finalize()
         addresses = list(cluster.addresses.values())
         admin = Admin(Connection(admin_endpoints=[config.admin for config in cluster.configs.values()]))
@@ -27,7 +27,7 @@ def test_both_gateways_of_a_new_group_start_in_a_trimmed_log_and_agree_on_the_nu
                 admin.trim(floor)
                 return all((one := cluster.status(node)) and one.positions.start for node in cluster.configs)
 
-            wait_for(lambda: is_trimmed() or None, "a trimmed log on each node")
+            wait_for(lambda: is_trimmed() or None, "a trimmed log")
         with Venue(cluster, counterparties(Terms("ACME")), finalizes=False) as venue:
             first = venue.active()
             with Peer(venue.port, "ACME") as peer:

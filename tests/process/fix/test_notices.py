@@ -24,7 +24,7 @@ def answer(peer, client_id, lots=1):
 
 def test_each_order_that_does_not_run_gets_one_reject_also_from_the_next_gateway(tmp_path):
     with run_venue(
-        tmp_path, {"acme": ACME["acme"] | UNTIMED}, gateway=WIDE, machine=DESK, options=PATIENT
+        tmp_path, {"acme": ACME["acme"] | UNTIMED}, nodes=1, gateway=WIDE, machine=DESK, options=PATIENT
     ) as venue:
         first, cluster = venue.active(), venue.cluster
         wait_for_session(venue, "acme", lambda one: one.mapping, "with its terms")
@@ -63,6 +63,7 @@ def test_a_gateway_halts_at_a_report_that_it_cannot_decode_and_its_successor_sen
     with run_venue(
         tmp_path,
         {"acme": ACME["acme"] | UNTIMED},
+        nodes=1,
         gateway=NARROW,
         machine=DESK,
         names=("a",),
@@ -74,14 +75,14 @@ def test_a_gateway_halts_at_a_report_that_it_cannot_decode_and_its_successor_sen
             peer.send(order("short"), order("too-long"))
             assert [receive(peer, "8")[11], peer.receive()] == ["short", None]
         narrow.wait_for_state("halted")
-        assert "cannot decode the message" in narrow.text()
-        position = re.search(r"at position (\d+)", narrow.text())[1]
+        assert narrow.role()["port_code"] == "gateway_halted"
+        position = re.search(r"position=(\d+) schema_id=", narrow.text())[1]
         role = json.loads(venue.probe("a", "/role"))
         assert (role["state"], role["is_active"], venue.probe("a", "/healthz")) == ("halted", False, "halted")
         assert position in venue.probe("a", "/readyz") and position in venue.probe("a", "/startedz")
         assert 'name="a",state="halted"} 1.0' in venue.probe("a", "/metrics")
         assert wait_for(lambda: findings().get("gateway_halted"), "the report of the gateway") == "failed"
-        assert f"position {position}" in command("status")
+        assert position in command("status")
         assert narrow.stop() == 0
 
         venue.start("a", gateway=WIDE).wait_until_in_line(2)

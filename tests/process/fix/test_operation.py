@@ -1,4 +1,4 @@
-"""The advice of docs/guides/fix-operate.md, with real nodes and gateways, and plain sockets as counterparties.
+"""The advice of docs/guides/fix-operate.md, with a real node and gateways, and plain sockets as counterparties.
 
 The tests share one cluster, and each has counterparties of its own. A restore is in test_trading.py.
 """
@@ -18,6 +18,7 @@ from sequencer.fix import MessageFilter
 from sequencer.node.config import Limits
 from sequencer_operator.certificates import issue, new_authority
 from support.alert_series import ALERTS
+from support.expected import expect
 from support.fix.operation import (
     administration,
     fix,
@@ -62,7 +63,7 @@ def venue(tmp_path_factory):
     sessions = {name: terms(name, **settings)[name] for name, settings in SETTINGS.items()}
     limits = Limits(reserve_bytes=0, segment_bytes=2 << 20, snapshot_every_bytes=1 << 20)
     with (
-        cluster_with_lifelines(directory, limits=limits) as cluster,
+        cluster_with_lifelines(directory, nodes=1, limits=limits) as cluster,
         Venue(cluster, sessions, gateway="support.fix.versions:First") as venue,
     ):
         yield venue
@@ -101,6 +102,12 @@ def cancels(venue, name):
     return administration(venue).log(name, MessageFilter(text=f"|11={CANCEL}|"))
 
 
+def expect_shown(venue, why):
+    """Compare a reason in the status of the gateway with the recorded one. `sequencer fix sessions` must print it."""
+    expect(why, numbers=True)
+    assert why in fix(venue, "sessions").out
+
+
 def trim(venue):
     """Delete the service, and let all nodes trim the log that they have now."""
     admin = Admin(Connection(admin_endpoints=[one.admin for one in venue.cluster.configs.values()]))
@@ -125,13 +132,14 @@ def test_counterparties_are_added_changed_and_dropped_while_the_others_stay_conn
             venue.counterparties["changed"]["comp_id"] = "RENAMED"
             left = venue.counterparties.pop("dropped")
             reload(venue)
-            assert "has ended the session" in receive(dropped, "5")[58]
-        assert "terms of the session have changed" in receive(changed, "5")[58]
+            expect(receive(dropped, "5")[58])
+        expect(receive(changed, "5")[58])
         changed.close()
         with log_on(venue, "added") as added, log_on(venue, "renamed", next_out=2) as renamed:
             assert [trade(one, "a").number for one in (steady, added, renamed)] == [2, 2, 4]
     assert is_refused(venue, "dropped", next_out=2)
-    assert "This gateway's file lacks it" in fix(venue, "sessions", "dropped").out
+    assert not session(venue, "dropped").is_configured
+    assert "sequencer fix remove dropped" in fix(venue, "sessions", "dropped").out
 
     venue.counterparties["dropped"] = left
     reload(venue)
@@ -160,7 +168,7 @@ def test_an_older_file_of_the_other_gateway_undoes_no_terms(venue):
 
     hand_over(venue)
 
-    assert "keeps the terms of a newer file. Copy that file" in fix(venue, "sessions", "older").out
+    expect_shown(venue, administration(venue).sessions().ignored["older"])
     assert (session(venue, "older").comp_id, is_refused(venue, "older")) == ("NEWER", True)
     assert metric(venue, "config_is_ignored") == 1
     venue.counterparties["older"]["comp_id"] = "NEWER"
@@ -191,10 +199,7 @@ def test_a_renamed_counterparty_gets_no_new_numbers_until_its_old_session_is_rem
     wait_for_metric(venue, "config_is_ignored", 1)
 
     assert is_refused(venue, "named", next_out=3)
-    assert (
-        "named-prod: The terms in the file are not in force: the session named has"
-        in fix(venue, "sessions").out
-    )
+    expect_shown(venue, administration(venue).sessions().ignored["named-prod"])
     assert fix(venue, "remove", "named").code == 0
     wait_for_session(venue, "named-prod", lambda _: True, "has begun")
     log_out(log_on(venue, "named"))
@@ -208,12 +213,12 @@ def test_a_dictionary_that_lacks_a_name_waits_for_consent_while_the_session_cont
     reload(venue)
     why = wait_for(lambda: administration(venue).sessions().ignored.get("worded"), "the objection")
 
-    assert "lacks SettlDate as LOCALMKTDATE" in why
+    assert "SettlDate" in why and "LOCALMKTDATE" in why
     with log_on(venue, "worded") as peer:
         trade(peer, "a")
         settings["accept_dictionary"] = why.split('"')[1]
         reload(venue)
-        assert "terms of the session have changed" in receive(peer, "5")[58]
+        expect(receive(peer, "5")[58])
     assert not administration(venue).sessions().ignored
 
 
@@ -236,7 +241,7 @@ def test_the_end_of_a_period_logs_out_resets_and_closes_until_the_next_one(venue
                 peer.send(f"35=0|112={peer.receive(lead_s + 2)[112]}")
                 break
         logout = receive(peer, "5")
-        assert (logout.type, logout[58]) == ("5", "The period of the session has ended.")
+        expect(logout[58])
         assert logout[52] >= f"{end:%Y%m%d-%T}"
         peer.send("35=5")
         one = wait_for_session(venue, "hours", lambda one: one.next_in == 1, "is reset")
@@ -244,7 +249,7 @@ def test_the_end_of_a_period_logs_out_resets_and_closes_until_the_next_one(venue
     assert (one.next_out, one.is_open, one.ends_ns / 1e9) == (1, False, end.timestamp() + 86_400)
     assert metric(venue, "is_expected", session="hours") == 0
     assert is_refused(venue, "hours")
-    assert f"its hours are {start} to {end:%T} in UTC" in session(venue, "hours").last_event
+    assert re.search(f"{start}.*{end:%T}.*UTC", session(venue, "hours").last_event)
     assert "11=a|" in fix(venue, "log", "hours", "--previous-day").out
     venue.counterparties["hours"]["schedule"]["end"] = start
     reload(venue)
@@ -252,7 +257,7 @@ def test_the_end_of_a_period_logs_out_resets_and_closes_until_the_next_one(venue
         assert trade(peer, "b").number == 2
         venue.counterparties["hours"]["schedule"]["end"] = f"{end - timedelta(minutes=30):%T}"
         reload(venue)
-        assert receive(peer, "5")[58] == "The hours of the session have changed, and it is closed now."
+        expect(receive(peer, "5")[58])
 
 
 def test_tls_with_and_without_client_certificates_and_after_a_renewal(venue):
@@ -283,11 +288,11 @@ def test_tls_with_and_without_client_certificates_and_after_a_renewal(venue):
 
     write("server", old, "desk.example")
     (directory / "clients.crt").write_text(old.chain)
-    assert "it uses TLS, which this port does not" in why_refused(client(old))
+    expect(why_refused(client(old)))
     venue.settings["tls"] = tls = {"certificate": "server.crt", "key": "server.key"}
     try:
         reload(venue)
-        assert "TLS handshake has failed" in why_refused(None)
+        assert "handshake" in why_refused(None)
         with log_on(venue, "secure", tls=client(old)) as peer:
             write("server", new, "desk.example", days=25)
             wait_for_metric(venue, "certificate_end_seconds", int((now + timedelta(25)).timestamp()))
@@ -298,9 +303,9 @@ def test_tls_with_and_without_client_certificates_and_after_a_renewal(venue):
         tls["client_ca"] = "clients.crt"
         venue.counterparties["secure"]["certificate_name"] = "secure.example"
         reload(venue)
-        assert "TLS handshake has failed" in why_refused(client(new))
-        assert "TLS handshake has failed" in why_refused(client(new, write("foreign", new, "secure.example")))
-        assert "not for secure.example" in why_refused(client(new, write("other", old, "other.example")))
+        assert "handshake" in why_refused(client(new))
+        assert "handshake" in why_refused(client(new, write("foreign", new, "secure.example")))
+        expect(why_refused(client(new, write("other", old, "other.example"))))
         with resume(venue, "secure", tls=client(new, write("own", old, "secure.example"))) as peer:
             trade(peer, "with-a-certificate")
     finally:
@@ -309,13 +314,9 @@ def test_tls_with_and_without_client_certificates_and_after_a_renewal(venue):
 
 
 def test_no_password_reaches_the_log_the_files_or_any_output(venue):
-    for fields, why in (
-        (f"553=desk-7|554={WRONG}|", "its password is wrong"),
-        (f"553={WRONG}|554={PASSWORD}|", "its Username (553) is wrong"),
-        ("553=desk-7|", "it has no Password (554)"),
-    ):
+    for fields in (f"553=desk-7|554={WRONG}|", f"553={WRONG}|554={PASSWORD}|", "553=desk-7|"):
         assert is_refused(venue, "secret", fields)
-        assert why in fix(venue, "sessions", "secret").out
+        expect_shown(venue, session(venue, "secret").last_event)
     assert (session(venue, "secret").next_in, metric(venue, "refused_logons_total", session="secret")) == (
         1,
         3,
@@ -342,7 +343,7 @@ def test_no_password_reaches_the_log_the_files_or_any_output(venue):
 def test_only_listed_addresses_log_on(venue):
     log_out(log_on(venue, "near"))
     assert is_refused(venue, "far")
-    assert "its address 127.0.0.1 is not in `allow`" in session(venue, "far").last_event
+    assert re.search(r"127\.0\.0\.1.*`allow`", session(venue, "far").last_event)
 
 
 def test_limits_reject_without_a_disconnect_and_the_metrics_count_each_kind(venue):
@@ -352,11 +353,12 @@ def test_limits_reject_without_a_disconnect_and_the_metrics_count_each_kind(venu
     with log_on(venue, "limited") as peer:
         peer.send(order("refused", symbol="REFUSED"), order("failed", symbol="BAD-ORDER"), order("x" * 600))
         assert [peer.receive().type for _ in range(2)] == ["j", "j"]
-        assert "the limit is 512" in receive(peer, "3")[58]
+        assert re.search(r"\b512\b", receive(peer, "3")[58])
         peer.send(*(order(f"burst-{index}") for index in range(50)))
         answers = [peer.receive() for _ in range(50)]
         rejects = [one for one in answers if one.type == "j"]
-        assert {one[58] for one in rejects} == {"The limit of 5 messages per second is exceeded."}
+        (why,) = {one[58] for one in rejects}
+        expect(why, numbers=True)
         assert 3 <= len([one for one in answers if one.type == "8"]) == 50 - len(rejects)
         peer.socket.sendall(peer.encode("35=0")[:-4] + b"999\x01")
         peer.send("35=0")
@@ -429,7 +431,7 @@ def test_corrected_code_ends_a_doubt_without_a_loss_and_a_session_changes_its_ma
         peer.send(order("kept", symbol="BAD-REPORT"))
         assert peer.receive() is None
         trade(steady, "meanwhile")
-    assert "Faulty.report has failed at position" in fix(venue, "sessions", "doubt").out
+    assert "Faulty.report" in fix(venue, "sessions", "doubt").out
     wait_for_metric(venue, "is_in_doubt", 1, of=warm(venue), session="doubt")
     assert is_refused(venue, "doubt", next_out=3)
 

@@ -9,7 +9,7 @@ def test_quickfix_trades_through_each_version_of_tls(tmp_path):
     sessions = [Terms(f"TLS{minor}", settings={"EnabledProtocols": f"TLSv1.{minor}"}) for minor in (2, 3)]
     ours, theirs = mutual_tls(tmp_path / "tls")
     with (
-        run_venue(tmp_path, counterparties(*sessions), names=("a",), settings=ours) as venue,
+        run_venue(tmp_path, counterparties(*sessions), nodes=1, names=("a",), settings=ours) as venue,
         Initiator(tmp_path / "quickfix", [venue.port], sessions, tls=theirs) as initiator,
     ):
         for session in initiator.sessions.values():

@@ -57,7 +57,7 @@ def evidence(tmp_path_factory):
         TradingDay.restore,
         TradingDay.switch_over,
     )
-    return play(tmp_path_factory.mktemp("day"), faults, burst=50)
+    return play(tmp_path_factory.mktemp("day"), faults, burst=50, restored_nodes=1)
 
 
 def test_a_day_with_each_fault_passes_the_audit(evidence):

@@ -1,12 +1,14 @@
 """New versions of a gateway beside the active one, and the ways in which a gateway ends.
 
-The nodes are real processes. The gateways run in the event loop of the test, each with a new state directory, as in a
+The node is a real process. The gateways run in the event loop of the test, each with a new state directory, as in a
 new pod. A version is a class here.
 """
 
 import asyncio
 import contextlib
 import itertools
+import logging
+import re
 import socket
 from zlib import crc32
 
@@ -18,10 +20,14 @@ from sequencer.gateway import Gateway, GatewaySettings, GatewayState, _canary, _
 from sequencer.gateway._canary import ChangedStateError
 from sequencer.gateway._versions import code_of
 from sequencer.hosting.snapshots import list_snapshots
+from support.expected import expect, expect_error
 from support.machines.gateways import WORD, Word
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import WAIT_S
 from support.processes.services import ReplicaProcess
+
+STATE = "state.numbers"
+"""The attribute that an error names if the states differ."""
 
 
 class Counts(Gateway):
@@ -81,7 +87,7 @@ class Misroutes(Counts):
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
-    with Cluster(tmp_path_factory.mktemp("canaries")) as cluster:
+    with Cluster(tmp_path_factory.mktemp("canaries"), nodes=1) as cluster:
         machine = "support.machines.gateways:Listener"
         with ReplicaProcess(cluster, "listener", 0, machine=machine, schemas=(WORD,)) as replica:
             replica.wait_until_ready()
@@ -184,24 +190,21 @@ def test_an_equal_version_takes_the_role_by_a_handover_and_needs_no_second_proof
     asyncio.run(story())
 
 
-@pytest.mark.parametrize(
-    ("old", "new", "said"),
-    [
-        (Counts, Miscounts, "in state.numbers.first"),
-        (Routes, Misroutes, "to another recipient"),
-        (Routes, Counts, "omits"),
-    ],
-)
-def test_a_differing_version_never_gets_the_role_unless_it_is_accepted(group, old, new, said):
+@pytest.mark.parametrize(("old", "new"), [(Counts, Miscounts), (Routes, Misroutes), (Routes, Counts)])
+def test_a_differing_version_never_gets_the_role_unless_it_is_accepted(group, old, new):
     async def story():
         async with group() as start:
             active = await start(old).becomes(GatewayState.ACTIVE)
             error = await start(new).fails()
-            assert said in error and active.host.may_speak
+            assert active.host.may_speak
+            if old is Routes:
+                expect(error)
+            else:
+                assert f"{STATE}.first" in error
             await active.stop()
             assert await start(new, accept_code=code_of(old)).fails() == error
-            advised = error.removesuffix(".").rpartition(" ")[2]
-            await start(new, accept_code=advised).becomes(GatewayState.ACTIVE)
+            assert re.search(f"--accept-code.*{code_of(new)}", error)
+            await start(new, accept_code=code_of(new)).becomes(GatewayState.ACTIVE)
 
     asyncio.run(story())
 
@@ -222,13 +225,18 @@ def test_a_version_that_cannot_be_compared_waits_and_says_why(group):
         async with group() as start:
             active = await start(Counts).becomes(GatewayState.ACTIVE)
             reshaped, patient = start(Reshaped), start(CountsToo, check_messages=10**6)
-            await reshaped.until(lambda host: "no state of this `state_version`" in host.waits_for)
-            assert reshaped.host._wait[0] == "unprovable"
-            await patient.until(lambda host: "of 1000000 messages were compared" in host.waits_for)
+            await reshaped.until(lambda host: host._wait[0] == "unprovable")
+            expect(reshaped.host.waits_for)
+            await patient.until(lambda host: "1000000" in host.waits_for)
+            expect(patient.host.waits_for)
             reshaped.host.hand_over()
             await active.stop()
             for canary in (reshaped, patient, start(CountsToo)):
-                await canary.until(lambda host: "no gateway is active" in host.waits_for)
+                await canary.is_compared()
+                await canary.until(
+                    lambda host: not host._canary._role.grant and host.waits_for == host._canary.waits_for
+                )
+                expect(canary.host.waits_for)
                 await canary.stop()
                 assert not canary.host.member.counts and not list_snapshots(canary.settings.state)
 
@@ -256,7 +264,7 @@ def test_by_default_only_a_difference_stops_a_new_version(group, cluster, monkey
             active = await start(Counts, check_code=None).becomes(GatewayState.ACTIVE)
             await (await start(Reshaped, check_code=None).becomes(GatewayState.WARM)).stop()
             monkeypatch.setattr(_canary, "_TRIAL_S", WAIT_S)
-            assert "another state" in await start(Miscounts, check_code=None).fails()
+            assert STATE in await start(Miscounts, check_code=None).fails()
             await active.stop()
             await start(Reshaped, check_code=None).becomes(GatewayState.ACTIVE)
 
@@ -276,9 +284,9 @@ def test_by_default_a_comparison_that_outlasts_the_trial_still_counts(group, clu
     async def story():
         async with group() as start:
             await start(Counts, check_code=None).becomes(GatewayState.ACTIVE)
-            assert "another state" in await start(Miscounts, check_code=None).fails()
+            assert STATE in await start(Miscounts, check_code=None).fails()
             # The holder rests now, and ignores the first question of the next version.
-            assert "another state" in await start(MiscountsToo, check_code=None).fails()
+            assert STATE in await start(MiscountsToo, check_code=None).fails()
 
     asyncio.run(story())
 
@@ -294,7 +302,7 @@ def test_by_default_a_holder_that_is_gone_for_a_moment_admits_nobody(group, clus
             canary = await start(Miscounts, check_code=None).is_compared()
             await active.stop()
             start(Counts, check_code=None)
-            assert "another state" in await canary.fails()
+            assert STATE in await canary.fails()
 
     asyncio.run(story())
 
@@ -319,7 +327,7 @@ def test_by_default_a_new_version_computes_the_newest_snapshot_again(group, clus
     async def story():
         async with group() as start:
             await (await start(Counts, **options).becomes(GatewayState.ACTIVE)).stop()
-            assert "another state" in await start(Miscounts, **options).fails()
+            assert STATE in await start(Miscounts, **options).fails()
             await start(CountsToo, **options).becomes(GatewayState.ACTIVE)
 
     asyncio.run(story())
@@ -331,7 +339,7 @@ def test_without_an_active_gateway_a_stored_snapshot_is_the_reference(group, tmp
     async def story():
         async with group() as start:
             await (await start(Counts, stores=stores).becomes(GatewayState.ACTIVE)).stop()
-            assert "another state" in await start(Miscounts, stores=stores).fails()
+            assert STATE in await start(Miscounts, stores=stores).fails()
             await start(CountsToo, stores=stores).becomes(GatewayState.ACTIVE)
 
     asyncio.run(story())
@@ -345,7 +353,7 @@ def test_a_snapshot_does_not_prove_routes(group, tmp_path):
             await (await start(Routes, stores=stores).becomes(GatewayState.ACTIVE)).stop()
             canary = await start(Misroutes, stores=stores).until(lambda host: host.waits_for)
             await start(Routes, stores=stores).becomes(GatewayState.ACTIVE)
-            with pytest.raises(ChangedStateError, match="another recipient"):
+            with expect_error(ChangedStateError):
                 await asyncio.wait_for(canary.task, WAIT_S)
 
     asyncio.run(story())
@@ -355,7 +363,7 @@ def test_a_timeout_that_the_cluster_refuses_names_the_flag_and_a_value_that_work
     async def story():
         async with group() as start:
             error = await start(Counts, timeout_s=0.2).fails(ConfigError)
-            assert "admits 1.2 to 3600 s" in error and "--takeover-after" in error
+            assert re.search(r"\b1\.2\D+3600\b", error) and "--takeover-after" in error
             await start(Counts, timeout_s=1.2).becomes(GatewayState.ACTIVE)
 
     asyncio.run(story())
@@ -386,7 +394,8 @@ def test_a_gateway_ends_although_its_store_never_answers(group, monkeypatch, cap
             await (await start(Counts, stores=(store,)).until(lambda _: True)).stop()
             second = start(Counts, stores=(store,), state=first.settings.state)
             await (await second.becomes(GatewayState.ACTIVE)).stop()
-            assert "the last snapshot was not stored in time" in caplog.messages
+            (late,) = (one for one in caplog.records if getattr(one, "facts", None) == {"seconds": 0.1})
+            assert late.levelno >= logging.WARNING
             assert list(first.settings.state.glob("upload-*")), "the next process repeats the upload"
 
     with socket.create_server(("127.0.0.1", 0)) as silent:

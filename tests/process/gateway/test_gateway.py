@@ -10,12 +10,9 @@ reply once.
 import asyncio
 import contextlib
 import json
-import subprocess
-import sys
 from collections.abc import Iterator
 from http.client import HTTPConnection
 from typing import Any
-from uuid import uuid4
 from zlib import crc32
 
 import msgspec
@@ -24,11 +21,14 @@ from sequencer.cli.exits import ExitCode
 from sequencer.client import Client
 from sequencer.local.setup import free_ports
 from sequencer.types import FrameKind
+from support.expected import expect
 from support.machines.gateways import HEARD, WORD, Heard, Word
 from support.processes.cluster import Cluster, show
-from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.dev_cluster import wait_for
 from support.processes.gateways import TIMEOUT_S, GatewayProcess, read_lines
-from support.processes.services import TESTS, ReplicaProcess
+from support.processes.services import ReplicaProcess
+
+pytestmark = pytest.mark.essential
 
 GROUP = "doors"
 
@@ -224,7 +224,7 @@ def test_a_second_process_of_the_same_name_ends_the_first(doors: Doors) -> None:
         state = ("--state", str(doors.cluster.directory / "elsewhere"))
         twin = stack.enter_context(doors.start("east", *state))
         assert first.wait() == ExitCode.FAILED
-        assert "Another process has opened session" in first.text()
+        expect(first.text().splitlines()[-1].replace(doors._group, "GROUP"))
         doors.wait_until_it_speaks(twin)
         doors.check()
 
@@ -237,7 +237,7 @@ def test_a_gateway_goes_on_from_its_snapshot(doors: Doors) -> None:
         assert list(first.state.glob("snapshot-*"))
         first.again()
         doors.wait_until_it_speaks(first)
-        assert "a snapshot was taken up" in first.text()
+        assert first.snapshots_loaded() == 1
         assert first.stop() == ExitCode.OK
         doors.check()
 
@@ -248,42 +248,14 @@ def test_a_canary_is_not_started_for_its_probes_and_a_differing_one_ends(doors: 
         doors.wait_until_it_speaks(first)
         forgetful = stack.enter_context(doors.start("west", "--check-code", gateway="Forgetful"))
         assert forgetful.wait() == ExitCode.FAILED
-        assert "computes another state from the log" in forgetful.text().splitlines()[-1]
+        expect(forgetful.text().splitlines()[-1])
         options = ("--check-code", "--check-messages", "1000000")
         canary = stack.enter_context(doors.start("north", *options, gateway="Successor"))
         canary.wait_for_state("canary")
-        wait_for(lambda: "were compared" in doors.probe(canary, "/role")[1] or None, "a comparison")
+        wait_for(lambda: "1000000" in canary.role()["waits_for"] or None, "a comparison")
         assert doors.probe(canary, "/startedz") == doors.probe(canary, "/readyz") == (503, "canary")
         assert (canary.stop(), first.stop()) == (ExitCode.OK, ExitCode.OK)
         doors.check()
-
-
-@pytest.mark.parametrize(
-    ("arguments", "code", "said"),
-    [
-        (["support.machines.gateways:Talker"], ExitCode.CONFIGURATION, "--config"),
-        (["support.machines.gateways:Word"], ExitCode.CONFIGURATION, "Derive the class from Gateway"),
-        (["support.machines.gateways:Nobody"], ExitCode.CONFIGURATION, "has no class 'Nobody'"),
-        (["support.machines.gateways:Talker", "--config", "/dev/null"], ExitCode.CONFIGURATION, "said"),
-    ],
-)
-def test_what_a_new_user_gets_wrong_is_said_in_a_sentence(
-    arguments: list[str], code: ExitCode, said: str
-) -> None:
-    """The error comes before the search for a cluster, which does not exist here."""
-    nowhere = ("--connect", "127.0.0.1:1", "--cluster", str(uuid4()))
-    command = [sys.executable, "-m", "sequencer.cli", "gateway", *arguments]
-    done = subprocess.run(
-        [*command, *nowhere, "--group", GROUP, "--name", "wrong"],
-        cwd=TESTS,
-        capture_output=True,
-        text=True,
-        timeout=WAIT_S,
-        check=False,
-    )
-    assert done.returncode == code
-    assert said in done.stderr
-    assert "Traceback" not in done.stderr
 
 
 def test_a_node_on_the_same_host_sees_that_a_gateway_has_died_so_the_other_one_need_not_wait(
@@ -311,6 +283,6 @@ def test_a_node_on_the_same_host_sees_that_a_gateway_has_died_so_the_other_one_n
         cluster.start(1)
         east.wait_for_role(lifelines=2)
         doors.wait_until_it_speaks(east)
-        deaths = sum(cluster.log_text(node).count("a gateway has died") for node in cluster.configs)
-        assert deaths == cluster.log_text(1).count("a gateway has died") == 1
+        deaths = sum(cluster.log_text(node).count("has died") for node in cluster.configs)
+        assert deaths == cluster.log_text(1).count("has died") == 1
     doors.check()

@@ -5,6 +5,7 @@ import shutil
 
 from sequencer.cli.exits import ExitCode
 from sequencer.client.blocking import Client
+from support.expected import expect
 from support.processes.cluster import SMALL, Cluster
 from support.processes.gateways import GatewayProcess
 
@@ -12,7 +13,7 @@ from support.processes.gateways import GatewayProcess
 def test_a_gateway_ends_when_its_log_is_replaced_and_then_skips_its_snapshot(tmp_path):
     config = tmp_path / "gateway.toml"
     config.write_text(f"said = {json.dumps(str(tmp_path / 'said'))}\n")
-    with Cluster(tmp_path, limits=SMALL) as cluster:
+    with Cluster(tmp_path, nodes=1, limits=SMALL) as cluster:
         nodes = {node: cluster.log_directory(node).parent for node in cluster.configs}
         cluster.wait_until_all_agree()
         cluster.kill(*nodes)
@@ -25,7 +26,7 @@ def test_a_gateway_ends_when_its_log_is_replaced_and_then_skips_its_snapshot(tmp
             assert gateway.stop() == ExitCode.OK
             gateway.again()
             gateway.wait_for_state("active")
-            assert gateway.text().count("a snapshot was taken up") == 1
+            assert gateway.snapshots_loaded() == 1
 
             gateway.pause()
             cluster.kill(*nodes)
@@ -39,9 +40,9 @@ def test_a_gateway_ends_when_its_log_is_replaced_and_then_skips_its_snapshot(tmp
                 session.publish(b"another history")
             gateway.resume()
             assert gateway.wait() != ExitCode.OK
-            assert "The cluster has lost committed log" in gateway.text().splitlines()[-1]
+            expect(gateway.text().splitlines()[-1])
 
             gateway.again()
             gateway.wait_for_state("active")
-            assert "a snapshot is skipped: the cluster has lost the log" in gateway.text()
-            assert gateway.text().count("a snapshot was taken up") == 1
+            assert "lost the log" in gateway.text()
+            assert gateway.snapshots_loaded() == 1

@@ -114,12 +114,13 @@ class Group:
         self._probes = dict(zip(NAMES, free_ports(3), strict=True))
 
     def start(
-        self, name: str, tls: str = "", more: str = "", kind: str = "Crier", **process
+        self, name: str, tls: str = "", more: str = "", kind: str = "Crier", linger_s: int = 0, **process
     ) -> GatewayProcess:
         """Start a gateway, and wait until it could take the role."""
         config = self._cluster.directory / f"{self._name}-{name}.toml"
         config.write_text(f"port = {self.ports[name]}\ntls = {tls!r}\n{more}", encoding="utf-8")
         options = ("--config", str(config), "--relay-host", "127.0.0.1")
+        options += ("--linger", str(linger_s)) if linger_s else ()
         probe = ("--metrics", f"127.0.0.1:{self._probes[name]}")
         made = GatewayProcess(
             self._cluster, f"support.machines.relay:{kind}", self._name, name, *options, *probe, **process
@@ -217,25 +218,20 @@ def is_refused(address: tuple[str, int]) -> bool:
 def test_a_gateway_that_stops_serves_its_clients_until_others_can_be_routed_elsewhere(
     cluster: Cluster,
 ) -> None:
-    with running(cluster, "linger") as (_, gateways, listeners):
-        with gateways["east"]:
-            pass
-        config = cluster.directory / "linger-east.toml"
-        lingering = GatewayProcess(
-            cluster,
-            "support.machines.relay:Crier",
-            "linger",
-            "east",
-            *("--config", str(config), "--relay-host", "127.0.0.1", "--linger", "600"),
-        )
-        with lingering:
-            lingering.wait_until_in_line()
-            epoch = listeners["east"].wait_for_epoch(2)
-            lingering.process.terminate()
-            lingering.wait_for_role(is_stopping=True)
-            count = len(listeners["east"].heard)
-            wait_for(lambda: len(listeners["east"].heard) > count + 5 or None, "lines after the stop request")
-            assert listeners["east"].heard[-1][1] >= epoch
+    group = Group(cluster, "linger")
+    with (
+        group.start("west"),
+        group.start("east", linger_s=600) as lingering,
+        Listener(group.ports["east"]) as client,
+    ):
+        epoch = client.wait_for_epoch(1)
+        assert group.is_active("west")
+        lingering.process.terminate()
+        lingering.wait_for_role(is_stopping=True)
+        count = len(client.heard)
+        wait_for(lambda: len(client.heard) > count + 5 or None, "lines after the stop request")
+        assert client.heard[-1][1] >= epoch
+        check({"east": client})
 
 
 def test_tls_of_a_client_reaches_through_a_warm_gateway_to_the_active_one(cluster: Cluster) -> None:
@@ -251,10 +247,11 @@ def test_tls_of_a_client_reaches_through_a_warm_gateway_to_the_active_one(cluste
 
 
 def test_much_data_passes_in_both_directions_although_the_client_reads_slowly(cluster: Cluster) -> None:
-    with (
-        running(cluster, "much") as (group, _, _),
-        socket.create_connection(("127.0.0.1", group.ports["west"])) as one,
-    ):
+    group = Group(cluster, "much")
+    with group.start("east"), group.start("west"), contextlib.ExitStack() as stack:
+        wait_for(lambda: group.ask("west", "/readyz")[0] == 200 or None, "a relay")
+        assert group.is_active("east")
+        one = stack.enter_context(connect(group.ports["west"]))
         sent = b"x" * (8 << 20)
         threading.Thread(target=one.sendall, args=(sent,), daemon=True).start()
         found = 0

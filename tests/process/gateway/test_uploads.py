@@ -1,6 +1,6 @@
 """A gateway's snapshots reach an object store that fails for a while.
 
-Nodes and the gateway's host are real, and the store is a directory. The clock of the uploads jumps over their pauses.
+The node and the gateway are real, and the store is a directory. The clock of the uploads jumps over their pauses.
 """
 
 import asyncio
@@ -101,7 +101,7 @@ def test_an_upload_outlasts_an_outage_and_a_restart(tmp_path):
             assert west.restored == b"state"
         assert not store.has(newest("west")), "the stored one is recent enough"
 
-    with Cluster(tmp_path / "cluster") as cluster:
+    with Cluster(tmp_path / "cluster", nodes=1) as cluster:
         store = SnapshotStore(
             ObjectStore(str(place)), cluster=cluster.name, service=group_id("doors"), is_gateway=True
         )
@@ -138,7 +138,7 @@ def test_a_stateless_gateway_stores_a_snapshot_that_only_stateless_code_takes(tm
         return gateway.began_at
 
     place = str(tmp_path / "store")
-    with Cluster(tmp_path / "cluster") as cluster:
+    with Cluster(tmp_path / "cluster", nodes=1) as cluster:
         store = SnapshotStore(
             ObjectStore(place), cluster=cluster.name, service=group_id("doors"), is_gateway=True
         )

@@ -20,11 +20,14 @@ from sequencer._records._bodies import replaced_body
 from sequencer.client.blocking import Client
 from sequencer.errors import NoAnswerError
 from sequencer.types import FrameKind
+from support import expected
 from support.alert_series import rules
 from support.exchange.browser import chromium_running, shot
 from support.http.shop import OPENING, Booked, Transfer
 from support.http.site import GATEWAY, ROUTES, SERVICE, Issuer, Site, write_shop
 from support.processes.dev_cluster import WAIT_S, wait_for
+
+pytestmark = pytest.mark.essential
 
 
 @pytest.fixture(scope="module")
@@ -56,6 +59,11 @@ def repeated(send):
     return wait_for(lambda: None if (it := send()).status_code in (429, 503) else it, "an answer")
 
 
+def obstacle(gateway, word):
+    """Wait until a gateway is not ready for a reason that names a word, and return that reason."""
+    return wait_for(lambda: word in (text := getattr(gateway.probe(), "text", "")) and text, word)
+
+
 def keys_in(blocks, count):
     return [one["data"]["key"] for one in islice((it for it in blocks if "data" in it), count)]
 
@@ -70,7 +78,7 @@ def test_a_key_runs_once_through_both_gateways_and_belongs_to_its_caller(site, g
         assert set(threads.map(pay, range(12))) == {(201, f"a{n}", f"a{n}", OPENING - 7) for n in range(3)}
     assert problem(gateways[0].pay("a0", "same", 8, memo="")) == (422, "key_reused")
     assert [one.balance("a0") for one in gateways] == [OPENING - 7, str(OPENING - 7)]
-    assert b"eyJ" not in site.cluster.run("subscribe", "--no-follow").stdout.encode()
+    assert b"eyJ" not in site.cluster.run_here("subscribe", "--no-follow").stdout.encode()
 
 
 def test_refusals_failures_and_open_requests_are_told_apart(site, gateways):
@@ -133,7 +141,7 @@ def test_only_a_checked_token_names_a_caller(site, gateway):
 def test_a_new_key_of_the_issuer_is_fetched_and_a_withdrawn_one_ends(site, tmp_path):
     keys, second = tmp_path / "keys.json", Issuer("second")
     gateway = site.gateway(KEYS=keys)
-    assert "keys for tokens" in wait_for(gateway.probe, "its probe").text
+    expected.expect(wait_for(gateway.probe, "its probe").text)
     keys.write_text(json.dumps({"keys": [site.issuer.public]}))
     old, new = ({"Authorization": f"Bearer {one.token('f')}"} for one in (site.issuer, second))
     assert gateway.ready().client.get("/balance", headers=old).is_success
@@ -192,8 +200,8 @@ def test_a_stream_has_the_events_of_its_caller_once_and_resumes_anywhere(site, g
             gateway.pay("i", f"i{number}")
             assert keys_in(resumed, number) == [f"i{n}" for n in range(1, number + 1)]
             assert keys_in(other, 3) == ["j0", "j1", "j2"]
-        for wrong, expected in (("9" * 12, (410, "cannot_resume")), ("x", (400, "invalid_request"))):
-            assert problem(one.client.get(f"/events?after={wrong}", headers=one.headers("k"))) == expected
+        for wrong, refusal in (("9" * 12, (410, "cannot_resume")), ("x", (400, "invalid_request"))):
+            assert problem(one.client.get(f"/events?after={wrong}", headers=one.headers("k"))) == refusal
     late.kill()
 
 
@@ -239,18 +247,16 @@ def test_a_browser_pays_and_shows_the_balance_live(site, gateway):
 
 
 def test_changed_code_waits_until_the_service_reads_its_commands(site, gateway, tmp_path):
-    catalogue = site.cluster.ask("schema", "list")
+    catalogue = site.cluster.ask_here("schema", "list")
     assert '"api"' in json.dumps(catalogue)
     code = write_shop(tmp_path, site.issuer) / "shop.py"
     code.write_text(code.read_text().replace("    target: str\n", "    target: int\n"))
     changed = site.gateway(FOLDER=tmp_path)
-    wait_for(
-        lambda: "Deploy service shop first" in getattr(changed.probe(), "text", "") or None, "the conflict"
-    )
+    expected.expect(obstacle(changed, "Transfer"))
     with pytest.raises(httpx2.ConnectError):
         changed.balance("n")
     changed.kill()
-    assert site.cluster.ask("schema", "list") == catalogue
+    assert site.cluster.ask_here("schema", "list") == catalogue
 
 
 def test_a_gateway_is_not_ready_while_clients_may_not_send_a_command(site, tmp_path):
@@ -258,9 +264,7 @@ def test_a_gateway_is_not_ready_while_clients_may_not_send_a_command(site, tmp_p
     code.write_text(code.read_text().replace("schema=106", "schema=116"))
     (tmp_path / "pyproject.toml").write_text(SERVICE + (GATEWAY + ROUTES).replace("http.api", "http.new"))
     new = site.gateway(FOLDER=tmp_path)
-    wait_for(
-        lambda: "with 116 in its clientSchemas" in getattr(new.probe(), "text", "") or None, "the advice"
-    )
+    expected.expect(obstacle(new, "116"), numbers=True)
     new.kill()
 
 
@@ -282,7 +286,7 @@ def test_a_stream_is_refused_in_front_of_an_event_that_the_gateway_cannot_read(s
         answer = other.client.get(f"/events?after={after}", headers=other.headers("q"))
         assert problem(answer) == (410, "cannot_resume")
     other.kill()
-    site.cluster.ask("schema", "forget", "other")
+    site.cluster.ask_here("schema", "forget", "other")
 
 
 def test_a_process_that_drains_ends_its_streams_and_still_answers(gateways):

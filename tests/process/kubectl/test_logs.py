@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from sequencer.kubernetes._log_lines import read_line
+from support.expected import expect
 from support.operator.plugin_stage import WAIT_S, PluginStage, plugin_stage
 
 NODE = (
@@ -21,7 +22,7 @@ NODE = (
 @pytest.fixture
 def stage(tmp_path: Path) -> Iterator[PluginStage]:
     """Serve a cluster with two members that have logged, a service and a gateway."""
-    with plugin_stage(tmp_path) as stage:
+    with plugin_stage(tmp_path, runs_here=True) as stage:
         stage.add_cluster()
         stage.add_service("risk", {})
         stage.add_service("websocket", {"kind": "Gateway"})
@@ -68,23 +69,23 @@ def test_a_pod_without_a_log_does_not_hide_the_others(stage: PluginStage) -> Non
     (stage.folder / "logs" / "risk-0").unlink()
     done = stage.run("logs")
     assert (done.returncode, done.stdout.count("\n")) == (0, 4)
-    assert done.stderr == (
-        'container "node" in pod "risk-0" is waiting to start: PodInitializing. Repeat the command once the pod runs.\n'
-    )
+    expect(done.stderr)
+    assert 'pod "risk-0" is waiting to start' in done.stderr
     assert "is waiting to start" in stage.refusal("logs", "--service", "risk")
 
 
 def test_bad_input_is_refused(stage: PluginStage) -> None:
-    assert stage.refusal("logs", "--service", "books") == (
-        "Cluster main has no service books. Its services and gateways: risk, websocket."
-    )
-    assert "30s, 10m or 2h" in stage.run("logs", "--since", "yesterday").stderr
+    expect(said := stage.refusal("logs", "--service", "books"))
+    assert "risk, websocket" in said
+    done = stage.run("logs", "--since", "yesterday")
+    assert done.returncode == 2
+    assert all(word in done.stderr for word in ("--since", "30s", "10m", "2h"))
     assert stage.run("logs", "--level", "loud").returncode == 2
     write(stage, "risk-0", "")
     (stage.folder / "logs" / "risk-0").write_text("", encoding="ascii")
     done = stage.run("logs", "--service", "risk")
     assert (done.returncode, done.stdout) == (0, "")
-    assert done.stderr == "There are no such lines in the last 10m. Use a longer --since.\n"
+    expect(done.stderr, numbers=True)
 
 
 def test_new_lines_and_new_pods_are_followed(stage: PluginStage) -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.expected import expect
 from support.operator.plugin_stage import PluginStage, condition, member, plugin_stage
 from support.processes.dev_cluster import wait_for
 
@@ -17,7 +18,7 @@ LOST = member(3, healthy=False, role="Unknown", reason="its Kubernetes node kube
 @pytest.fixture
 def stage(tmp_path: Path) -> Iterator[PluginStage]:
     """Serve the cluster."""
-    with plugin_stage(tmp_path) as stage:
+    with plugin_stage(tmp_path, runs_here=True) as stage:
         stage.add_cluster(phase="Degraded", ready="2/3", members=[member(1), member(2), LOST])
         yield stage
 
@@ -33,13 +34,11 @@ def requested(stage: PluginStage) -> str | None:
 def test_it_says_what_will_happen_and_asks(stage: PluginStage) -> None:
     done = stage.run("replace", "3", stdin="n\n")
     assert (done.returncode, requested(stage)) == (1, None)
-    assert (
-        "Member 3 of main on kube-3 is not healthy. Its Kubernetes node kube-3 is not ready." in done.stdout
-    )
-    assert "never uses its data again" in done.stdout
-    assert done.stderr.startswith("Nothing was changed.")
+    expect(done.stdout, numbers=True)
+    assert "kube-3 is not ready" in done.stdout
+    expect(done.stderr)
     # Without an answer, as in a script, nothing happens either.
-    assert stage.refusal("replace", "main", "3").startswith("Nothing was changed.")
+    assert stage.refusal("replace", "main", "3") == done.stderr.strip()
     assert requested(stage) is None
     assert stage.run("replace", "main", "3", "--wait", "0", stdin="y\n").returncode == 0
     assert requested(stage) == "3"
@@ -51,46 +50,36 @@ def test_it_ends_when_the_operator_has_begun(stage: PluginStage) -> None:
         stage.set("sequencerclusters", "main", status={"operation": {"type": "Replace", "member": 4}})
         said, _ = process.communicate()
     assert (process.returncode, requested(stage)) == (0, "3")
-    assert "has begun. Watch it with `kubectl sequencer status main --watch --namespace trading`" in said
+    expect(said, numbers=True)
+    assert "`kubectl sequencer status main --watch --namespace trading`" in said
 
 
 def test_a_request_that_the_operator_does_not_carry_out_fails_and_is_withdrawn(stage: PluginStage) -> None:
-    assert "has not begun within 0.1 s" in stage.refusal("replace", "3", "--yes", "--wait", "0.1")
+    expect(stage.refusal("replace", "3", "--yes", "--wait", "0.1"), numbers=True)
     assert requested(stage) is None
     blocked = condition("PlacementSatisfied", "False", "ReplacementBlocked", "Member 3 cannot be replaced.")
     stage.set("sequencerclusters", "main", status={"conditions": [blocked]})
-    assert stage.refusal("replace", "3", "--yes").startswith("Member 3 cannot be replaced. The request is")
+    expect(said := stage.refusal("replace", "3", "--yes"))
+    assert blocked["message"] in said
     assert requested(stage) is None
 
 
 @pytest.mark.parametrize(
-    ("number", "changes", "reason"),
+    ("number", "changes"),
     [
-        ("2", {}, "Member 2 of main is healthy"),
-        ("4", {}, "Cluster main has no member 4."),
-        ("3", {"spec": {"paused": True}}, "main is paused."),
-        (
-            "3",
-            {"status": {"operation": {"type": "Replace", "member": 2}}},
-            "A member of main is being replaced.",
+        pytest.param("2", {}, id="healthy"),
+        pytest.param("4", {}, id="unknown"),
+        pytest.param("3", {"spec": {"paused": True}}, id="paused"),
+        pytest.param("3", {"status": {"operation": {"type": "Replace", "member": 2}}}, id="busy"),
+        pytest.param(
+            "3", {"status": {"members": [member(1), member(2, healthy=False), LOST]}}, id="minority"
         ),
-        (
-            "3",
-            {"status": {"members": [member(1), member(2, healthy=False), LOST]}},
-            "1 of 3 members of main are healthy, and a replacement needs 2.",
-        ),
-        (
-            "3",
-            {"spec": {"replicas": 1}, "status": {"members": [LOST]}},
-            "0 of 1 members of main are healthy, and a replacement needs 1. Bring its data back: spec.backup is not",
-        ),
+        pytest.param("3", {"spec": {"replicas": 1}, "status": {"members": [LOST]}}, id="alone"),
     ],
 )
-def test_an_unsafe_replacement_is_refused(
-    stage: PluginStage, number: str, changes: dict[str, Any], reason: str
-) -> None:
+def test_an_unsafe_replacement_is_refused(stage: PluginStage, number: str, changes: dict[str, Any]) -> None:
     stage.set("sequencerclusters", "main", **changes)
-    assert stage.refusal("replace", "main", number, "--yes").startswith(reason)
+    expect(stage.refusal("replace", "main", number, "--yes"), numbers=True)
     assert requested(stage) is None
 
 

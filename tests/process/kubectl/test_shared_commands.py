@@ -21,9 +21,10 @@ from sequencer.errors import FailedError
 from sequencer.local.setup import free_ports
 from sequencer.node.config import Credential, CredentialRole, Timing
 from support.console import started
+from support.expected import expect, expect_error
 from support.operator.plugin_stage import WAIT_S, member, plugin_stage
 from support.processes.cluster import Cluster
-from support.processes.dev_cluster import wait_for
+from support.processes.dev_cluster import problem_in, wait_for
 from support.processes.s3_server import BUCKET, KEY, SECRET, S3Server, build
 from support.processes.secure_cluster import SecureCluster
 from support.processes.services import TESTS, ReplicaProcess
@@ -88,6 +89,7 @@ def test_commands_use_a_cluster_with_tls_and_the_classes_of_this_host(stage, tmp
                 "publish", "--type", f"{CLASSES}:Ask", "-", stdin='{"number": 1}\n{"number": 2}\n'
             )
             assert (done.returncode, len(done.stdout.split())) == (0, 2), done.stderr
+            stage.runs_here = True
             (answer,) = stage.lines("query", "till", f"{CLASSES}:HowMany", "-o", "json")
             assert json.loads(answer)["answer"]["count"] == 2
 
@@ -118,21 +120,18 @@ def test_commands_use_a_cluster_with_tls_and_the_classes_of_this_host(stage, tmp
             assert "`kubectl sequencer schema list`" in " ".join(done.stderr.replace("│", "").split())
 
         def remedy():
-            return re.search("do not answer: (.*)", stage.run("service", "status", "-n", "trading").stdout)
+            return re.search("(kubectl describe .*)", stage.run("service", "status", "-n", "trading").stdout)
 
         command = wait_for(remedy, "the loss of the replica")[1]
         assert command == "kubectl describe pods --selector sequencer.dev/service=till --namespace trading"
         report = stage.run("doctor", "--check", "services", "--check", "disks", "-n", "trading").stdout
         assert command in report
-        assert "Set `spec.log.retainBytes`" in report
+        assert "`spec.log.retainBytes`" in report
 
         cluster.finalize()
         cluster.tell_leader("/v1/readers/report/orders", {"kind": "expect"})
         assert "`kubectl sequencer reader status report`" in stage.run("reader", "skip", "report", "8").stderr
-        assert (
-            "the next one carries it out"
-            in stage.run("reader", "rebuild", "report", "--from=0", "--yes").stdout
-        )
+        expect(stage.run("reader", "rebuild", "report", "--from=0", "--yes").stdout)
 
         cluster.kill(next(node for node in cluster.configs if node != cluster.leader()))
 
@@ -171,7 +170,8 @@ def test_a_command_outlives_the_leader_and_the_pod_of_its_tunnel(stage, tmp_path
             publish("two")
             other = max(set(cluster.configs) - {relay, cluster.leader()})
             lines = stage.lines("transfer", "--to", str(other))
-            assert lines[0].startswith(f"Node {other} is the leader")
+            expect(lines[0])
+            assert re.search(r"\d+", lines[0])[0] == str(other)
             publish("three")
             publisher.communicate(timeout=WAIT_S)
             assert publisher.returncode == 0
@@ -207,7 +207,7 @@ def test_a_command_outlives_the_leader_and_the_pod_of_its_tunnel(stage, tmp_path
             assert str(Admin(connection).leader().cluster) == cluster.name
             with connection.client() as client, client.open_session("script") as session:
                 assert session.publish(b"four")
-            with pytest.raises(FailedError, match="has a tunnel to a cluster already"), kubernetes.connect():
+            with expect_error(FailedError), kubernetes.connect():
                 pass
         assert "SEQUENCER_TUNNEL" not in os.environ
     assert not any(secret in json.dumps(stage.calls()) for secret in SECRETS.values())
@@ -215,8 +215,10 @@ def test_a_command_outlives_the_leader_and_the_pod_of_its_tunnel(stage, tmp_path
 
 def test_two_names_of_clusters_are_refused(stage):
     stage.add_cluster()
-    done = stage.run("top", "main", "--cluster", "copy")
-    assert (done.returncode, "two clusters" in done.stderr) == (2, True)
+    stage.runs_here = True
+    done = stage.run("top", "main", "--cluster", "copy", "-o", "json")
+    assert done.returncode == 2
+    expect(problem_in(done)["text"])
 
 
 def test_a_gateway_gets_a_timeout_that_the_cluster_admits(stage, tmp_path):

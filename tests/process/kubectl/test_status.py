@@ -1,6 +1,6 @@
 """`kubectl sequencer status`: one screen for a cluster, with what needs attention and the next commands.
 
-Input: resources and pods in an in-memory API server, see `plugin_stage`. The plugin is a real process.
+Input: resources and pods in an in-memory API server, see `plugin_stage`.
 """
 
 import json
@@ -9,7 +9,9 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
+from support.expected import expect
 from support.operator.plugin_stage import PluginStage, condition, member, plugin_stage
+from support.processes.dev_cluster import problem_in
 
 GONE = "its Kubernetes node kube-3 is not ready"
 
@@ -17,7 +19,7 @@ GONE = "its Kubernetes node kube-3 is not ready"
 @pytest.fixture
 def stage(tmp_path: Path) -> Iterator[PluginStage]:
     """Serve a healthy cluster with three members."""
-    with plugin_stage(tmp_path) as stage:
+    with plugin_stage(tmp_path, runs_here=True) as stage:
         stage.add_cluster()
         yield stage
 
@@ -28,9 +30,21 @@ def to_do(stage: PluginStage) -> dict[str, str]:
     return {one["reason"]: one["command"] for one in json.loads(text)["attention"]}
 
 
+def expect_screen(stage: PluginStage, *words: str) -> list[str]:
+    """Compare the text of `status` with the recorded one, and return its lines."""
+    lines = stage.lines("status", *words)
+    expect("\n".join(lines), numbers=True)
+    return lines
+
+
+def hours_ago(count: int) -> str:
+    """Return a timestamp whose age is shown in the same way in each run."""
+    return (datetime.now(UTC) - timedelta(hours=count)).isoformat()
+
+
 def test_it_shows_a_healthy_cluster_on_one_screen(stage: PluginStage) -> None:
     stage.set("sequencerclusters", "main", spec={"backup": {"stores": ["s3://books"]}})
-    stage.set("sequencerclusters", "main", status={"backup": {"snapshotAt": "2026-05-31T14:30:00Z"}})
+    stage.set("sequencerclusters", "main", status={"backup": {"snapshotAt": hours_ago(5)}})
     stage.add_service(
         "risk",
         {},
@@ -44,25 +58,26 @@ def test_it_shows_a_healthy_cluster_on_one_screen(stage: PluginStage) -> None:
         labels = {"follows": "main", "service": "websocket", "part": "replica"}
         stage.add_pod(f"websocket-{number}", labels, is_ready=is_ready)
     stage.confirm()
-    lines = stage.lines("status")
-    assert lines[0] == "main in namespace trading: Ready; member 1 leads in term 4, 3/3 members are healthy."
+    lines = expect_screen(stage)
     cells = [line.split() for line in lines]
     assert ["2", "kube-2", "Follower", "healthy"] in cells
-    assert ["risk", "Ready", "1,", "run", "by", "3", "2/2", "ok"] in cells
+    assert any(row[:2] == ["risk", "Ready"] and row[-3:] == ["3", "2/2", "ok"] for row in cells)
     assert ["websocket", "Ready", "2/2", "websocket-1"] in cells
     assert ["report", "Ready", "2/2", "report-1", "ok"] in cells
     stage.set("statemachineservices", "websocket", status={"activeGateway": "websocket-0"})
     assert any(line.endswith("websocket-0") for line in stage.lines("status"))
-    assert any(line.startswith("Backup: newest snapshot ") and line.endswith("s3://books") for line in lines)
-    assert lines[-1] == "Nothing needs attention."
-    assert not any("other" in line for line in lines)
+    assert any("s3://books" in line for line in lines)
+    assert to_do(stage) == {}
+    assert not any("other" in line.split() for line in lines)
 
 
 def test_it_names_each_service_that_is_not_strict(stage: PluginStage) -> None:
     for name, is_strict in (("audit", False), ("bank", True), ("risk", False)):
         stage.add_service(name, {}, active={"version": 1, "strict": is_strict})
     stage.confirm()
-    assert [line.split()[1] for line in stage.lines("status") if "not strict" in line] == ["audit", "risk"]
+    lines = expect_screen(stage)
+    # Each service has its row in the table.
+    assert [sum(name in line for line in lines) for name in ("audit", "bank", "risk")] == [2, 1, 2]
 
 
 def test_it_shows_the_operation_in_progress(stage: PluginStage) -> None:
@@ -74,25 +89,23 @@ def test_it_shows_the_operation_in_progress(stage: PluginStage) -> None:
         "image": "node:2",
         "updated": 1,
         "startedAt": datetime.now(UTC).isoformat(),
-        "beganAt": "2026-05-31T14:29:00Z",
+        "beganAt": hours_ago(2),
     }
     members = [member(1), member(2), member(3, healthy=False, reason="it has not caught up")]
     ready = condition("Ready", "False", "Restarting", "2 of 3 members are healthy")
     changes = {"operation": operation, "phase": "Restarting", "members": members, "conditions": [ready]}
     stage.set("sequencerclusters", "main", status=changes)
-    lines = stage.lines("status", "main")
-    text = "Upgrade to node:2, 1 of 3 members done; member 3: CatchingUp. It reads 3 MiB of log."
-    assert any(line.startswith("In progress for ") and line.endswith(text) for line in lines)
+    expect_screen(stage, "main")
     # The restart explains why the member is not healthy.
-    assert lines[-1] == "Nothing needs attention."
+    assert to_do(stage) == {}
 
 
 def test_it_bears_the_status_of_an_older_operator(stage: PluginStage) -> None:
-    operation = {"type": "Restart", "member": 2, "startedAt": "2026-05-31T14:30:00Z"}
+    operation = {"type": "Restart", "member": 2, "startedAt": hours_ago(2)}
     stage.set("sequencerclusters", "main", status={"operation": operation, "phase": "Restarting"})
-    assert any(line.endswith("Restart; member 2.") for line in stage.lines("status"))
+    expect_screen(stage)
     stage.kube.put("sequencerclusters", {"metadata": {"name": "main", "namespace": "trading"}, "spec": {}})
-    assert stage.lines("status")[0].startswith("main in namespace trading: Pending; there is no leader")
+    assert "Pending" in expect_screen(stage)[0]
 
 
 @pytest.mark.parametrize(
@@ -208,7 +221,7 @@ def test_an_upgrade_that_went_back_needs_attention(stage: PluginStage) -> None:
     stage.set("sequencerclusters", "main", spec={"image": "node:2"})
     stage.confirm()
     assert to_do(stage) == {"Returned": "kubectl sequencer upgrade main --image IMAGE"}
-    assert "- main: Upgrade to node:2 went back. Member 3: it has ended." in stage.lines("status")
+    expect_screen(stage)
 
 
 def test_a_command_names_the_namespace_if_the_user_did(stage: PluginStage) -> None:
@@ -225,9 +238,9 @@ def test_it_lists_the_clusters_of_all_namespaces(stage: PluginStage) -> None:
     ]
     (text,) = stage.lines("status", "-A", "-o", "json")
     assert [one["name"] for one in json.loads(text)] == ["books", "main"]
-    done = stage.run("status", "main", "-A")
+    done = stage.run("status", "main", "-A", "-o", "json")
     assert done.returncode == 2
-    assert "cannot be combined" in done.stderr
+    expect(problem_in(done)["text"])
 
 
 def test_it_repeats_the_screen_until_it_is_interrupted(stage: PluginStage) -> None:
@@ -235,7 +248,7 @@ def test_it_repeats_the_screen_until_it_is_interrupted(stage: PluginStage) -> No
         assert process.stdout is not None and process.stderr is not None
         assert json.loads(process.stdout.readline())["phase"] == "Ready"
         stage.kube.has_definitions = False
-        assert "Install the operator" in process.stderr.readline()
+        expect(process.stderr.readline())
         stage.kube.has_definitions = True
         stage.set("sequencerclusters", "main", status={"phase": "Degraded"})
         assert any(json.loads(line)["phase"] == "Degraded" for line in process.stdout)
@@ -243,24 +256,23 @@ def test_it_repeats_the_screen_until_it_is_interrupted(stage: PluginStage) -> No
 
 def test_the_name_is_needed_if_there_are_several(stage: PluginStage) -> None:
     stage.add_cluster("second")
-    assert stage.refusal("status") == (
-        "There are several clusters in the current namespace. Name one of them: main, second."
-    )
-    assert stage.lines("status", "second")[0].startswith("second in namespace trading")
-    assert stage.refusal("status", "third").startswith(
-        "There is no SequencerCluster third in the current namespace"
-    )
-    assert "no SequencerCluster in namespace empty" in stage.refusal("status", "--namespace", "empty")
+    expect(said := stage.refusal("status"))
+    assert "main, second" in said
+    assert json.loads(stage.lines("status", "second", "-o", "json")[0])["name"] == "second"
+    expect(stage.refusal("status", "third"))
+    done = stage.run("status", "--namespace", "empty", "-o", "json")
+    assert (done.returncode, problem_in(done)["code"]) == (1, "no_resource")
+    assert "empty" in problem_in(done)["text"]
 
 
 def test_errors_of_kubectl_say_what_to_do(stage: PluginStage) -> None:
     stage.kube.has_definitions = False
-    assert "Install the operator" in stage.refusal("status")
+    expect(stage.refusal("status"))
     stage.environment["FAKE_SERVER"] = "http://127.0.0.1:1"
     assert "`kubectl cluster-info`" in stage.refusal("status")
     (stage.folder / "bin" / "kubectl").unlink()
     stage.environment["PATH"] = str(stage.folder / "bin")
-    assert stage.refusal("status").startswith("kubectl cannot be run: No such file or directory.")
+    expect(stage.refusal("status"))
 
 
 def test_it_says_when_the_status_is_old(stage: PluginStage) -> None:
@@ -268,19 +280,16 @@ def test_it_says_when_the_status_is_old(stage: PluginStage) -> None:
         return json.loads(stage.lines("status", "--output", "json")[0])["outdated"]
 
     stage.add_service("risk", {})
-    stage.set_lease((datetime.now(UTC) - timedelta(hours=3)).isoformat())
-    assert why_old() == "No operator has run for 3 h."
-    assert stage.lines("canary", "risk")[0] == "This status is old. No operator has run for 3 h."
-    assert "The status of main is old" in stage.refusal("upgrade")
+    stage.set_lease(hours_ago(3))
+    expect(why := why_old(), numbers=True)
+    expect(first := stage.lines("canary", "risk")[0])
+    expect(said := stage.refusal("upgrade"))
+    assert why in first and why in said
     # Without the permission for the Lease, pods and generations still give it away.
     (stage.folder / "forbidden").write_text("list leases.coordination.k8s.io", encoding="ascii")
     stage.add_pod("main-2-0", {"cluster": "main", "part": "member", "member": "2"}, is_ready=False)
     stage.set("sequencerclusters", "main", spec={"replicas": 5})
-    assert why_old() == (
-        "The operator has not seen the last change of main. "
-        "Pods of members that count as healthy are not ready: main-2-0."
-    )
-    lines = stage.lines("status")
-    assert lines[0].endswith("3/3 members are healthy. This status is old.")
-    assert lines[1].startswith("Not checked whether the operator runs")
-    assert "has not seen the last change" in stage.refusal("finalize")
+    expect(why := why_old())
+    assert "main-2-0" in why
+    expect_screen(stage)
+    expect(stage.refusal("finalize"))

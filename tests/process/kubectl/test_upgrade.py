@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.expected import expect
 from support.operator.plugin_stage import WAIT_S, PluginStage, condition, member, plugin_stage
 
 STEP = {
@@ -27,7 +28,7 @@ PAST = {"type": "Upgrade", "image": "node:2", "previousImage": "node:1", "beganA
 @pytest.fixture
 def stage(tmp_path: Path) -> Iterator[PluginStage]:
     """Serve a healthy cluster with three members."""
-    with plugin_stage(tmp_path) as stage:
+    with plugin_stage(tmp_path, runs_here=True) as stage:
         stage.add_cluster()
         yield stage
 
@@ -51,16 +52,35 @@ def end(process: subprocess.Popen[str]) -> tuple[int, str, str]:
     return process.returncode, out.strip(), err.strip()
 
 
+def expect_lines(process: subprocess.Popen[str], count: int = 1) -> None:
+    """Compare the next lines of the plugin with the recorded ones."""
+    expect("\n".join(read(process) for _ in range(count)), numbers=True)
+
+
+def expect_success(process: subprocess.Popen[str]) -> None:
+    """Require that the plugin succeeds, and compare the rest of its output."""
+    code, out, error = end(process)
+    assert (code, error) == (0, "")
+    expect(out, numbers=True)
+
+
+def expect_failure(process: subprocess.Popen[str]) -> str:
+    """Require that the plugin fails, compare its error, and return that."""
+    code, _, error = end(process)
+    assert code == 1
+    expect(error, numbers=True)
+    return error
+
+
 def test_it_follows_an_upgrade_to_its_end(stage: PluginStage) -> None:
     with stage.started("upgrade", "main", "--image", "node:2") as process:
-        assert read(process).startswith("The requested image of main is now node:2.")
-        assert read(process) == "Waiting for the operator."
+        expect_lines(process, 2)
         report(stage, "Restarting", operation={**STEP, "state": "Pulling"})
-        assert read(process) == "Upgrade to node:2, 0 of 3 members done; member 3: Pulling."
+        expect_lines(process)
         report(stage, "Restarting", operation={**STEP, "member": 2, "updated": 1, "message": "it stops"})
-        assert read(process) == "Upgrade to node:2, 1 of 3 members done; member 2. It stops."
+        expect_lines(process)
         report(stage, "Ready", history=[{**PAST, "result": "Succeeded"}])
-        assert end(process) == (0, "Upgrade to node:2 succeeded.", "")
+        expect_success(process)
     assert stage.kube.get("sequencerclusters", "main")["spec"]["image"] == "node:2"
 
 
@@ -79,18 +99,16 @@ def test_it_follows_an_upgrade_to_its_end(stage: PluginStage) -> None:
             {**PAST, "result": "Returned", "message": "member 3 did not start"},
         ],
     ],
+    ids=["returned", "with-return"],
 )
 def test_it_fails_if_the_cluster_went_back(stage: PluginStage, history: list[dict[str, str]]) -> None:
     # The result of an earlier attempt does not count.
     old = {**PAST, "beganAt": "2026-05-30T08:00:00Z", "result": "Succeeded"}
     stage.set("sequencerclusters", "main", status={"history": [old]})
     with stage.started("upgrade", "--image", "node:2") as process:
-        assert read(process).startswith("The requested image")
-        assert read(process) == "Waiting for the operator."
+        expect_lines(process, 2)
         report(stage, "Ready", history=[*history, old])
-        code, _, error = end(process)
-    assert code == 1
-    assert error.startswith("Upgrade to node:2 went back. Member 3 did not start. Fix the cause")
+        assert "3 did not start" in expect_failure(process)
 
 
 def test_a_success_names_a_member_that_has_failed_since(stage: PluginStage) -> None:
@@ -104,7 +122,7 @@ def test_the_same_command_again_waits_for_an_image_that_is_not_recorded_yet(stag
     stage.set("sequencerclusters", "main", spec={"image": "node:2"})
     report(stage, "Degraded", image="node:1", members=[member(1, healthy=False, reason="it crashes")])
     with stage.started("upgrade", "--image", "node:2") as process:
-        assert read(process) == "Waiting until all members are healthy; member 1: it crashes."
+        expect_lines(process)
         report(stage, "Ready", history=[{**PAST, "result": "Returned"}])
         assert end(process)[0] == 1
 
@@ -117,7 +135,7 @@ def test_after_a_return_only_the_failed_image_is_a_failure(stage: PluginStage) -
     stage.set("sequencerclusters", "main", spec={"image": "node:2"})
     report(stage, "Ready", history=history, rejected={"image": "node:2", "running": "node:1"})
     done = stage.run("upgrade", "--image", "node:2")
-    assert (done.returncode, "change spec.restart" in done.stderr) == (1, True)
+    assert (done.returncode, "spec.restart" in done.stderr) == (1, True)
 
 
 def test_an_image_that_cannot_run_ends_the_wait_but_not_that_for_the_next_one(stage: PluginStage) -> None:
@@ -128,7 +146,7 @@ def test_an_image_that_cannot_run_ends_the_wait_but_not_that_for_the_next_one(st
             assert read(process), "it follows the upgrade"
             report(stage, "Restarting", operation={**STEP, "state": "Pulling"}, conditions=[failed])
             code, _, error = end(process)
-        assert (code, error.startswith("It cannot run."), "--image IMAGE" in error) == (1, True, True)
+        assert (code, error.startswith(failed["message"]), "--image IMAGE" in error) == (1, True, True)
 
 
 @pytest.mark.parametrize("diverged", [None, "node:0"])
@@ -136,48 +154,43 @@ def test_it_waits_for_a_member_that_may_recover(stage: PluginStage, diverged: st
     paused = condition("UpgradeBlocked", "True", "ImageFailed", "It has paused.")
     former = diverged and {"image": diverged, "running": "node:1"}
     with stage.started("upgrade", "--image", "node:2") as process:
-        read(process)
-        assert read(process) == "Waiting for the operator."
+        expect_lines(process, 2)
         slow = {**STEP, "state": "CatchingUp"}
         report(stage, "Restarting", operation=slow, conditions=[paused], diverged=former)
-        assert read(process) == "Upgrade to node:2, 0 of 3 members done; member 3: CatchingUp. It has paused."
+        expect_lines(process)
         report(stage, "Ready", conditions=[], history=[{**PAST, "result": "Succeeded"}])
-        assert end(process) == (0, "Upgrade to node:2 succeeded.", "")
+        expect_success(process)
 
 
 def test_an_image_that_has_diverged_ends_the_wait(stage: PluginStage) -> None:
     paused = condition("UpgradeBlocked", "True", "ImageFailed", "It has paused.")
     diverged = {"image": "node:2", "running": "node:1"}
     with stage.started("upgrade", "--image", "node:2") as process:
-        read(process)
-        assert read(process) == "Waiting for the operator."
+        expect_lines(process, 2)
         comparing = {**STEP, "state": "Comparing"}
         report(stage, "Restarting", operation=comparing, conditions=[paused], diverged=diverged)
-        code, _, error = end(process)
-    assert (code, error.startswith("It has paused. Or set another one")) == (1, True)
+        assert paused["message"] in expect_failure(process)
 
 
 def test_an_older_operator_has_no_history(stage: PluginStage) -> None:
     with stage.started("upgrade", "--image", "node:2") as process:
-        read(process)
-        assert read(process) == "Waiting for the operator."
+        expect_lines(process, 2)
         sick = [member(1), member(2), member(3, healthy=False, reason="ErrImagePull: no such image")]
         report(stage, "Restarting", operation={"type": "Restart", "member": 3}, members=sick)
-        assert read(process) == "Restart; member 3. ErrImagePull: no such image."
+        expect_lines(process)
         report(stage, "Ready")
-        assert end(process) == (0, "Upgrade to node:2 succeeded.", "")
+        expect_success(process)
 
 
 def test_ctrl_c_only_stops_following(stage: PluginStage) -> None:
     report(stage, "Restarting", operation=STEP)
     with stage.started("upgrade") as process:
-        assert read(process).startswith("Upgrade to node:2, 0 of 3")
+        expect_lines(process)
         process.send_signal(signal.SIGINT)
         code, out, error = end(process)
     assert (code, error) == (130, "")
-    assert out == (
-        "No longer following. The operation continues; follow it again with `kubectl sequencer upgrade main`."
-    )
+    expect(out)
+    assert "`kubectl sequencer upgrade main`" in out
 
 
 def test_it_survives_a_restart_of_the_api_server(stage: PluginStage) -> None:
@@ -190,7 +203,7 @@ def test_it_survives_a_restart_of_the_api_server(stage: PluginStage) -> None:
             assert process.poll() is None
         report(stage, "Ready", history=[{**PAST, "result": "Succeeded"}])
         stage.kube.has_definitions = True
-        assert end(process) == (0, "Upgrade to node:2 succeeded.", "")
+        expect_success(process)
 
 
 @pytest.mark.parametrize("flag", ["--no-follow", "--no-wait"])
@@ -200,17 +213,18 @@ def test_it_may_return_at_once(stage: PluginStage, flag: str) -> None:
 
 
 def test_without_an_operation_it_reports_the_last_one(stage: PluginStage) -> None:
-    assert stage.lines("upgrade") == ["No operation is in progress.", "The image of main is node:1."]
-    assert stage.lines("upgrade", "--image", "node:1")[0] == "No operation is in progress."
+    lines = stage.lines("upgrade")
+    expect("\n".join(lines), numbers=True)
+    assert stage.lines("upgrade", "--image", "node:1") == lines
     report(stage, "Ready", history=[{**PAST, "result": "Stopped", "message": "the image was changed"}])
     done = stage.run("upgrade")
     assert done.returncode == 1
-    assert done.stderr.startswith("Upgrade to node:2 was stopped. The image was changed.")
+    expect(done.stderr, numbers=True)
 
 
 def test_bad_input_changes_nothing(stage: PluginStage) -> None:
     assert stage.run("upgrade", "--image", " ").returncode == 2
-    assert "no SequencerCluster other" in stage.refusal("upgrade", "other", "--image", "node:2")
+    expect(stage.refusal("upgrade", "other", "--image", "node:2"))
     stage.kube.refuses = lambda method, key: "images must come from our registry"
     assert "images must come from our registry" in stage.refusal("upgrade", "--image", "node:2")
     assert stage.kube.get("sequencerclusters", "main")["spec"]["image"] == "node:1"
@@ -235,21 +249,19 @@ def test_a_paused_cluster_is_not_followed(stage: PluginStage) -> None:
 
 def test_it_fails_if_the_members_do_not_get_the_image(stage: PluginStage) -> None:
     with stage.started("upgrade", "--image", "node:2") as process:
-        read(process)
-        assert read(process) == "Waiting for the operator."
+        expect_lines(process, 2)
         stage.set("sequencerclusters", "main", spec={"image": "node:1"})
         report(stage, "Ready")
-        code, _, error = end(process)
-    assert code == 1
-    assert error.startswith("Somebody has changed spec.image of main meanwhile")
+        expect_failure(process)
     # Later operations have pushed the failure out of the history.
     report(stage, "Ready", rejected={"running": "node:0"})
-    assert stage.refusal("upgrade").startswith("A member has failed with node:1, so all run node:0.")
+    expect(stage.refusal("upgrade"), numbers=True)
 
 
 def test_a_cluster_without_the_field_has_the_recorded_image(stage: PluginStage) -> None:
     stage.set("sequencerclusters", "main", spec={"image": None})
     report(stage, "Ready", image="node:7")
-    assert stage.lines("upgrade", "--image", "node:7")[-1] == "The image of main is node:7."
+    expect(last := stage.lines("upgrade", "--image", "node:7")[-1])
+    assert "node:7" in last
     assert len(stage.lines("upgrade", "--image", "node:8", "--no-follow")) == 1
     assert stage.kube.get("sequencerclusters", "main")["spec"]["image"] == "node:8"

@@ -1,10 +1,11 @@
 """`kubectl sequencer approve`, `abort` and `rollback` report what the operator has really done.
 
-The plugin's process and the operator's rounds are real. API server, nodes and replicas are those of `operator_stage`.
+The plugin and the operator's rounds are real. API server, nodes and replicas are those of `operator_stage`.
 """
 
 import asyncio
 import contextlib
+import re
 from typing import Any
 
 import aiohttp
@@ -14,6 +15,7 @@ from sequencer_operator.metrics import Watching
 from sequencer_operator.node_admin import NodeAdmin
 from sequencer_operator.resource_loop import Reconciler
 from sequencer_operator.tasks import background
+from support.expected import expect
 from support.operator.plugin_stage import PluginStage, plugin_stage
 from support.operator.stage import Stage, run, until
 
@@ -25,7 +27,7 @@ class Bank:
 
     def __init__(self, stage: Stage) -> None:
         self.stage, self.nodes = stage, stage.nodes
-        self.plugin = PluginStage(stage.directory, stage.server, stage.kube)
+        self.plugin = PluginStage(stage.directory, stage.server, stage.kube, runs_here=True)
         self.has_operator = True
 
     @property
@@ -82,9 +84,10 @@ def play(directory, story):
 
 def test_rollbacks_are_refused_or_name_the_version_that_answers(tmp_path):
     async def story(bank):
-        assert "do not have the code of an earlier version" in await bank.refuses("rollback")
+        expect(await bank.refuses("rollback"), numbers=True)
         await bank.deploy(2)
-        assert "till: version 2 answers, in epoch 2." in await bank.says("approve")
+        expect(said := await bank.says("approve"))
+        assert re.findall(r"\d+", said)[-2:] == ["2", "2"], "the version and the epoch"
         await until(lambda: bank.sets() == {"till-v2"}, "version 1 is deleted")
 
         # The old manifest changes nothing, and the command that the condition names works.
@@ -97,21 +100,18 @@ def test_rollbacks_are_refused_or_name_the_version_that_answers(tmp_path):
         assert "`kubectl sequencer rollback till --may-lose --namespace trading`" in await bank.refuses(
             "rollback"
         )
-        said = await bank.says("rollback", "--may-lose")
-        assert said == "till: version 1 answers, run by the replicas of version 2, in epoch 3."
-        assert "already" in await bank.refuses("rollback")
+        expect(await bank.says("rollback", "--may-lose"), numbers=True)
+        expect(await bank.refuses("rollback"), numbers=True)
 
         await bank.deploy(3)
         await bank.says("approve")
         bank.nodes.check = None
         assert "--unchecked-to VERSION" in await bank.refuses("rollback")
         bank.has_operator = False
-        assert "the request is withdrawn" in await bank.refuses(
-            "rollback", "--unchecked-to", "2", "--wait", "0.1"
-        )
+        expect(await bank.refuses("rollback", "--unchecked-to", "2", "--wait", "0.1"), numbers=True)
         assert set(bank.found["metadata"]["annotations"]) == {"sequencer.dev/approve"}
         bank.has_operator = True
-        assert "version 1 answers" in await bank.says("rollback", "--unchecked-to", "1")
+        expect(await bank.says("rollback", "--unchecked-to", "1"), numbers=True)
         assert [order["version"] for order in bank.nodes.orders] == [2, 1, 3, 1]
 
     play(tmp_path, story)
@@ -122,14 +122,16 @@ def test_approvals_and_aborts_say_what_has_not_happened(tmp_path):
         bank.nodes.unmet = ["it lags"]
         await bank.deploy(2, "Comparing", envFrom=[{"secretRef": {"name": "new", "optional": True}}])
         said = await bank.says("approve")
-        assert ("not promoted yet" in said, "it lags" in said) == (True, True)
+        # The conditions behind the advice depend on which replicas the operator has asked so far.
+        expect(said.rpartition("`")[0])
+        assert "it lags" in said
         bank.nodes.service["connected"] = [{"is_active": True, "halted_at": 80, "reason": "KeyError"}]
         await until(
             lambda: bank.stage.condition("Ready", "till", SERVICES)["reason"] == "Stopped", "the halt"
         )
-        assert "stopped at the message at position 80: KeyError." in await bank.refuses("approve")
+        expect(await bank.refuses("approve"), numbers=True)
         del bank.nodes.service["connected"]
-        assert "till: version 1 answers" in await bank.says("abort")
+        expect(await bank.says("abort"), numbers=True)
         assert not any("statefulsets" in call for call in bank.plugin.calls())
         assert (bank.found["spec"]["image"], bank.found["spec"]["envFrom"]) == ("bank:1", [])
         await until(lambda: bank.sets() == {"till"}, "version 2 is deleted")
@@ -137,9 +139,10 @@ def test_approvals_and_aborts_say_what_has_not_happened(tmp_path):
         bank.nodes.unmet, bank.nodes.is_slow = [], True
         await bank.deploy(2, "Withdrawn")
         await bank.deploy(3)
-        assert "does not answer after 0.1 s" in await bank.refuses("approve", "--wait", "0.1")
+        said, waited, _ = (await bank.refuses("approve", "--wait", "0.1")).partition("0.1 s")
+        expect(said + waited)
         await until(lambda: bank.nodes.orders, "the switch")
-        assert "being promoted" in await bank.refuses("abort")
+        expect(await bank.refuses("abort"), numbers=True)
         assert (bank.found["spec"]["version"], bank.sets()) == (3, {"till", "till-v3"})
 
     play(tmp_path, story)
@@ -162,12 +165,13 @@ def test_each_version_follows_its_own_secrets_in_its_own_namespace(tmp_path):
             )
             return {one["metadata"]["uid"] for one in found}
 
-        def said(*where):
-            return stage.condition("ReferencesFound", *where)["message"]
+        def is_missing(name, *where):
+            found = stage.condition("ReferencesFound", *where)
+            return found["reason"] == "Missing" and name in found["message"]
 
         before = pods(1)
         bank.plugin.set(SERVICES, "till", spec={"mounts": [{"secret": "old", "path": "/etc/app"}]})
-        await until(lambda: said("till", SERVICES).startswith("Secret old does not exist"), "the condition")
+        await until(lambda: is_missing("Secret old", "till", SERVICES), "the condition")
         assert pods(1) == before
         write("old", "MQ==")
         await until(lambda: len(pods(1) - before) == 2, "the rollout")
@@ -181,13 +185,13 @@ def test_each_version_follows_its_own_secrets_in_its_own_namespace(tmp_path):
         write("keys", "MQ==", namespace="other")
         backup = {"stores": ["s3://one"], "credentialsSecret": "../../other/secrets/keys"}
         bank.plugin.set("sequencerclusters", "main", spec={"backup": backup})
-        await until(lambda: "does not exist" in said(), "the Secret of another namespace is not read")
+        await until(lambda: is_missing("keys"), "the Secret of another namespace is not read")
 
     play(tmp_path, story)
 
 
 def test_an_abort_finds_the_active_code_if_the_operator_does_not_name_it(tmp_path):
-    with plugin_stage(tmp_path) as stage:
+    with plugin_stage(tmp_path, runs_here=True) as stage:
         trial = {"id": "a1", "version": 2, "phase": "Comparing"}
         stage.add_service("till", {"version": 2}, observedGeneration=9, active={"version": 1}, canary=trial)
         command = ["sequencer", "service", "run", "bank:Till", "--name", "till", "--version", "1"]

@@ -22,7 +22,17 @@ from sequencer.errors import RefusedError, UnavailableError
 from sequencer.local.cluster import config_path, data_path
 from sequencer.local.setup import free_ports
 from sequencer.node.config_file import config_to_toml, parse_config
-from support.processes.dev_cluster import WAIT_S, DevCluster, is_running, running, sequencer, wait_for
+from support.expected import expect
+from support.processes.dev_cluster import (
+    WAIT_S,
+    DevCluster,
+    is_running,
+    problem_in,
+    running,
+    sequencer,
+    sequencer_here,
+    wait_for,
+)
 
 
 @pytest.fixture(scope="module")
@@ -35,12 +45,12 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevCluster]:
 
 def test_status_and_counters_agree_with_each_other(shared: DevCluster) -> None:
     statuses = shared.wait_until_all_agree()
-    found = shared.ask("status")
+    found = shared.ask_here("status")
     assert found["leader"] == statuses[1].leader
     assert {node["status"]["durability"] for node in found["nodes"]} == {"memory"}
 
     def look() -> list[dict[str, Any]] | None:
-        result = sequencer("stat", shared.directory, "-o", "json")
+        result = sequencer_here("stat", shared.directory, "-o", "json")
         assert result.returncode == 0, result.stderr
         read: list[dict[str, Any]] = msgspec.json.decode(result.stdout)
         leads = [one["counters"]["is_leader"] for one in read]
@@ -90,7 +100,7 @@ def test_a_stale_lease_is_refused_and_an_operation_is_done_once(shared: DevClust
         admin.send("DELETE", "/v1/members/44?" + "&".join(f"{name}={lease[name]}" for name in lease), None)
     assert caught.value.body["kind"] == "stale_epoch"
     assert caught.value.body["facts"]["current"] == second["epoch"]
-    assert shared.run("member", "remove", "44", "--take-lease").returncode == 0
+    assert shared.run_here("member", "remove", "44", "--take-lease").returncode == 0
 
 
 def test_refusals_reach_the_command_line(shared: DevCluster) -> None:
@@ -101,15 +111,14 @@ def test_refusals_reach_the_command_line(shared: DevCluster) -> None:
 
 
 def test_a_second_dev_in_the_same_directory_is_refused(shared: DevCluster) -> None:
-    result = shared.run("dev")
-    assert result.returncode == ExitCode.FAILED
-    assert "Another `sequencer dev`" in result.stderr
+    result = shared.run("dev", "-o", "json")
+    assert (result.returncode, problem_in(result)["code"]) == (ExitCode.FAILED, "directory_in_use")
 
 
 def test_a_cluster_stops_on_ctrl_c_and_goes_on_where_it_was(tmp_path: Path) -> None:
     with running(tmp_path) as cluster:
         cluster.event("leader")
-        cluster.ask("member", "add", "9")
+        cluster.ask_here("member", "add", "9")
         before = cluster.wait_until_all_agree()[1]
         pids = list(cluster.pids.values())
         assert cluster.stop() == 0
@@ -123,7 +132,7 @@ def test_a_cluster_stops_on_ctrl_c_and_goes_on_where_it_was(tmp_path: Path) -> N
         assert [member.id for member in after.members] == [1, 2, 3, 9]
 
 
-def test_the_others_go_on_when_the_leader_is_killed(tmp_path: Path) -> None:
+def test_the_others_go_on_when_the_leader_is_killed_and_no_node_outlives_dev(tmp_path: Path) -> None:
     with running(tmp_path) as cluster:
         first = cluster.event("leader")
         cluster.wait_until_all_agree()
@@ -136,6 +145,10 @@ def test_the_others_go_on_when_the_leader_is_killed(tmp_path: Path) -> None:
             cluster.event("restarted")
         assert cluster.wait_until_all_agree()[first["node"]].role == "follower"
 
+        pids = list(cluster.pids.values())
+        cluster.stop(signal.SIGKILL)
+        wait_for(lambda: None if any(is_running(pid) for pid in pids) else True, "the end of all nodes")
+
 
 def test_a_node_that_is_terminated_hands_over_and_exits_cleanly(tmp_path: Path) -> None:
     with running(tmp_path, "--no-restart") as cluster:
@@ -147,20 +160,12 @@ def test_a_node_that_is_terminated_hands_over_and_exits_cleanly(tmp_path: Path) 
         assert second["node"] != first["node"]
 
 
-def test_nodes_do_not_outlive_dev(tmp_path: Path) -> None:
-    with running(tmp_path) as cluster:
-        cluster.event("leader")
-        pids = list(cluster.pids.values())
-        cluster.stop(signal.SIGKILL)
-        wait_for(lambda: None if any(is_running(pid) for pid in pids) else True, "the end of all nodes")
-
-
 def test_a_directory_without_a_log_is_not_formatted_by_itself(tmp_path: Path) -> None:
     cluster_config = lone_config(tmp_path)
     result = sequencer("node", "--config", cluster_config)
     assert result.returncode == ExitCode.FAILED
     assert "--init" in result.stderr
-    assert "with a new id" in result.stderr
+    expect(result.stderr.splitlines()[-1])
 
 
 def test_a_log_of_another_identity_is_not_touched(tmp_path: Path) -> None:
@@ -181,7 +186,7 @@ def test_a_log_of_another_identity_is_not_touched(tmp_path: Path) -> None:
 def test_a_learner_joins_and_becomes_a_voter(tmp_path: Path) -> None:
     with running(tmp_path) as cluster:
         cluster.event("leader")
-        added = cluster.ask("member", "add", "4")
+        added = cluster.ask_here("member", "add", "4")
         first = parse_config(config_path(tmp_path, 1).read_text(encoding="utf-8"))
         listen, admin = (f"127.0.0.1:{port}" for port in free_ports(2))
         joined = msgspec.structs.replace(
@@ -197,7 +202,7 @@ def test_a_learner_joins_and_becomes_a_voter(tmp_path: Path) -> None:
         with lone_node(path, "--init"):
 
             def promote() -> bool | None:
-                result = cluster.run("member", "promote", "4")
+                result = cluster.run_here("member", "promote", "4")
                 return True if result.returncode == 0 else None
 
             wait_for(promote, "promotion of a learner that has caught up")

@@ -8,7 +8,7 @@ import socket
 from sequencer.cli.exits import ExitCode
 from sequencer.local import free_ports
 from support.machines.relay import ask_who
-from support.processes.dev_cluster import WAIT_S, DevCluster, sequencer, wait_for
+from support.processes.dev_cluster import WAIT_S, DevCluster, problem_in, sequencer, wait_for
 from support.processes.services import TESTS
 
 GATEWAY = ("--gateway", "support.machines.relay:Crier")
@@ -43,6 +43,7 @@ def test_clients_reach_the_active_gateway_at_one_port_after_a_crash(tmp_path, mo
 
 def test_a_gateway_without_its_file_is_refused_before_a_cluster_starts(tmp_path, monkeypatch):
     monkeypatch.chdir(TESTS)
-    done = sequencer("dev", *GATEWAY, "--dir", tmp_path / "cluster")
-    assert done.returncode != ExitCode.OK and "set it with --config" in done.stderr
+    done = sequencer("dev", *GATEWAY, "--dir", tmp_path / "cluster", "-o", "json")
+    assert (done.returncode, problem_in(done)["code"]) == (ExitCode.CONFIGURATION, "wrong_config")
+    assert "--config" in problem_in(done)["text"]
     assert not (tmp_path / "cluster").exists()

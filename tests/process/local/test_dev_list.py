@@ -18,7 +18,15 @@ import pytest
 from sequencer.cli.exits import ExitCode
 from sequencer.client.blocking import Client
 from sequencer.local import ClusterSettings, free_ports, run_cluster
-from support.processes.dev_cluster import WAIT_S, is_running, running, sequencer, wait_for
+from support.expected import expect
+from support.processes.dev_cluster import (
+    WAIT_S,
+    is_running,
+    running,
+    sequencer,
+    sequencer_here,
+    wait_for,
+)
 from support.processes.readiness import wait_for_replica
 from support.shown_output import ROOT
 
@@ -89,8 +97,14 @@ def named(events, kind):
     return sorted(one.get("service") or one["name"] for one in events if one["event"] == kind)
 
 
+def expect_text(event, *values):
+    """Compare the text of an event with the recorded one, without a table of differences. It must name the values."""
+    expect(re.sub(r"(?m)^(difference:|[ *]).*$", "", event["text"]))
+    assert all(one in event["text"] for one in values), event
+
+
 def order(item):
-    done = sequencer("publish", "--type", "messages:Order", json.dumps({"item": item, "count": 1}))
+    done = sequencer_here("publish", "--type", "messages:Order", json.dumps({"item": item, "count": 1}))
     assert done.returncode == 0, done.stderr
 
 
@@ -106,7 +120,7 @@ def test_edits_restart_only_what_they_concern_and_nothing_outlives_dev(monkeypat
     save("pyproject.toml", Path("pyproject.toml").read_text() + EDGES)
     with dev("--reload") as cluster:
         start = cluster.events_until("ready")
-        assert start[-1]["text"].startswith("Ready: orders, stock, billing, door, receipts, web.")
+        expect_text(start[-1], "orders, stock, billing, door, receipts, web")
         assert named(start, "serving") == ["billing", "orders", "stock"]
         assert named(start, "left_out") == ["export"]
         (program,) = (one["pid"] for one in start if one["event"] == "program_started")
@@ -126,7 +140,7 @@ def test_edits_restart_only_what_they_concern_and_nothing_outlives_dev(monkeypat
         assert named(cluster.events_until("ready"), "serving") == []
 
         save("pages.py", "def\n")
-        assert "pages.py, line 1" in cluster.event("waiting")["text"]
+        assert re.search(r"pages\.py\D+1\b", cluster.event("waiting")["text"])
         assert is_running(program)
         save("pages.py", "TITLE = 'shop'\n")
         events = cluster.events_until("ready")
@@ -134,7 +148,7 @@ def test_edits_restart_only_what_they_concern_and_nothing_outlives_dev(monkeypat
         assert not is_running(int(worker))
 
         edit("pyproject.toml", "config = { title", "confg = { title")
-        assert "Did you mean config?" in cluster.event("list_rejected")["text"]
+        expect_text(cluster.event("list_rejected"), "confg", "config")
         edit("pyproject.toml", 'confg = { title = "shop"', 'config = { title = "store"')
         assert named(cluster.events_until("ready"), "restarting") == ["door"]
         assert cluster.stop(signal.SIGKILL) == -signal.SIGKILL
@@ -173,7 +187,7 @@ def test_a_service_that_begins_broken_misses_nothing_and_a_second_start_continue
         assert (named(events, "rejected"), named(events, "serving")) == (["stock"], ["billing", "orders"])
         order("tea")
         # Its schemas are not the clients', although its code is unknown.
-        assert sequencer("publish", "--type", "messages:SoldOut", '{"number": 1}').returncode != 0
+        assert sequencer_here("publish", "--type", "messages:SoldOut", '{"number": 1}').returncode != 0
     save("stock.py", stock)
     with dev() as cluster:
         assert cluster.events("output", "ready")[0]["text"].endswith("order 1 costs 350 cents.")
@@ -185,7 +199,7 @@ def test_a_service_that_begins_broken_misses_nothing_and_a_second_start_continue
         # The killed reader may repeat the first receipt.
         while not any("order 2 costs 900" in one.get("text", "") for one in events):
             events = cluster.events_until("output")
-        assert {one["version"] for one in cluster.ask("service", "status")} == {1}
+        assert {one["version"] for one in cluster.ask_here("service", "status")} == {1}
     edit("billing.py", "900", "950")
     done = sequencer("replay", "-ojson")
     results = {one["name"]: one["result"] for one in json.loads(done.stdout)["services"]}
@@ -199,15 +213,15 @@ def test_clients_give_a_schema_back_to_a_service_that_is_written_later():
     with dev("--reload") as cluster:
         cluster.event("ready")
         forged = ("publish", "--type", "messages:Billed", '{"number": 0, "cents": 1}')
-        assert sequencer(*forged).returncode == 0
+        assert sequencer_here(*forged).returncode == 0
         assert receipt(cluster) == "order 0 costs 1 cents."
         Path("billing.txt").rename("billing.py")
         save("pyproject.toml", Path("pyproject.toml").read_text() + BILLING)
-        assert "Billed (schema 305)" in cluster.event("released")["text"]
+        expect_text(cluster.event("released"), "Billed", "305")
         cluster.event("ready")
         order("tea")
         assert receipt(cluster) == "order 1 costs 350 cents."
-        assert sequencer(*forged).returncode != 0
+        assert sequencer_here(*forged).returncode != 0
 
         edit("receipts.py", "print(", "1 / 0; print(")
         cluster.event("restarting")
@@ -221,7 +235,7 @@ def test_clients_give_a_schema_back_to_a_service_that_is_written_later():
 
         billing = Path("billing.py").read_text()
         save("billing.py", billing.replace("Billed", "Placed").replace("reserved.number,", "1, 'tea',"))
-        assert "Placed (schema 302), and so does orders" in cluster.events_until("rejected")[-1]["text"]
+        expect_text(cluster.events_until("rejected")[-1], "Placed", "302", "orders")
         assert "billing" in cluster.events_until("not_ready")[-1]["text"]
         save("billing.py", billing)
         assert not named(cluster.events_until("ready"), "serving")
@@ -232,26 +246,28 @@ def test_clients_give_a_schema_back_to_a_service_that_is_written_later():
         assert not is_running(billing)
         assert advised(cluster.event("not_released")) == advice
         assert "prices" in cluster.events_until("not_ready")[-1]["text"]
-        assert sequencer(*advice).returncode == 0
+        assert sequencer_here(*advice).returncode == 0
         assert any(one["event"] == "released" for one in cluster.events_until("ready"))
 
         def rename(old, new):
             edit("pyproject.toml", f"services.{old}]", f"services.{new}]")
             advice = advised(cluster.event("removed"))
-            assert sequencer(*advice).returncode == 0
+            assert sequencer_here(*advice).returncode == 0
 
         def billed():
-            done = sequencer("subscribe", "--class", "Billed", "--no-follow")
+            done = sequencer_here("subscribe", "--class", "Billed", "--no-follow")
             return re.findall(r"Billed\(number=(\d+)", done.stdout)
 
         # The deleted service would bill this order again. If the user insists, the advice leads back without a loss.
         order("tea")
         wait_for(lambda: "3" in billed() or None, "the bill")
         edit("pyproject.toml", "services.prices]", "services.billing]")
-        assert cluster.events_until("not_released")[-1]["text"].endswith("List its code as prices.")
-        assert sequencer("service", "delete", "prices").returncode == 0
+        expect_text(cluster.events_until("not_released")[-1], "prices")
+        assert sequencer_here("service", "delete", "prices").returncode == 0
         order("tea")
-        while "run its code as prices" not in cluster.events_until("replica_ended")[-1]["text"]:
+        while not re.search(
+            r"already_answered.*\bprices\b", cluster.events_until("replica_ended")[-1]["text"]
+        ):
             pass
         rename("billing", "prices")
         wait_for(lambda: "4" in billed() or None, "the next bill")
@@ -291,7 +307,7 @@ def test_a_project_with_a_stopped_reader_is_not_ready():
     with dev("--reload") as cluster:
         cluster.events_until("ready")
         order("tea")
-        assert cluster.events_until("not_ready")[-1]["text"].startswith("Not ready: receipts.")
+        expect_text(cluster.events_until("not_ready")[-1], "receipts")
         edit("receipts.py", "raise StopReading", "print")
         cluster.events_until("restarting")
         events = cluster.events_until("ready")
@@ -329,8 +345,8 @@ def test_a_gateway_computes_its_new_state_and_skipped_inputs_are_reported():
 
         added = "@message(schema=301, version=2)\nclass Order(Struct, frozen=True):\n    count: int\n    item: str\n"
         edit("orders.py", "class Orders", f"from messages import Struct, message\n{added}class Orders")
-        assert "cannot decode 1 of the inputs" in (text := cluster.events_until("replayed")[-1]["text"])
-        assert "Order, version 1" in text
+        expect_text(replayed := cluster.events_until("replayed")[-1])
+        assert re.search(r"(?s)\b1 of\b.*Order\D+1\b", replayed["text"])
         cluster.events_until("ready")
         done = sequencer("replay", "orders", "billing", "-ojson")
         assert json.loads(done.stdout)["services"][0]["result"] == "not compared"
@@ -356,13 +372,13 @@ def test_edits_that_do_not_reach_the_past_get_a_warning():
     with dev("--reload") as cluster:
         cluster.events_until("ready")
         order("tea")
-        wait_for(lambda: "Placed" in sequencer("subscribe", "--no-follow").stdout or None, "the output")
+        wait_for(lambda: "Placed" in sequencer_here("subscribe", "--no-follow").stdout or None, "the output")
         edit("billing.py", "hours=1", "microseconds=1")
-        assert "1 of 1 answers would differ" in cluster.events_until("replayed")[-1]["text"]
-        assert "A pending timer" in cluster.events_until("warning")[-1]["text"]
+        expect_text(cluster.events_until("replayed")[-1], "1 of 1")
+        expect_text(cluster.events_until("warning")[-1])
         cluster.events_until("ready")
         save("pyproject.toml", Path("pyproject.toml").read_text() + 'start = "history"\n')
-        assert "give the service a new name" in cluster.events_until("warning")[-1]["text"]
+        expect_text(cluster.events_until("warning")[-1])
 
 
 def back_up():
@@ -371,7 +387,7 @@ def back_up():
         end = max(one.end for one in client.subscribe(live=False))
 
     def is_stored():
-        stored = json.loads(sequencer("backup", "show", "-ojson").stdout or "[]")
+        stored = json.loads(sequencer_here("backup", "show", "-ojson").stdout or "[]")
         return any(one["end"] >= end for one in stored) or None
 
     command = [
@@ -405,7 +421,8 @@ def test_other_code_replaces_a_restored_state_only_on_request():
         assert (named(events, "rejected"), named(events, "serving")) == (["billing"], ["orders", "stock"])
         assert any("--no-project" in one.get("text", "") for one in events)
     named_alone = sequencer("dev", "billing:Billing", "--dir", "copy")
-    assert "would replace the restored state of billing" in named_alone.stderr
+    expect(named_alone.stderr)
+    assert "billing" in named_alone.stderr
     save("door.py", COUNTING_DOOR + "# edited\n")
     with running(Path("copy"), "--reload") as copy:
         events = copy.events_until("ready")
@@ -421,7 +438,7 @@ def test_a_second_service_with_once_is_refused_and_the_first_goes_on():
     with running(Path(".sequencer"), "--nodes=1", "--reload") as cluster:
         cluster.event("ready")
         save("pyproject.toml", gym + fee)
-        assert "gym answers Book with `once` too" in cluster.event("rejected")["text"]
-        assert cluster.event("not_ready")["text"].startswith("Not ready: fee.")
+        expect_text(cluster.event("rejected"), "gym", "Book", "`once`")
+        expect_text(cluster.event("not_ready"), "fee")
         save("pyproject.toml", gym + fee.replace("Fee", "FeeOnAnswer"))
-        assert cluster.event("ready")["text"].startswith("Ready: gym, fee.")
+        expect_text(cluster.event("ready"), "gym, fee")

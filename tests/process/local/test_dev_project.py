@@ -8,9 +8,11 @@ import sys
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from support.processes.dev_cluster import WAIT_S, sequencer, wait_for
+from support.processes.dev_cluster import WAIT_S, sequencer_here, wait_for
 from support.processes.probes import free_address, read_json
 
+SERVING = "{} of cash answers"
+"""Only this line of the text for people shows that `dev` has finished a reload."""
 MESSAGES = """
 from msgspec import Struct
 from sequencer.state_machine import message
@@ -71,7 +73,7 @@ def save(name, text):
 
 
 def subscribed(*options):
-    done = sequencer("subscribe", "--no-follow", "-ojson", *options)
+    done = sequencer_here("subscribe", "--no-follow", "-ojson", *options)
     assert done.returncode == 0, done.stderr
     return [one.get("type", one.get("heartbeat")) for one in map(json.loads, done.stdout.splitlines())]
 
@@ -83,29 +85,29 @@ def test_a_project_is_run_shown_and_reloaded(tmp_path, monkeypatch):
         Path(name).write_text(text)
     Path("limits.py").symlink_to("../limits.py")
     with started("dev cash:Cash --nodes 1 --replicas 1 --reload") as shows:
-        shows("Version 1 of cash answers")
+        shows(SERVING.format(1))
         with ExitStack() as others:
             others.enter_context(started("service book:Book"))
             address = free_address()
             others.enter_context(started(f"gateway idle:Idle --group idle --name one --metrics {address}"))
             wait_for(lambda: read_json(address, "/role").get("state") == "active", "an active gateway")
-            assert sequencer("wait", "service", "book").returncode == 0
-            at = sequencer("publish", "--type", "msgs:Order", '{"n": 1}').stdout.strip()
+            assert sequencer_here("wait", "service", "book").returncode == 0
+            at = sequencer_here("publish", "--type", "msgs:Order", '{"n": 1}').stdout.strip()
             shows("Filled(n=1)")
         shows("Held(n=1)")
-        assert "Held(n=1)" in sequencer("trace", at).stdout
+        assert "Held(n=1)" in sequencer_here("trace", at).stdout
         assert subscribed("--kind=message") == ["Order"]
         assert set(subscribed("--kind=heartbeat")) == {True}
         assert subscribed("--service=cash", "--class=Held", "--class=203") == ["Held"]
 
         save("../limits.py", "LIMIT = 500\n")
-        shows("Version 2 of cash answers")
+        shows(SERVING.format(2))
         Path("fees").mkdir()
         save("fees/__init__.py", "def\n")
         save("cash.py", f"import fees{CASH}")
         shows("SyntaxError")
         save("fees/__init__.py", "FEE = 1\n")
-        shows("Version 3 of cash answers")
+        shows(SERVING.format(3))
         assert [one.name for one in Path(".sequencer").glob("cash-*.log")] == ["cash-21.log"]
         assert not list(Path(".sequencer/store").rglob("*-v[12]*"))
 

@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 
 import pytest
+from sequencer._problems import problem_of
 from sequencer.archiving import ArchiverSettings, run_archiver
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
@@ -21,11 +22,12 @@ SHORT_BENCH = ["bench", "--seconds", "0.1", "--warmup", "0", "--rate", "1000", "
 
 def test_a_script_runs_backs_up_and_restores_a_cluster(tmp_path):
     with run_cluster(tmp_path / "old", ONE_NODE) as old:
-        with pytest.raises(FailedError, match="Another"), run_cluster(tmp_path / "old"):
+        with pytest.raises(FailedError) as second, run_cluster(tmp_path / "old"):
             pass
+        assert problem_of(second.value).code == "directory_in_use"
         first = old.wait_for_leader()
         old.nodes[1].kill()
-        with pytest.raises(FailedError, match=r"Node 1 has ended \(SIGKILL\)"):
+        with pytest.raises(FailedError, match=r"\b1\b.*SIGKILL"):
             old.wait_for_leader()
         old.nodes[1].restart()
         leader = old.wait_for_leader()

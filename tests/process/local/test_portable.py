@@ -17,7 +17,7 @@ import pytest
 from ledger import Balance, GetBalance
 from sequencer.client.blocking import Client
 from sequencer.errors import SequencerError
-from support.processes.dev_cluster import WAIT_S, sequencer, wait_for
+from support.processes.dev_cluster import WAIT_S, sequencer_here, wait_for
 from support.processes.needs import need
 
 SHORTCUTS = {
@@ -70,7 +70,7 @@ def shortcuts_taken():
 @pytest.fixture(autouse=True)
 def project(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    assert sequencer("new", "ledger").returncode == 0
+    assert sequencer_here("new", "ledger").returncode == 0
     monkeypatch.chdir("ledger")
 
 

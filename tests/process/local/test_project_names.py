@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 from sequencer.local import ClusterSettings, run_cluster
 from sequencer.local.processes import Process
-from support.processes.dev_cluster import running, sequencer, wait_for
+from support.expected import expect
+from support.processes.dev_cluster import running, sequencer, sequencer_here, wait_for
 from support.shown_output import ROOT
 
 LIST = """
@@ -78,7 +79,7 @@ def test_dev_lints_and_shows_what_handlers_log():
     with running(Path(".sequencer"), "--nodes=1", "--durability=memory") as cluster:
         events = cluster.events_until("ready")
         assert any("src/app.py:13" in one["text"] for one in events if one["event"] == "warning")
-        assert sequencer("publish", "--type", "app:Pay", '{"cents": 7}').returncode == 0
+        assert sequencer_here("publish", "--type", "app:Pay", '{"cents": 7}').returncode == 0
         shown = "".join(one["text"] for one in events if one["event"] == "output")
         while not all(word in shown for word in ("paid-7", "mailed-7", "serves")):
             shown += cluster.event("output")["text"]
@@ -109,7 +110,7 @@ def test_commands_take_the_names_of_the_project():
         cluster.leader()
         cluster.admin.finalize()
         start("service run wallets", "service=wallets version=1")
-        assert sequencer("wait", "service", "wallets").returncode == 0
+        assert sequencer_here("wait", "service", "wallets").returncode == 0
         wait_for(lambda: cluster.admin.schemas.catalogue().parts or None, "the declaration")
         catalogue = cluster.admin.schemas.catalogue()
         assert ([*catalogue.services.values()], [*catalogue.owners]) == (["wallets"], [101])
@@ -121,9 +122,10 @@ def test_commands_take_the_names_of_the_project():
         start("service canary start wallets --replica 2 --previous 1=.", "service=wallets version=2")
         start("service canary start app:Purses --version 3 --replica 3", "service=wallets version=3")
         for words in (["purses"], ["app:Purses", "--name", "purses"]):
-            done = sequencer("service", "canary", "start", *words)
+            done = sequencer_here("service", "canary", "start", *words)
             assert done.returncode
-            assert "Its services: wallets." in " ".join(done.stderr.split())
+            expect(done.stderr)
+            assert "wallets" in done.stderr
 
         # A released command line keeps its service.
         start("service run app:Purses", "service=purses")

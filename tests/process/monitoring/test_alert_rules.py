@@ -3,12 +3,14 @@
 Input: the series of a healthy system with some changes. promtool, which belongs to Prometheus, evaluates the rules.
 """
 
+import json
 import re
 import subprocess
+from functools import cache
 from pathlib import Path
 
 import pytest
-import yaml
+from support import alert_series
 from support.alert_cases import RISK, WEB, Changes, clusters, edges, services
 from support.alert_series import (
     ALERTS,
@@ -24,11 +26,11 @@ from support.alert_series import (
     member,
     replica,
     resource,
-    rules,
     series,
 )
 from support.processes.prometheus_server import find_program
 
+rules = cache(alert_series.rules)
 CASES = [*clusters.CASES, *services.CASES, *edges.CASES]
 ONLY_IN_TROUBLE = {
     *("sequencer_verdict", "sequencer_fix_is_in_doubt", "sequencer_fix_discarded_messages"),
@@ -69,7 +71,8 @@ def check(folder: Path, changes: Changes, expected: dict[int, list[tuple[str, di
         ],
     }
     path = folder / "test.yaml"
-    path.write_text(yaml.safe_dump(plan), encoding="utf-8")
+    # JSON is YAML, and much faster to write.
+    path.write_text(json.dumps(plan), encoding="utf-8")
     command = [find_program("promtool"), "test", "rules", str(path)]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr

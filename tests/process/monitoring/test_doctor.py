@@ -21,6 +21,7 @@ from sequencer.environment import Clock, Environment
 from sequencer.monitoring import Check, Thresholds, Verdict, diagnose
 from sequencer.node.config import Limits
 from sequencer.replay import ClusterLog
+from support.expected import expect
 from support.processes.archiver import CopyProcess
 from support.processes.cluster import Cluster, change_limits, frozen
 from support.processes.dev_cluster import wait_for
@@ -40,7 +41,7 @@ def connection_to(cluster, **fields):
     return Connection(admin_endpoints=[config.admin for config in cluster.configs.values()], **fields)
 
 
-def expect(connection, *codes, **settings):
+def findings(connection, *codes, **settings):
     """Wait until exactly these findings need attention, and return them."""
     last = []
 
@@ -61,29 +62,30 @@ def test_faults_of_members_clocks_and_disks(tmp_path, capsys, monkeypatch):
     with Cluster(tmp_path) as cluster:
         connection = connection_to(cluster)
         nodes = ["--node", ",".join(connection.admin_endpoints)]
-        expect(connection)
+        findings(connection)
         assert run(["doctor", *nodes, "--check", "versions"]) == ExitCode.OK
         (advised,) = re.findall(r"`sequencer (finalize.*?)`", capsys.readouterr().out)
         assert run(shlex.split(advised)) == ExitCode.OK
         assert "not_finalized" not in {one.code for one in diagnose(connection).findings}
 
-        (clock,) = expect(connection, "host_clock", environment=Environment(clock=FastClock()))
-        assert "this host is 10 min ahead" in clock.text
-        expect(replace(connection, cluster=str(uuid4())), "other_cluster", "no_status")
-        expect(Connection(admin_endpoints=[cluster.addresses[1]]), "wrong_address", "no_status")
+        (clock,) = findings(connection, "host_clock", environment=Environment(clock=FastClock()))
+        expect(clock.text)
+        assert "10 min" in clock.text
+        findings(replace(connection, cluster=str(uuid4())), "other_cluster", "no_status")
+        findings(Connection(admin_endpoints=[cluster.addresses[1]]), "wrong_address", "no_status")
         with_tls = replace(connection, tls=str(Certificates(tmp_path / "certificates").write("desk")))
-        expect(with_tls, "tls_fails", "no_status")
+        findings(with_tls, "tls_fails", "no_status")
         log_only = Connection(addresses=list(cluster.addresses.values()), cluster=cluster.name)
-        expect(log_only, "no_admin_endpoint", "no_status")
+        findings(log_only, "no_admin_endpoint", "no_status")
 
         first, second = sorted(cluster.configs.keys() - {cluster.leader()})
         with frozen(cluster, first):
-            down, unchecked = expect(connection, "member_down", "no_status", timeout_s=1)
+            down, unchecked = findings(connection, "member_down", "no_status", timeout_s=1)
         assert f"node {first}" in down.text and cluster.addresses[first] in down.text
         assert set(unchecked.checks) >= {Check.CERTIFICATES, Check.VERSIONS, Check.CLOCKS, Check.DISKS}
 
         cluster.kill(first, second)
-        expect(connection, "no_majority", "no_status", "no_leader_status")
+        findings(connection, "no_majority", "no_status", "no_leader_status")
         capsys.readouterr()
         assert run(["doctor", *nodes, "-o", "json"]) == ExitCode.FAILED
         printed = json.loads(capsys.readouterr().out)
@@ -97,8 +99,8 @@ def test_faults_of_members_clocks_and_disks(tmp_path, capsys, monkeypatch):
 
         change_limits(cluster, first, reserve_bytes=1 << 60)
         cluster.start(first, second)
-        (low,) = expect(connection, "disk_low")
-        assert f"on node {first} " in low.text
+        (low,) = findings(connection, "disk_low")
+        assert f"node {first}" in low.text
         assert cluster.status(second).disk.syncs.count > 0
 
 
@@ -106,25 +108,25 @@ def test_faults_of_services_and_stores(tmp_path):
     url = (tmp_path / "store").as_uri()
     with Cluster(tmp_path, limits=Limits(reserve_bytes=0, retain_bytes=64 << 10)) as cluster:
         connection = connection_to(cluster, stores=[url])
-        expect(connection, "store_unreadable")
+        findings(connection, "store_unreadable")
         (tmp_path / "store").mkdir()
-        expect(connection, "store_empty")
+        findings(connection, "store_empty")
         archiver = CopyProcess(cluster, None, url=url)
         try:
-            expect(connection)
+            findings(connection)
         finally:
             archiver.stop()
-        expect(replace(connection, stores=()), "no_store_named")
+        findings(replace(connection, stores=()), "no_store_named")
 
         with ReplicaProcess(cluster, "echo", 1) as replica:
             replica.wait_until_ready()
             strict = msgspec.structs.replace(PATIENT, store_lag_s=0)
-            expect(connection, "store_lags", thresholds=strict)
+            findings(connection, "store_lags", thresholds=strict)
             replica.kill()
-            (down,) = expect(connection, "service_down", checks=[Check.SERVICES])
+            (down,) = findings(connection, "service_down", checks=[Check.SERVICES])
             assert "sequencer service run" in down.advice
             replica.again()
-            expect(connection, checks=[Check.SERVICES])
+            findings(connection, checks=[Check.SERVICES])
 
             asker = Asker(cluster, "echo")
             asker.begin()
@@ -133,42 +135,42 @@ def test_faults_of_services_and_stores(tmp_path):
         # The stopped archive and the service both hold the log; the advice names one after the other.
         options = f" --node {connection.admin_endpoints[0]}"
         for advised in ("backup release-hold", "service delete"):
-            (held,) = expect(connection, "trim_held", checks=[Check.DISKS], command_options=options)
+            (held,) = findings(connection, "trim_held", checks=[Check.DISKS], command_options=options)
             assert run(shlex.split(re.findall(f"`sequencer ({advised}.*?)`", held.advice)[0])) == ExitCode.OK
-        expect(connection, checks=[Check.DISKS, Check.SERVICES])
+        findings(connection, checks=[Check.DISKS, Check.SERVICES])
 
         (tmp_path / "store" / "clusters" / cluster.name).rename(
             tmp_path / "store" / "clusters" / str(uuid4())
         )
-        expect(connection, "store_of_other_cluster", checks=[Check.STORES])
+        findings(connection, "store_of_other_cluster", checks=[Check.STORES])
 
 
 def test_faults_of_certificates(tmp_path):
     with SecureCluster(tmp_path, "[identities.desk]\npublish = 'all'") as cluster:
         write = cluster.certificates.write
         connection = connection_to(cluster, tls=write("operator", name="own"))
-        expect(connection)
-        expect(replace(connection, tls=""), "admin_refuses", "no_status")
-        (refused, _) = expect(replace(connection, tls=write("desk")), "admin_refuses", "no_status")
+        findings(connection)
+        findings(replace(connection, tls=""), "admin_refuses", "no_status")
+        (refused, _) = findings(replace(connection, tls=write("desk")), "admin_refuses", "no_status")
         assert "`monitor`" in refused.advice
-        expect(
+        findings(
             replace(connection, tls=Certificates(tmp_path / "other").write("operator")),
             "tls_fails",
             "no_status",
         )
         write("operator", name="own", age_days=2)
-        (own, _) = expect(connection, "own_certificate_invalid", "no_status")
-        assert "expired" in own.text
+        (own, _) = findings(connection, "own_certificate_invalid", "no_status")
+        expect(own.text)
         write("operator", name="own")
 
         write("members", cluster.rules, name="2", age_days=0.9)
-        (expiring,) = expect(connection, "certificate_expires")
-        assert "of node 2 expires in 2 h" in expiring.text
+        (expiring,) = findings(connection, "certificate_expires")
+        assert "node 2" in expiring.text and "2 h" in expiring.text
         cluster.renew(2)
         Path(cluster.certificates.directory, "3", "access.toml").write_text("no TOML")
-        expect(connection, "reload_fails")
+        findings(connection, "reload_fails")
         cluster.renew(3)
-        expect(connection)
+        findings(connection)
 
 
 def test_hosts_that_never_answer_end_the_check():

@@ -85,7 +85,7 @@ async def start_operator(stage: Stage) -> str:
     stage.add_cluster(backup={"stores": ["s3://bucket"], "verifySchedule": "0 3 * * *"})
     spec = {"clusterRef": "main", "image": "bank:1", "entrypoints": ["bank:Till"]}
     stage.kube.put(kind, {"metadata": {"name": "till", "namespace": "trading"}, "spec": spec})
-    operator = await stage.start()
+    operator = stage.fork()
     await until(lambda: ("cronjobs", "trading", "till-drill") in stage.kube.objects, "a drill is planned")
     drill = stage.kube.get("cronjobs", "till-drill")
     stage.kube.put("cronjobs", {**drill, "status": {"lastScheduleTime": "2026-01-01T03:00:00Z"}})

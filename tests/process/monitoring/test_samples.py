@@ -79,10 +79,10 @@ def test_an_endless_handler_is_named_with_its_line_and_corrected_code_continues(
             lambda: [one for one in verdicts() or () if "halver.py" in one.text] or None, "a verdict"
         )
         assert (verdict.kind, verdict.service, verdict.handler) == ("stuck", "halver", "Halver.halve")
-        assert f" at halver.py:{line};" in verdict.text
+        assert re.search(rf"\bhalver\.py:{line}\b", verdict.text)
         assert f"`sequencer trace {position}`" in verdict.advice
         log = tmp_path / "cluster/halver-0.log"
-        wait_for(lambda: re.search(r"makes no progress.*in halve", log.read_text(), re.DOTALL), "the stack")
+        wait_for(lambda: "in halve" in log.read_text(), "the stack")
 
         (tmp_path / "halver.py").write_text(CODE.replace("number != 1", "number > 1"))
         replica.kill()

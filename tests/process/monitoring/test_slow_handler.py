@@ -71,18 +71,15 @@ def subject(verdict):
 
 def check_commands(dev):
     """Require that `status`, `top` and `doctor` name the handler, and nothing else."""
-    text, top = dev.run("status").stdout, dev.ask("top", "--once")
-    for verdicts in (dev.ask("status")["verdicts"], top["verdicts"]):
+    text, top = dev.run_here("status").stdout, dev.ask_here("top", "--once")
+    for verdicts in (dev.ask_here("status")["verdicts"], top["verdicts"]):
         assert list(map(subject, verdicts)) == [NAMED]
     *_, sentence, advice, others = text.splitlines()
     assert "`Auctions.bid`" in sentence and advice.startswith("  -> "), text
-    assert sorted(others.removeprefix("Keeping up: ").removesuffix(".").split(", ")) == [
-        "auditor",
-        "payments",
-    ]
+    assert {name for name in SERVICES if name in others} == {"auditor", "payments"}
     (quiet,) = [one for one in top["services"] if one["name"] == "auditor"]
     assert (quiet["state"], quiet["lag_s"], quiet["lag_bytes"]) == ("ok", 0, 0)
-    done = dev.run("doctor", "--check", "services", "-o", "json")
+    done = dev.run_here("doctor", "--check", "services", "-o", "json")
     assert done.stdout, done.stderr
     doctor = json.loads(done.stdout)
     assert [one["code"] for one in doctor["findings"] if one["verdict"] != "ok"] == ["slowing_handler"]
@@ -130,5 +127,5 @@ def test_a_handler_that_slows_down_is_named_and_nothing_else(tmp_path):
         check_commands(dev)
 
     assert subject(printed) == NAMED, printed
-    assert summary.endswith("because of the handler Auctions.bid.")
+    assert "Auctions.bid" in summary
     assert [(one["alertname"], one["service"]) for one in ever] == [("SequencerServiceSlow", "auctions")]

@@ -15,7 +15,7 @@ import pytest
 from sequencer.cli.exits import ExitCode
 from sequencer.local.cluster import data_path
 from support.processes.cluster import Cluster
-from support.processes.dev_cluster import WAIT_S
+from support.processes.dev_cluster import WAIT_S, sequencer_here
 from support.processes.services import TESTS, Asker, ReplicaProcess
 
 
@@ -82,14 +82,8 @@ def test_the_log_tells_who_was_first_what_goes_on_and_what_came_of_a_message(clu
     assert (effect["position"], effect["source_name"]) == (frame.at, "watched")
     assert effect["message"] == {"number": asker.asked, "count": asker.asked}
     assert effect["after_cause_ns"] >= 0
-    on_disk = subprocess.run(
-        [
-            *(sys.executable, "-m", "sequencer.cli", "trace", str(frame.at), "-o", "json"),
-            *("--log", str(data_path(cluster.directory, leader))),
-        ],
-        capture_output=True,
-        text=True,
-        check=True,
-        timeout=WAIT_S,
+    on_disk = sequencer_here(
+        "trace", str(frame.at), "-o", "json", "--log", data_path(cluster.directory, leader)
     )
+    assert on_disk.returncode == ExitCode.OK, on_disk.stderr
     assert [hop["position"] for hop in json.loads(on_disk.stdout)["causes"]] == [frame.cause]

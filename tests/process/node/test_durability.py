@@ -29,6 +29,8 @@ from support.processes.cluster import Cluster
 from support.processes.dev_cluster import wait_for
 from support.processes.needs import need
 
+pytestmark = pytest.mark.essential
+
 MAJORITY = 2
 TRACED_MESSAGES = 300
 SLOW_MESSAGES = 15

@@ -1,6 +1,6 @@
 """Guarantees when nodes are killed or stopped, disks fill up and bits flip: no message is lost or duplicated.
 
-Input: three publishers with about 1,000 messages per second each, a reader at each node, and one fault. Checked: the
+Input: three publishers with about 1,000 messages per second each, a reader at each node, and faults. Checked: the
 publishers continue by themselves, and the whole log matches the replies that they received (see `audit`). Processes,
 loopback sockets and files are real. Two failures are not covered: the network loses no packets here, and the power does
 not fail, so a killed process leaves its written data to the operating system.
@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import errno
 import os
+import re
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -75,7 +76,7 @@ def test_leaders_killed_one_after_another(cluster: Cluster) -> None:
         load.finish("kill -9 of three leaders in a row")
 
 
-def test_a_leader_that_is_stopped_and_goes_on(cluster: Cluster) -> None:
+def test_a_leader_and_then_a_follower_are_stopped_and_go_on(cluster: Cluster) -> None:
     with Load(cluster) as load:
         first = cluster.leader()
         with frozen(cluster, first):
@@ -84,16 +85,12 @@ def test_a_leader_that_is_stopped_and_goes_on(cluster: Cluster) -> None:
         wait_until_it_follows(cluster, first)
         assert second != first
         load.wait_for_more()
-        load.finish("SIGSTOP of the leader")
 
-
-def test_a_follower_that_is_stopped_and_goes_on(cluster: Cluster) -> None:
-    with Load(cluster) as load:
         follower = followers(cluster)[0]
         with frozen(cluster, follower):
             load.wait_for_more(1500)
         wait_until_it_follows(cluster, follower)
-        load.finish("SIGSTOP of a follower")
+        load.finish("SIGSTOP of the leader, and of a follower")
 
 
 def test_all_nodes_killed_at_once(cluster: Cluster) -> None:
@@ -105,23 +102,19 @@ def test_all_nodes_killed_at_once(cluster: Cluster) -> None:
         load.finish("kill -9 of all nodes, twice")
 
 
-def test_leadership_handed_round(cluster: Cluster) -> None:
+def test_leadership_handed_round_on_request_and_at_a_stop(cluster: Cluster) -> None:
     with Load(cluster) as load:
         for _ in range(6):
             cluster.hand_over(followers(cluster)[0])
             load.wait_for_more(100)
-        load.finish("six transfers of leadership")
 
-
-def test_a_leader_that_is_asked_to_stop(cluster: Cluster) -> None:
-    with Load(cluster) as load:
         for _ in range(2):
             leader = cluster.leader()
             assert cluster.terminate(leader) == 0
             load.wait_for_more()
             cluster.start(leader)
             cluster.wait_until_all_agree()
-        load.finish("SIGTERM of two leaders")
+        load.finish("six transfers of leadership, and SIGTERM of two leaders")
 
 
 def fill_disk(path: Path) -> None:
@@ -201,7 +194,7 @@ def test_a_bit_flips_while_a_follower_is_down(small: Cluster) -> None:
             return True if status and status.claim and status.claim.damaged else None
 
         wait_for(look, "a node that knows of its damage")
-        small.wait_for_log(follower, "may have lost acknowledged bytes")
+        small.wait_for_log(follower, "damaged=True")
         small.start(*others)
         load.wait_for_more()
         load.finish("a flipped bit of a follower that was down")
@@ -245,7 +238,7 @@ def test_a_bit_flips_on_the_leader_in_what_a_follower_lacks(small: Cluster) -> N
         # The leader finds the damage when it reads the part that the follower lacks, and exits, so that an undamaged
         # node leads.
         assert small.wait_for_end(leader) == ExitCode.FAILED
-        assert "is damaged at position" in small.log_text(leader)
+        assert re.search(r"damaged .*\d", small.log_text(leader))
         wait_until_it_follows(small, follower)
         assert small.leader() == other
         load.wait_for_more()

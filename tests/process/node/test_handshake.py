@@ -25,6 +25,7 @@ import pytest
 from sequencer.client import Client
 from sequencer.errors import NotAuthorizedError, RejectedError
 from sequencer.node.config import Credential, CredentialRole, Limits, NodeConfig, Timing
+from support.expected import expect
 from support.processes.cluster import Cluster, show
 from support.processes.dev_cluster import WAIT_S, wait_for
 from support.processes.load import Load
@@ -167,7 +168,7 @@ def test_who_cannot_prove_it_is_not_told_why(scene: Scene, identity: str, secret
         connection.socket.sendall(greeting.proof(hello, challenge.whole))
         name, sentence = connection.refusal()
     assert name == "not_authorized"
-    assert "unknown identity, wrong secret, or another role" in sentence
+    expect(sentence)
 
 
 def test_another_cluster_is_refused(scene: Scene) -> None:

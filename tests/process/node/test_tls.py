@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import re
 import socket
 import ssl
 import urllib.error
@@ -14,6 +15,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from sequencer._problems import Problem, problem_of
 from sequencer._system._tls import Tls
 from sequencer.admin import Admin, Connection
 from sequencer.admin.endpoint import AdminClient
@@ -23,8 +25,9 @@ from sequencer.errors import FailedError, NoAnswerError, NotAuthorizedError, Ref
 from sequencer.local.setup import free_ports
 from sequencer.types import FrameKind, Position, service_id
 from sequencer_operator.certificates import new_authority
+from support.expected import expect
 from support.machines.typed import Divide, Doubled, Quotient
-from support.processes.dev_cluster import WAIT_S, sequencer, wait_for
+from support.processes.dev_cluster import WAIT_S, sequencer, sequencer_here, wait_for
 from support.processes.load import Load
 from support.processes.secure_cluster import Certificates, SecureCluster
 from support.processes.services import ReplicaProcess
@@ -78,6 +81,13 @@ def client(cluster: SecureCluster, identity: str = "", *, tls: str = "") -> Clie
     )
 
 
+@contextlib.contextmanager
+def lacks(permission: str, **facts: object) -> Iterator[None]:
+    with pytest.raises(NotAuthorizedError, match=f"`{permission}`") as raised:
+        yield
+    assert {"permission": permission, **facts}.items() <= raised.value.facts.items()
+
+
 def place(address: str) -> tuple[str, int]:
     host, _, port = address.rpartition(":")
     return host, int(port)
@@ -95,9 +105,10 @@ def test_without_a_valid_certificate_nobody_reads_publishes_or_administers(
         "other cluster": own.write("operator", domain="other", name="foreign"),
         "unknown identity": own.write("nobody"),
     }[kind]
-    why = "no CA that it trusts has signed it" if kind == "other CA" else None
-    with pytest.raises(NotAuthorizedError, match=why), client(cluster, tls=tls) as one:
+    with pytest.raises(NotAuthorizedError) as refused, client(cluster, tls=tls) as one:
         one.open_session("stranger")
+    if kind == "other CA":
+        expect(refused.value)
     with pytest.raises(NotAuthorizedError), client(cluster, tls=tls) as one:
         list(one.subscribe(Position(0), live=False))
     admin = AdminClient(cluster.configs[cluster.leader()].admin, tls=tls)
@@ -151,21 +162,21 @@ def test_an_identity_has_only_its_permissions_and_refusals_name_the_missing_one(
 
     with client(cluster, "desk") as desk, desk.open_session("desk/1") as session:
         assert session.call("divider", Divide(6, 2), Quotient, timeout_s=WAIT_S) == Quotient(3)
-        with pytest.raises(NotAuthorizedError, match="`publish` for schema 0"):
+        with lacks("publish", what="schema", id=0):
             session.publish(b"forbidden")
         assert session.call("divider", Divide(8, 2), Quotient, timeout_s=WAIT_S) == Quotient(4)
-        with pytest.raises(NotAuthorizedError, match="`sessions`"):
+        with lacks("sessions"):
             desk.open_session("feed/1")
-        with pytest.raises(NotAuthorizedError, match="`groups`"):
+        with lacks("groups"):
             asyncio.run(join_group())
-        with pytest.raises(NotAuthorizedError, match="`ask`"):
+        with lacks("ask"):
             desk.query("divider", Divide(1, 1), Quotient)
         assert {frame.kind for frame in desk.subscribe(Position(0), live=False)} - {FrameKind.PROGRESS} == {
             FrameKind.OUTPUT
         }
     with client(cluster, "feed") as feed, feed.open_session("feed/1") as session:
         session.publish(b"permitted")
-        with pytest.raises(NotAuthorizedError, match="`read`"):
+        with lacks("read"):
             list(feed.subscribe(Position(0), live=False))
     log = cluster.read_from_disk(cluster.leader(), cluster.wait_until_all_agree())
     assert b"permitted" in log
@@ -195,7 +206,7 @@ def test_calls_and_filters_show_nothing_that_read_hides(cluster: SecureCluster) 
         def position(early: bool) -> Position | None:
             with pytest.raises(NoAnswerError) as raised:
                 session.call("divider", Divide(1, 1), Quotient, early=early, timeout_s=1.0)
-            assert raised.value.position is None or "permission `read`" in str(raised.value)
+            assert raised.value.position is None or "`read`" in str(raised.value)
             return raised.value.position
 
         for early in (False, True):
@@ -206,21 +217,26 @@ def test_a_chain_is_followed_only_through_services_that_the_caller_may_read(clus
     wrap = ("env", f"SEQUENCER_TLS_DIR={cluster.certificates.write('doubler')}", "SEQUENCER_PUBLISH=806")
     machine = "support.machines.typed:Doubler"
 
-    def call(identity: str, timeout_s: float) -> Doubled | str | None:
+    def call(identity: str, timeout_s: float) -> Doubled | Problem | None:
         with client(cluster, identity) as caller, caller.open_session(f"{identity}/1") as session:
             try:
                 return session.call(
                     "doubler", Divide(4, 1), Doubled, through=["divider"], timeout_s=timeout_s
                 )
             except NoAnswerError as error:
-                return error.position and str(error)
+                return error.position and problem_of(error)
 
     with ReplicaProcess(cluster, "doubler", 1, machine=machine, schemas=(), wrap=wrap) as doubler:
         doubler.wait_until_ready()
         assert call("chain", WAIT_S) == Doubled(8)
-        text = str(wait_for(partial(call, "half", 1.0), "a call that is acknowledged within its timeout"))
-    assert "has caused no output" in text
-    assert "divider. See `sequencer service status`. If all services are up to date, check that this" in text
+        problem = wait_for(partial(call, "half", 1.0), "a call that is acknowledged within its timeout")
+    # The caller has seen no output, so the text names no schema.
+    assert (
+        problem.code == "call_timed_out"
+        and "divider" in problem.text
+        and not re.search(r"\b802\b", problem.text)
+    )
+    expect(problem.advice())
 
 
 def test_calls_of_a_limited_identity_keep_their_answers_when_the_leader_dies(cluster: SecureCluster) -> None:
@@ -267,7 +283,9 @@ def test_a_limited_identity_learns_of_a_halt_but_not_its_reason(
             session.call("divider", Divide(1, 0), Quotient, timeout_s=WAIT_S)
         options = ("--connect", ",".join(cluster.addresses.values()), "--cluster", cluster.name)
         monkeypatch.setenv("SEQUENCER_TLS_DIR", cluster.certificates.write("operator"))
-        assert sequencer("service", "skip", "divider", str(raised.value.position), *options).returncode == 0
+        assert (
+            sequencer_here("service", "skip", "divider", str(raised.value.position), *options).returncode == 0
+        )
         assert session.call("divider", Divide(6, 2), Quotient, timeout_s=WAIT_S) == Quotient(3)
     assert raised.value.kind == "service_halted"
     assert "ZeroDivisionError" not in str(raised.value)
@@ -279,7 +297,7 @@ def test_a_client_keeps_the_identity_that_the_variable_had_at_its_start(
     monkeypatch.setenv("SEQUENCER_TLS_DIR", cluster.certificates.write("feed"))
     with Client(list(cluster.addresses.values()), cluster=cluster.name) as feed:
         monkeypatch.setenv("SEQUENCER_TLS_DIR", cluster.certificates.write("divider"))
-        with pytest.raises(NotAuthorizedError, match="`read`"):
+        with lacks("read"):
             list(feed.subscribe(Position(0), live=False))
 
 
@@ -288,15 +306,15 @@ def test_administration_is_logged_with_its_identity(
 ) -> None:
     monitor = AdminClient(cluster.configs[1].admin, tls=cluster.certificates.write("monitor"))
     assert "sequencer_plain_programs 0.0" in monitor.metrics()
-    with pytest.raises((RefusedError, FailedError), match="'monitor' lacks the permission `administer`"):
+    with pytest.raises((RefusedError, FailedError), match=r"'monitor'.*`administer`"):
         monitor.send("POST", "/v1/leader/transfer", {})
     options = ("--connect", ",".join(cluster.addresses.values()), "--cluster", cluster.name)
     monkeypatch.setenv("SEQUENCER_TLS_DIR", cluster.certificates.write("feed"))
     assert sequencer("publish", "no administration", *options).returncode == 0
     monkeypatch.setenv("SEQUENCER_TLS_DIR", cluster.certificates.write("divider"))
-    assert "`administer`" in sequencer("service", "skip", "divider", "4096", *options).stderr
+    assert "`administer`" in sequencer_here("service", "skip", "divider", "4096", *options).stderr
     monkeypatch.setenv("SEQUENCER_TLS_DIR", cluster.certificates.write("operator"))
-    assert sequencer("service", "snapshot", "divider", *options).returncode == 0
+    assert sequencer_here("service", "snapshot", "divider", *options).returncode == 0
 
     def has_all() -> bool | None:
         lines = [
@@ -317,8 +335,8 @@ def test_an_image_cannot_exceed_what_is_declared(cluster: SecureCluster) -> None
         replica(cluster, "Drifter", 1) as other,
     ):
         assert undeclared.wait() != 0
-        assert "Rest (schema 803)" in undeclared.text()
-        other.wait_for_text("permission `run`")
+        assert re.search(r"Rest\D+803", undeclared.text())
+        other.wait_for_text("`run`")
 
 
 def test_only_the_leader_gives_a_verdict_and_only_to_an_administrator(cluster: SecureCluster) -> None:
@@ -331,10 +349,10 @@ def test_only_the_leader_gives_a_verdict_and_only_to_an_administrator(cluster: S
         cluster.wait_until_all_agree()
         leader = cluster.leader()
         assert get(leader, "monitor", "")["name"] == "divider"
-        with pytest.raises(RefusedError, match="lacks the permission `administer`"):
+        with pytest.raises(RefusedError, match="`administer`"):
             get(leader, "monitor", "/verdict")
         assert not get(leader, "operator", "/verdict")["is_ready"]
-        with pytest.raises(RefusedError, match=f"Ask node {leader}") as refusal:
+        with pytest.raises(RefusedError, match=rf"\b{leader}\b") as refusal:
             get(leader % 3 + 1, "operator", "/verdict")
         assert (refusal.value.kind, refusal.value.facts["leader"]) == ("not_leader", leader)
 
@@ -363,15 +381,18 @@ def test_a_replica_serves_only_probes_without_a_certificate(cluster: SecureClust
             status("/canary", "monitor"),
         } == {403}
         # This replica is no canary, so a page that can be read contains no report.
-        for identity, words in (("operator", r"found\. Start one"), ("monitor", "only to the identities")):
+        for identity in ("operator", "monitor"):
             endpoints = [config.admin for config in cluster.configs.values()]
             connection = Connection(admin_endpoints=endpoints, tls=cluster.certificates.write(identity))
             service = Admin(connection).service("divider")
             wait_for(
                 lambda s=service: any(it.metrics_port for it in s.status().connected) or None, "the offer"
             )
-            with pytest.raises(FailedError, match=words):
+            with pytest.raises(FailedError) as raised:
                 service.canary().reports()
+            problem = problem_of(raised.value)
+            assert problem.code == "no_replica"
+            expect(problem.text)
 
 
 def test_unfinished_handshakes_lock_nobody_out(cluster: SecureCluster) -> None:
@@ -398,11 +419,14 @@ def test_a_withdrawn_permission_ends_on_open_connections_and_broken_rules_change
     cluster.renew()
     with client(cluster, "guest") as guest, guest.open_session("guest/1") as session:
         cluster.certificates.write("members", "[identities", name=str(leader := cluster.leader()))
-        cluster.wait_for_log(leader, "access.toml is invalid")
+        assert "access.toml" in wait_for(
+            lambda: cluster.admin(leader).status().process.reload_error or None, "the error"
+        )
+        cluster.wait_for_log(leader, "access.toml")
         session.publish(b"still")
         cluster.rules = before + "[identities.guest]\npublish = [801]\n"
         cluster.renew()
-        with pytest.raises(NotAuthorizedError, match="`publish`"):
+        with lacks("publish"):
             session.publish(b"no more")
 
 
@@ -414,8 +438,14 @@ def test_members_say_that_they_refuse_each_other(cluster: SecureCluster, tmp_pat
     directory.unlink()
     directory.symlink_to(Certificates(tmp_path / "other").write("members", cluster.rules))
     cluster.start(away)
-    line = "TLS with a member fails"
-    wait_for(lambda: any(line in cluster.log_text(node) for node in cluster.configs) or None, line)
+
+    def is_logged() -> bool:
+        return any(
+            re.search(r"level=error .*TLS.* member=\d why=", cluster.log_text(node))
+            for node in cluster.configs
+        )
+
+    wait_for(is_logged, "a refusal in the log")
     cluster.renew(away)
     cluster.wait_until_all_agree()
 
@@ -454,7 +484,8 @@ def test_the_ca_changes_under_load_and_an_expired_renewal_changes_nothing(tmp_pa
         cluster.start(1, 2, away)
         cluster.wait_until_all_agree()
         certificates.write("members", cluster.rules, age_days=2, name=str(away))
-        cluster.wait_for_log(away, "the certificate expired at")
+        expect(wait_for(lambda: cluster.admin(away).status().process.reload_error or None, "the error"))
+        cluster.wait_for_log(away, "expired")
         assert cluster.admin(away).status().node == away
         with Client(
             [cluster.addresses[away]], cluster=cluster.name, tls=certificates.write("operator")

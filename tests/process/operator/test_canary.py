@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.expected import expect
 from support.operator.stage import Stage, run, until
 
 SERVICE = {"clusterRef": "main", "image": "bank:1", "entrypoints": ["bank:Till"]}
@@ -46,7 +47,7 @@ def test_the_cluster_lists_a_service_whose_resource_is_deleted(tmp_path: Path) -
             status = stage.kube.get("sequencerclusters", "main").get("status", {})
             return [one["name"] for one in status.get("orphanedServices", ())]
 
-        await stage.start()
+        stage.fork()
         await begin(stage)
         await until(lambda: listed() == ["audit", "risk"], "only those without a resource")
         stage.kube.remove("statemachineservices", "till")
@@ -58,7 +59,7 @@ def test_the_cluster_lists_a_service_whose_resource_is_deleted(tmp_path: Path) -
 @pytest.mark.parametrize("write", [1, 2, 4, 6])
 def test_a_version_is_promoted_once_whenever_the_operator_dies(tmp_path: Path, write: int) -> None:
     async def story(stage: Stage) -> None:
-        first = await stage.start()
+        first = stage.fork()
         await begin(stage)
         written = stage.kube.writes.total()
         stage.kube.fails_from = written + write
@@ -66,7 +67,7 @@ def test_a_version_is_promoted_once_whenever_the_operator_dies(tmp_path: Path, w
         await until(lambda: stage.kube.writes.total() >= written + write, "that many writes")
         await first.stop(signal.SIGKILL)
         stage.kube.fails_from = None
-        await stage.start()
+        stage.fork()
         await until(lambda: sets(stage) == {"till-v2"}, "only version 2 is left")
         assert [order["version"] for order in stage.nodes.orders] == [2]
         await until(lambda: "canary" not in service(stage)["status"], "the canary is over")
@@ -78,7 +79,7 @@ def test_a_version_is_promoted_once_whenever_the_operator_dies(tmp_path: Path, w
 def test_a_version_waits_for_its_conditions_and_its_approval_and_can_be_returned_from(tmp_path: Path) -> None:
     async def story(stage: Stage) -> None:
         stage.nodes.unmet = ["it has compared 5 of 1000 messages"]
-        await stage.start()
+        stage.fork()
         await begin(stage)
         change(stage, version=2, image="bank:2")
 
@@ -114,7 +115,7 @@ def annotate(stage: Stage, name: str, value: str) -> None:
 def test_a_deleted_service_leaves_no_version_behind_midway(tmp_path: Path) -> None:
     async def story(stage: Stage) -> None:
         stage.nodes.unmet = ["it has compared 5 of 1000 messages"]
-        operator = await stage.start()
+        operator = stage.fork()
         await begin(stage)
         change(stage, version=2, image="bank:2")
         await until(lambda: sets(stage) == {"till", "till-v2"}, "both versions run")
@@ -125,7 +126,7 @@ def test_a_deleted_service_leaves_no_version_behind_midway(tmp_path: Path) -> No
         ]
         assert owners == [service(stage)["metadata"]["uid"]] * 2, "Kubernetes deletes both with their owner"
         stage.kube.remove("statemachineservices", "till")
-        assert "internal error" not in operator.log.read_text(encoding="utf-8")
+        assert operator.faults() == []
 
     run(tmp_path, story)
 
@@ -133,19 +134,19 @@ def test_a_deleted_service_leaves_no_version_behind_midway(tmp_path: Path) -> No
 def test_a_version_waits_for_services_that_would_skip_its_outputs(tmp_path: Path) -> None:
     async def story(stage: Stage) -> None:
         stage.nodes.newer = [{"schema_id": 401, "name": "Balance", "version": 2}]
-        await stage.start()
+        stage.fork()
         await begin(stage)
         reader = {"metadata": {"name": "audit", "namespace": "trading"}, "spec": SERVICE}
         stage.kube.put("statemachineservices", reader)
         await until(lambda: stage.phase("audit", "statemachineservices") == "Ready", "the reader is ready")
         change(stage, version=2, image="bank:2", canary={"approval": "Automatic"})
 
-        def told() -> str:
-            return str((service(stage)["status"].get("canary") or {}).get("unmet"))
+        def told() -> list[str]:
+            unmet = (service(stage)["status"].get("canary") or {}).get("unmet") or ()
+            return [one for one in unmet if "audit" in one and "Balance" in one]
 
-        await until(
-            lambda: "audit reads Balance only up to schema version 1" in told(), "the reader is named"
-        )
+        await until(told, "the reader is named")
+        expect(told()[0], numbers=True)
         assert stage.nodes.orders == []
         stage.nodes.reads = {"401": 2}
         await until(lambda: sets(stage) == {"till-v2"}, "only version 2 is left")

@@ -13,7 +13,7 @@ SERVICES = "statemachineservices"
 async def started(stage, service, **cluster):
     stage.add_cluster(**cluster)
     stage.kube.put(SERVICES, {"metadata": {"name": "risk", "namespace": "trading"}, "spec": service})
-    await stage.start()
+    stage.fork()
     await until(lambda: stage.phase() == stage.phase("risk", SERVICES) == "Ready", "all is ready")
 
 
@@ -24,8 +24,8 @@ def uids(stage, plural):
 def test_no_pod_is_replaced_until_its_service_account_and_priority_class_exist(tmp_path):
     async def story(stage):
         def are_named(missing):
-            said = (stage.condition("ReferencesFound", *one)["message"] for one in resources)
-            return all(one.startswith(f"{missing} does not exist") for one in said)
+            found = (stage.condition("ReferencesFound", *one) for one in resources)
+            return all(one["reason"] == "Missing" and missing in one["message"] for one in found)
 
         def are_replaced():
             pods = (one for one in stage.kube.all("pods") if "priorityClassName" in one["spec"])
@@ -44,7 +44,10 @@ def test_no_pod_is_replaced_until_its_service_account_and_priority_class_exist(t
         await until(lambda: are_named("PriorityClass high"), "the priority class is named")
         stage.kube.put("priorityclasses", {"metadata": {"name": "high"}})
         wake()
-        await until(lambda: are_named("ServiceAccount cloud"), "the service account is named")
+        await until(
+            lambda: are_named("ServiceAccount cloud") and not are_named("PriorityClass high"),
+            "the service account is named",
+        )
         assert uids(stage, "pods") == before
         assert not any("cloud" in str(one["spec"]) for one in stage.kube.all("statefulsets"))
         stage.kube.put("serviceaccounts", {"metadata": {"name": "cloud", "namespace": "trading"}})
@@ -93,7 +96,7 @@ def test_a_replica_whose_local_volume_was_on_a_deleted_node_gets_a_new_one(tmp_p
             await until(
                 lambda: stage.condition("Ready", "risk", SERVICES)["reason"] == "VolumeLost", "the advice"
             )
-            assert "claim state-risk-0 is lost" in stage.condition("Ready", "risk", SERVICES)["message"]
+            assert "state-risk-0" in stage.condition("Ready", "risk", SERVICES)["message"]
             await until(lambda: kube.quiet_s() > 1.0, "it writes no more")
             assert (at_deletion, policies()) == ([], ["Delete", "Delete"])
         assert uids(stage, "pods")["risk-1"] == before["risk-1"]

@@ -84,11 +84,12 @@ def test_commands_go_on_after_the_lease_has_expired_in_a_quiet_time(
                 short.setattr("sequencer_operator.node_admin.LEASE_TIMEOUT_MS", 1500)
                 await orders.fence(leader)
             await anext(client.subscribe(Position(0), kinds=[FrameKind.SESSION_CLOSE]))
-            with pytest.raises(OrderRefusedError, match="idle"):
+            with pytest.raises(OrderRefusedError) as refused:
                 await orders.finalize(leader=leader, version=2)
+            assert refused.value.kind == "session_expired"
             await orders.finalize(leader=leader, version=2)
             assert (await NodeAdmin(session).read_all(admin, token=""))[leader].cluster_version == 2
 
-    with Cluster(tmp_path, change=with_patient_leader) as cluster:
+    with Cluster(tmp_path, nodes=1) as cluster:
         cluster.wait_until_all_agree()
         asyncio.run(story(cluster))

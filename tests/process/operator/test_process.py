@@ -6,11 +6,13 @@ active operator takes; many clusters with little memory.
 """
 
 import asyncio
+import re
 import signal
 from pathlib import Path
 
 import pytest
 from sequencer_operator.kube.lease import DURATION_S
+from support.expected import expect
 from support.operator.bank_code import REPORT
 from support.operator.stage import LEASE_S, WAIT_S, Stage, free_port, run, until
 
@@ -47,11 +49,9 @@ def test_a_cluster_and_its_service_are_made_and_then_nothing_is_written(tmp_path
         assert (status["ready"], status["leader"]) == ("3/3", 1)
         await until(lambda: record_of(stage)["init-2"] == "false", "that data was made is recorded")
         # Each transition has exactly one event.
-        names = [
-            (one["involvedObject"]["name"], one["message"].split(":")[0]) for one in stage.kube.all("events")
-        ]
-        assert len(names) == len(set(names))
-        assert ("main", "Ready is True") in names
+        transitions = stage.transitions()
+        assert len(set(transitions)) == len(stage.kube.all("events"))
+        assert ("main", "Ready", "True") in transitions
 
         await until(lambda: stage.kube.quiet_s() > 2.0, "it writes no more")
         writes = stage.kube.writes.total()
@@ -75,7 +75,7 @@ def test_a_cluster_and_its_service_are_made_and_then_nothing_is_written(tmp_path
 def test_a_pod_that_ended_is_deleted_and_a_service_that_was_removed_is_made_anew(tmp_path: Path) -> None:
     async def story(stage: Stage) -> None:
         stage.add_cluster()
-        await stage.start()
+        stage.fork()
         await until(lambda: stage.phase() == "Ready", "the cluster is ready")
         pod = stage.kube.get("pods", "main-2-0")
         stage.kube.put("pods", {**pod, "status": {"phase": "Failed", "reason": "NodePorts"}})
@@ -98,11 +98,11 @@ def test_one_that_dies_after_any_write_is_followed_by_one_that_finishes(tmp_path
     async def story(stage: Stage) -> None:
         stage.add_cluster()
         stage.kube.fails_from = write
-        first = await stage.start()
+        first = stage.fork()
         await until(lambda: stage.kube.writes.total() == write, "that many writes")
         await first.stop(signal.SIGKILL)
         stage.kube.fails_from = None
-        await stage.start()
+        stage.fork()
         await until(lambda: stage.phase() == "Ready", "the cluster is ready")
 
     run(tmp_path, story)
@@ -111,7 +111,7 @@ def test_one_that_dies_after_any_write_is_followed_by_one_that_finishes(tmp_path
 def test_an_api_server_that_hangs_up_is_asked_again(tmp_path: Path) -> None:
     async def story(stage: Stage) -> None:
         stage.add_cluster()
-        operator = await stage.start()
+        operator = stage.fork()
         await until(lambda: stage.phase() == "Ready", "the cluster is ready")
         stage.kube.hangs_up = 4
         stage.kube.remove("services", "main")
@@ -119,7 +119,7 @@ def test_an_api_server_that_hangs_up_is_asked_again(tmp_path: Path) -> None:
         await until(
             lambda: ("services", "trading", "main") in stage.kube.objects, "the service is there again"
         )
-        assert "internal error" not in operator.log.read_text(encoding="utf-8")
+        assert operator.faults() == []
 
     run(tmp_path, story)
 
@@ -127,7 +127,7 @@ def test_an_api_server_that_hangs_up_is_asked_again(tmp_path: Path) -> None:
 def test_probes_are_answered_on_every_address_by_default(tmp_path: Path) -> None:
     async def story(stage: Stage) -> None:
         port = free_port()
-        operator = await stage.start(listen=f":{port}")
+        operator = stage.fork(listen=f":{port}")
         # On an IPv6-only Kubernetes cluster, the kubelet's probes use IPv6.
         hosts = ["127.0.0.1", *(["[::1]"] if has_ipv6() else [])]
         for host in hosts:
@@ -143,9 +143,9 @@ def test_probes_are_answered_on_every_address_by_default(tmp_path: Path) -> None
 def test_two_at_once(tmp_path: Path) -> None:
     async def story(stage: Stage) -> None:
         stage.add_cluster()
-        first = await stage.start()
+        first = stage.fork()
         await until(lambda: stage.phase() == "Ready", "the cluster is ready")
-        second = await stage.start()
+        second = stage.fork()
         await asyncio.sleep(LEASE_S * 1.5)
         assert [await one.metric("sequencer_operator_is_holder") for one in (first, second)] == [1, 0]
         assert stage.nodes.epoch == 1
@@ -162,7 +162,7 @@ def test_two_at_once(tmp_path: Path) -> None:
 def test_an_operator_whose_lease_has_only_lapsed_goes_on_without_a_new_start(tmp_path: Path) -> None:
     async def story(stage: Stage) -> None:
         stage.add_cluster()
-        operator = await stage.start()
+        operator = stage.fork()
         await until(lambda: stage.phase() == "Ready" and stage.nodes.epoch == 1, "the cluster is ready")
         operator.process.send_signal(signal.SIGSTOP)
         await asyncio.sleep(LEASE_S)
@@ -186,11 +186,12 @@ def test_what_is_let_go_of_is_not_taken_again_by_an_operator_that_still_runs(tmp
             "spec": REPORT | {"image": "bank:1"},
         }
         stage.kube.put("statemachineservices", reader)
-        operator = await stage.start()
+        operator = stage.fork()
         await until(
             lambda: stage.phase() == "Ready" and len(finalizers()) == 2, "both wait for their operator"
         )
-        assert await stage.release() == "Removed finalizers: 2."
+        expect(said := await stage.release())
+        assert re.findall(r"\d+", said) == ["2"]
         # A running operator would add the finalizer again when it next handles the cluster, after a second at most.
         cluster = stage.kube.get("sequencerclusters", "main")
         stage.kube.put("sequencerclusters", {**cluster, "spec": {**cluster["spec"], "image": "node:2"}})
@@ -204,7 +205,7 @@ def test_what_is_let_go_of_is_not_taken_again_by_an_operator_that_still_runs(tmp
 def test_a_new_image_restarts_one_after_another_and_the_leader_hands_over(tmp_path: Path) -> None:
     async def story(stage: Stage) -> None:
         stage.add_cluster()
-        await stage.start()
+        stage.fork()
         await until(lambda: stage.phase() == "Ready", "the cluster is ready")
         cluster = stage.kube.get("sequencerclusters", "main")
         stage.kube.put("sequencerclusters", {**cluster, "spec": {**cluster["spec"], "image": "node:2"}})
@@ -228,7 +229,7 @@ def test_a_service_that_the_first_release_made_takes_a_new_image(tmp_path: Path)
             "statemachineservices", {"metadata": {"name": "risk", "namespace": "trading"}, "spec": service}
         )
         stage.add_cluster()
-        first = await stage.start()
+        first = stage.fork()
         await until(lambda: stage.phase("risk", "statemachineservices") == "Ready", "the service is ready")
         await first.stop()
         held = stage.kube.get("statefulsets", "risk")
@@ -236,7 +237,7 @@ def test_a_service_that_the_first_release_made_takes_a_new_image(tmp_path: Path)
         stage.kube.put("statefulsets", held)
         found = stage.kube.get("statemachineservices", "risk")
         stage.kube.put("statemachineservices", {**found, "spec": {**service, "image": "m:2"}})
-        await stage.start()
+        stage.fork()
 
         def images() -> set[str]:
             pods = [one for one in stage.kube.all("pods") if one["metadata"]["name"].startswith("risk-")]

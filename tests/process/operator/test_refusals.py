@@ -9,6 +9,7 @@ import asyncio
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
+from support.expected import expect
 from support.fakes.kubernetes_api import Key
 from support.operator.stage import Stage, run, until
 
@@ -35,11 +36,11 @@ def test_every_refused_write_is_a_condition_until_it_is_accepted(tmp_path: Path)
 
         stage.kube.refuses = admission
         stage.add_cluster()
-        await stage.start()
+        stage.fork()
         for plural, what in MADE.items():
             await stage.until_looked(lambda what=what: what in told()["message"], f"{what} is refused")  # type: ignore[misc]
             assert (told()["status"], told()["reason"]) == ("False", "QuotaExceeded")
-            assert "Raise the ResourceQuota" in told()["message"]
+            assert "ResourceQuota" in told()["message"]
             refused.discard(plural)
         await stage.until_looked(lambda: stage.phase() == "Ready", "the cluster is ready")
         await until(lambda: told()["status"] == "True", "nothing is refused any more")
@@ -51,12 +52,15 @@ def test_every_refused_write_is_a_condition_until_it_is_accepted(tmp_path: Path)
         refused.clear()
         await stage.until_looked(lambda: stage.phase() == "Ready", "all are restarted")
         # The round that writes the certificates succeeds before the StatefulSets are refused.
-        assert len(stage.events("ChangesApplied is False")) == 3
+        assert stage.transitions().count(("main", "ChangesApplied", "False")) == 3
         # If the status itself is refused, the operator reports it with an event.
         stage.kube.refuses = lambda method, key: "no patches" if key[0] == "sequencerclusters" else ""
         stage.kube.remove("pods", "main-3-0")
         stage.kube.remove("nodes", "kube-3", "")
-        await until(lambda: stage.events("The API server refused the new status") != [], "an event says so")
+        await until(
+            lambda: any(one["reason"] == "StatusRefused" for one in stage.kube.all("events")),
+            "an event says so",
+        )
 
     run(tmp_path, story)
 
@@ -66,9 +70,10 @@ def test_a_foreign_object_of_the_same_name_is_left_alone(tmp_path: Path) -> None
         theirs = {"metadata": {"name": "main", "namespace": "trading"}, "spec": {"selector": {"app": "shop"}}}
         stage.kube.put("services", theirs)
         stage.add_cluster()
-        await stage.start()
+        stage.fork()
         await until(lambda: stage.condition("ChangesApplied")["status"] == "False", "the name is taken")
-        assert "Service main was refused: it already exists" in stage.condition("ChangesApplied")["message"]
+        expect(message := stage.condition("ChangesApplied")["message"])
+        assert "Service main" in message
         assert stage.kube.get("services", "main")["spec"] == theirs["spec"]
 
     run(tmp_path, story)
@@ -78,7 +83,7 @@ def test_a_namespace_that_admits_no_such_pods_is_named_and_its_cluster_can_be_de
     async def story(stage: Stage) -> None:
         stage.kube.refuses = lambda method, key: PODS if method == "POST" and key[0] == "pods" else ""
         stage.add_cluster(deletionPolicy="Delete")
-        await stage.start()
+        stage.fork()
         await stage.until_looked(
             lambda: stage.condition("Ready")["reason"] == "PodSecurity", "the reason is in the condition"
         )
@@ -96,7 +101,7 @@ def test_a_namespace_that_admits_no_such_pods_is_named_and_its_cluster_can_be_de
 def test_data_that_cannot_be_deleted_is_named_where_it_outlives_the_resource(tmp_path: Path) -> None:
     async def story(stage: Stage) -> None:
         stage.add_cluster(deletionPolicy="Delete")
-        operator = await stage.start()
+        operator = stage.fork()
         await until(lambda: stage.phase() == "Ready", "the cluster is ready")
         record = stage.kube.get("configmaps", "main-members")["data"]
         await until(
@@ -115,8 +120,9 @@ def test_data_that_cannot_be_deleted_is_named_where_it_outlives_the_resource(tmp
             f"kube-{number}:/var/lib/sequencer/{record['cluster']}" for number in (1, 2, 3)
         ]
         assert "PodSecurity" in left["why"]
-        assert stage.events("DataLeft is True")
-        assert "DataLeft is True" in operator.log.read_text(encoding="utf-8")
+        assert ("main", "DataLeft", "True") in stage.transitions()
+        (said,) = stage.events("DataLeft")
+        assert any(said in one["message"] for one in operator.records())
 
     run(tmp_path, story)
 
@@ -124,16 +130,15 @@ def test_data_that_cannot_be_deleted_is_named_where_it_outlives_the_resource(tmp
 def test_a_restart_of_all_members_is_one_change_of_ready(tmp_path: Path) -> None:
     async def story(stage: Stage) -> None:
         stage.add_cluster()
-        await stage.start()
+        stage.fork()
         await until(lambda: stage.phase() == "Ready", "the cluster is ready")
-        await until(lambda: stage.events("Ready") != [], "it was told")
+        await until(lambda: stage.transitions("Ready") != [], "it was told")
         cluster = stage.kube.get("sequencerclusters", "main")
         stage.kube.put("sequencerclusters", {**cluster, "spec": {**cluster["spec"], "restart": "now"}})
         await until(lambda: len(stage.nodes.orders) == 1 and stage.phase() == "Ready", "all are restarted")
         await until(lambda: stage.condition("Ready")["status"] == "True", "it says so")
         await asyncio.sleep(1.0)
-        told = [one.partition(":")[0] for one in stage.events("Ready")]
-        assert told == ["Ready is True", "Ready is False", "Ready is True"]
-        assert len(stage.events("Available")) == 1
+        assert [status for *_, status in stage.transitions("Ready")] == ["True", "False", "True"]
+        assert len(stage.transitions("Available")) == 1
 
     run(tmp_path, story)

@@ -97,14 +97,12 @@ def test_the_advice_for_a_stopped_service_works_from_outside_kubernetes(tmp_path
         with ReplicaProcess(cluster, "till", 0):
             asker.begin()
             ready = stop()
-            assert (ready.reason, f"position {asker.positions[POISON]}: " in ready.message) == (
-                "Stopped",
-                True,
-            )
+            assert ready.reason == "Stopped"
+            assert re.search(rf"\b{asker.positions[POISON]}\b", ready.message.partition("`")[0])
             assert (
                 committed(replace(World(spec()).facts(), nodes=read_nodes(cluster))) > asker.answers[0][1].at
             )
-            shell(re.search(r"`(kubectl [^`]*)`\.$", ready.message)[1])
+            shell(re.findall("`(kubectl [^`]*)`", ready.message)[-1])
             asker.until(lambda: len(asker.answers) == 2, "the answer behind the skipped message")
 
             stop()

@@ -4,8 +4,10 @@
 served late, and that operators stay inactive after `release`.
 """
 
+import re
 from pathlib import Path
 
+from support.expected import expect
 from support.operator.stage import Stage, run, until
 
 
@@ -35,8 +37,14 @@ def test_thousands_of_foreign_pods_cost_no_memory(tmp_path: Path) -> None:
 def test_definitions_that_are_served_late_are_noticed(tmp_path: Path) -> None:
     async def story(stage: Stage) -> None:
         stage.kube.has_definitions = False
-        operator = await stage.start()
-        await until(lambda: "install the chart" in operator.log.read_text(encoding="utf-8"), "it waits")
+        operator = stage.fork()
+
+        def warnings() -> list[str]:
+            found = (one["message"] for one in operator.records() if one["level"] == "warning")
+            return [one for one in found if "sequencer.dev" in one]
+
+        await until(warnings, "it waits")
+        expect(warnings()[0])
         stage.kube.has_definitions = True
         # The cluster is added after the watch has started, because the initial list would find it as well.
         await until(lambda: stage.kube.watched("sequencerclusters"), "clusters are watched")
@@ -52,12 +60,12 @@ def test_release_keeps_the_operator_away_from_its_end_on(tmp_path: Path) -> None
             return int(stage.kube.get(plural, name, namespace)["metadata"]["resourceVersion"])
 
         stage.add_cluster(deletionPolicy="Delete")
-        await stage.start()
+        stage.fork()
         await until(
             lambda: bool(stage.kube.get("sequencerclusters", "main")["metadata"].get("finalizers")),
             "the cluster waits for its operator",
         )
-        assert await stage.release() == "Removed finalizers: 1."
+        assert re.findall(r"\d+", await stage.release()) == ["1"]
         # Other operators wait for the Lease's duration after its last renewal, so that renewal must be the last write.
         lease = stage.kube.get("leases", "sequencer-operator", "sequencer-system")
         assert lease["spec"]["leaseDurationSeconds"] == 15

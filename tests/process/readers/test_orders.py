@@ -1,7 +1,7 @@
-"""The commands of `sequencer reader`, with real nodes, a real reader, and a store in a directory."""
+"""The commands of `sequencer reader`, with a real node, a real reader, and a store in a directory."""
 
-import io
 import json
+import re
 import subprocess
 import sys
 from contextlib import contextmanager
@@ -11,30 +11,35 @@ import pytest
 from msgspec.structs import replace
 from sequencer._records._bodies import OwnerKind, schema_body
 from sequencer.admin import Admin, Connection
-from sequencer.cli.app import run
 from sequencer.client.blocking import Client
 from sequencer.node.config import Limits, Timing
 from sequencer.types import FrameKind
+from support.expected import expect
 from support.machines.services import ASK, Ask
 from support.processes.archiver import CopyProcess
 from support.processes.cluster import Cluster
-from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.dev_cluster import WAIT_S, problem_in, sequencer_here, wait_for
 
 
 class Stage:
-    def __init__(self, cluster, capsys):
-        self.cluster, self.capsys, self.state = cluster, capsys, cluster.directory / "reader"
+    def __init__(self, cluster):
+        self.cluster, self.state = cluster, cluster.directory / "reader"
         self.state.mkdir()
         endpoints = [config.admin for config in cluster.configs.values()]
         self.access = ["--node", ",".join(endpoints)]
         self.admin = Admin(Connection(admin_endpoints=tuple(endpoints)))
 
-    def say(self, *words, code=0):
+    def say(self, *words, code=0, stdin=""):
         """Run a command, and return all that it has printed."""
-        ended = run([*map(str, words), *self.access])
-        text = "".join(self.capsys.readouterr())
-        assert ended == code, text
-        return text
+        done = sequencer_here(*words, *self.access, stdin=stdin)
+        assert done.returncode == code, done
+        return done.stdout + done.stderr
+
+    def refusal(self, *words, code=1):
+        """Run a command that must fail, and return its problem."""
+        done = sequencer_here(*words, *self.access, "-o", "json")
+        assert done.returncode == code, done
+        return problem_in(done)
 
     def publish(self, *numbers):
         addresses = list(self.cluster.addresses.values())
@@ -73,35 +78,37 @@ class Stage:
 
 
 @pytest.fixture
-def stage(tmp_path, capsys):
-    with Cluster(tmp_path, limits=Limits(reserve_bytes=0, snapshot_every_bytes=1 << 16)) as cluster:
+def stage(tmp_path):
+    with Cluster(tmp_path, nodes=1, limits=Limits(reserve_bytes=0, snapshot_every_bytes=1 << 16)) as cluster:
         cluster.finalize()
-        stage = Stage(cluster, capsys)
+        stage = Stage(cluster)
         schema = schema_body(schema_id=ASK, version=1, owner_kind=OwnerKind.CLASS, owner=0)
         stage.admin.log.send(FrameKind.SCHEMA_REGISTRATION, schema)
         yield stage
 
 
-def test_the_default_takeover_timeout_rises_to_what_the_cluster_admits(tmp_path, capsys):
+def test_the_default_takeover_timeout_rises_to_what_the_cluster_admits(tmp_path):
     with Cluster(
-        tmp_path, change=lambda one: replace(one, timing=Timing(election_timeout_ms=800))
+        tmp_path, nodes=1, change=lambda one: replace(one, timing=Timing(election_timeout_ms=800))
     ) as cluster:
         cluster.finalize()
-        stage = Stage(cluster, capsys)
+        stage = Stage(cluster)
         with stage.reading(takeover_after=None):
             wait_for(lambda: any(one.holder_name for one in stage.admin.leader().readers), "an active reader")
 
 
-def test_a_person_finds_a_stopped_reader_and_repairs_rebuilds_and_deletes_it(stage, monkeypatch):
-    assert "knows no reader" in stage.say("reader", "list")
-    assert "knows no reader journal" in stage.say("reader", "retry", "journal", code=1)
+def test_a_person_finds_a_stopped_reader_and_repairs_rebuilds_and_deletes_it(stage):
+    expect(stage.say("reader", "list"))
+    assert stage.refusal("reader", "retry", "journal")["code"] == "no_such_reader"
     (stage.state / "broken-2").touch()
     # The reader reports its state while it handles the message behind the skip.
     (stage.state / "broken-3").write_text("1")
     _, second, third, fourth = stage.publish(1, 2, 3, 4)
 
     with stage.reading():
-        stage.wait_for_state("reader_stopped")
+        stop = stage.wait_for_state("reader_stopped").verdict.text
+        assert f" {second}" in stop
+        expect(stop)
         for command, code in (
             ("status", 0),
             ("top --once --every 0.1", 0),
@@ -110,41 +117,40 @@ def test_a_person_finds_a_stopped_reader_and_repairs_rebuilds_and_deletes_it(sta
             ("reader status journal", 0),
         ):
             text = stage.say(*command.split(), code=code)
-            assert f"Reader journal has stopped at position {second}: " in text
+            assert stop in text
             assert f"`sequencer reader skip journal {second} {' '.join(stage.access)}`" in text
         leader = stage.admin.leader_endpoint()
         assert 'sequencer_reader_verdict{kind="reader_stopped",reader="journal"} 2.0' in leader.metrics()
 
-        assert f"has stopped at position {second}, not" in stage.say(
-            "reader", "skip", "journal", third, code=1
-        )
-        assert f"stopped at position {second}: " in stage.say("reader", "retry", "journal", code=1)
+        said = stage.say("reader", "skip", "journal", third, code=1)
+        expect(said)
+        assert re.search(rf"\b{second}\b.*\b{third}\b", said)
+        assert stop in stage.say("reader", "retry", "journal", code=1)
         said = stage.say("reader", "skip", "journal", second, code=1)
-        assert f"skips the message at position {second}" in said
-        assert f"stopped at position {third}: " in said
+        expect(said)
+        assert re.search(rf"\b{second}\b.*\b{third}\b", said, re.DOTALL)
         again = json.loads(stage.say("reader", "skip", "journal", second, "--force", "-o", "json", code=1))
         assert (again["ok"], again["is_skipped"], again["outcome"]) == (False, True, "stopped")
         (stage.state / "broken-3").unlink()
-        assert "Reader journal is running." in stage.say("reader", "retry", "journal")
+        expect(stage.say("reader", "retry", "journal"))
         stage.wait_for_lines(1, 3, 4)
-        assert "has not stopped" in stage.say("reader", "skip", "journal", fourth, code=1)
-        assert "is running" in stage.say("reader", "skip", "journal", fourth, "--force")
-
-        monkeypatch.setattr(sys, "stdin", io.StringIO("n\n"))
-        assert "repeats its effects" in stage.say("reader", "rebuild", "journal", code=1)
-        assert "No frame begins" in stage.say(
-            "reader", "rebuild", "journal", "--from", third + 8, "-y", code=1
+        expect(stage.say("reader", "skip", "journal", fourth, code=1))
+        assert (
+            json.loads(stage.say("reader", "skip", "journal", fourth, "--force", "-o", "json"))["outcome"]
+            == "running"
         )
-        assert "The log ends" in stage.say("reader", "rebuild", "journal", "--from", 1 << 40, "-y", code=1)
+
+        expect(stage.say("reader", "rebuild", "journal", code=1, stdin="n\n"))
+        for position, code in ((third + 8, "no_frame"), (1 << 40, "beyond_log")):
+            assert stage.refusal("reader", "rebuild", "journal", "--from", position, "-y")["code"] == code
         assert not stage.admin.reader("journal").status().status.rewind
-        monkeypatch.setattr(sys, "stdin", io.StringIO("y\n"))
-        assert "has begun again at position 0" in stage.say("reader", "rebuild", "journal")
+        expect(stage.say("reader", "rebuild", "journal", stdin="y\n").splitlines()[0], numbers=True)
         stage.wait_for_lines(1, 3)
-        assert "stop all instances" in stage.say("reader", "delete", "journal", code=5)
+        assert stage.refusal("reader", "delete", "journal", code=5)["facts"]["kind"] == "reader_active"
 
     assert json.loads(stage.say("reader", "retry", "journal", "-o", "json"))["outcome"] == "inactive"
-    assert "no active instance, and holds" in stage.wait_for_state("reader_absent").verdict.text
-    assert "is deleted" in stage.say("reader", "delete", "journal")
+    expect(stage.wait_for_state("reader_absent").verdict.text)
+    expect(stage.say("reader", "delete", "journal"))
     assert stage.admin.leader().retention.holder is None
 
 
@@ -166,14 +172,14 @@ def test_a_rebuild_is_ordered_only_if_the_reader_can_get_the_log(stage, tmp_path
         wait_for(lambda: stage.admin.leader().positions.snapshot > second or None, "a snapshot")
         stage.admin.trim(second - 8)
         text = stage.say(*rebuild, "--store", store, code=1)
-        assert "reads no store" in text
+        expect(text)
         assert f"rebuild journal --from {second} " in text
         assert stage.admin.reader("journal").check_rebuild(second - 8) == second
 
     with stage.reading("--store", store):
         wait_for(lambda: stage.admin.readers()[0].status.held_from is None or None, "the end of its hold")
-        assert "knows no store" in stage.say(*rebuild, code=1)
-        assert "no store has the log from 0" in stage.say(*rebuild, "--store", empty, code=1)
+        expect(stage.say(*rebuild, code=1))
+        expect(stage.say(*rebuild, "--store", empty, code=1))
         # As in a restored cluster without an archiver, the store has the log but no hold.
         stage.admin.backup.release_hold()
         stage.say(*rebuild, "--store", store)
@@ -191,4 +197,4 @@ def test_a_wait_for_the_stop_of_a_reader_without_an_instance_says_what_to_do(sta
     stage.wait_for_state("reader_absent")
     problem = json.loads(stage.say(*words, "--timeout", 2, code=4).splitlines()[0])["problem"]
     assert (problem["code"], problem["steps"][-1]["command"]) == ("reader_absent", "reader delete")
-    assert "only while the instance runs" in problem["text"]
+    expect(problem["text"])

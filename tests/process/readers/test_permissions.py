@@ -62,7 +62,7 @@ async def read(cluster, at="any", watch=lambda host: host.reader.got.wait()):
 
 
 async def retries(host):
-    while host.turn is None or "A node hides the frame" not in host.turn.problem:  # noqa: ASYNC110
+    while host.turn is None or "partial_log" not in host.turn.problem:  # noqa: ASYNC110
         await asyncio.sleep(0.02)
     assert (host.turn.state, host.turn.cursor) == ("retrying", 0)
 
@@ -77,7 +77,7 @@ def test_a_reader_that_may_not_read_the_whole_log_ends_and_names_its_rules(tmp_p
             FrameKind.SCHEMA_REGISTRATION, body
         )
         asyncio.run(pay(cluster))
-        with pytest.raises(NotAuthorizedError, match=r'needs groups = \["receipts"\].*read = "all"'):
+        with pytest.raises(NotAuthorizedError, match=r'groups = \["receipts"\].*read = "all"'):
             asyncio.run(read(cluster))
         cluster.rules = cluster.rules.replace('read = ["billing"]', 'read = "all"')
         # One member still has the old rules.

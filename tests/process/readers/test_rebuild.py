@@ -1,6 +1,10 @@
 """Where a rebuild begins, with a reader in its host on a real node, and the real commands."""
 
+import logging
+
+import msgspec
 import pytest
+from sequencer._problems import Problem, problem_of
 from sequencer._records._reader_records import OrderKind
 from sequencer.backup import LogArchive
 from sequencer.client import Client
@@ -8,9 +12,12 @@ from sequencer.errors import SubscriptionEndedError
 from sequencer.node.config import Limits
 from sequencer.object_store import ObjectStore
 from sequencer.reader import Reader, handles
+from support.expected import expect
 from support.kafka.connectors import Sent
 from support.kafka.scene import running_scene
-from support.processes.dev_cluster import sequencer, wait_for
+from support.processes.dev_cluster import problem_in, wait_for
+
+pytestmark = pytest.mark.essential
 
 
 class Notes(Reader):
@@ -39,8 +46,8 @@ def test_a_rebuild_begins_at_the_start_of_the_reader(tmp_path):
         scene.allow(3701)
         _, second = scene.publish([Sent(1), Sent(2)])
         admin._send(OrderKind.EXPECT, 0)
-        refused = sequencer("reader", "rebuild", "late", "--yes", "--dir", scene.cluster.directory)
-        assert refused.returncode and "has never run" in refused.stderr
+        refused = scene.run("reader", "rebuild", "late", "--yes", "-o", "json")
+        assert problem_in(refused)["code"] == "rebuild_needs_start"
         with scene.reader(Notes, "late") as reader:
             scene.publish([Sent(3)])
             assert reader.up_to(3) == [3]
@@ -64,7 +71,9 @@ def test_the_advice_after_a_trim_without_a_store_works(tmp_path):
         scene.publish([Sent(2)])
         assert wait_for(lambda: admin.leader().positions.start or None, "the trim") < floor
         with scene.reader(History, "history") as reader:
-            scene.follow(scene.problem("history", "no store gave it the rest"), "rebuild", "--yes")
+            problem = scene.problem("history", "reader_lacks_log")
+            expect(problem.render())
+            scene.follow(problem, "rebuild", "--yes")
             assert reader.up_to(2) == [2]
 
 
@@ -106,22 +115,21 @@ def messages_from(scene, store, position):
 def test_the_advice_names_the_first_position_of_stores_and_nodes(partly_stored):
     scene, store, first = partly_stored
     with scene.reader(History, "history", stores=(store,)) as reader:
-        problem = scene.problem("history", "needs the log")
-        assert f"--from {first}`" in problem
-        assert "Give the reader the stores" not in problem
+        problem = scene.problem("history", "reader_lacks_log")
+        assert [step.words for step in problem.steps] == [f"reader rebuild history --from {first}"]
+        expect(problem.render())
         scene.follow(problem, "rebuild", "--yes", "--store", store)
         assert reader.up_to(4) == [3, 4]
 
-        options = ("--yes", "--store", store, "--dir", scene.cluster.directory)
-        refused = sequencer("reader", "rebuild", "history", "--from", 0, *options)
-        assert refused.returncode
-        scene.follow(" ".join(refused.stderr.split()), "rebuild", "--yes", "--store", store)
+        options = ("--yes", "--store", store, "-o", "json")
+        refused = scene.run("reader", "rebuild", "history", "--from", 0, *options)
+        scene.follow(msgspec.convert(problem_in(refused), Problem), "rebuild", "--yes", "--store", store)
         assert reader.up_to(4) == [3, 4]
 
 
 def test_a_subscription_learns_the_first_position_of_stores_and_nodes(partly_stored):
     scene, store, first = partly_stored
-    with pytest.raises(SubscriptionEndedError, match=f"only from {first} on") as ended:
+    with pytest.raises(SubscriptionEndedError, match=str(first)) as ended:
         messages_from(scene, store, 0)
     assert (ended.value.reason, ended.value.position) == ("trimmed", first)
     assert messages_from(scene, store, first) == [Sent(3), Sent(4)]
@@ -134,11 +142,13 @@ def test_a_position_within_a_stored_frame_is_refused_as_by_the_nodes(partly_stor
         first + 8,
         first + 1,
     ):
-        with pytest.raises(SubscriptionEndedError, match="no frame begins there") as ended:
+        with pytest.raises(SubscriptionEndedError) as ended:
             messages_from(scene, store, position)
         assert (ended.value.reason, ended.value.position) == ("no_such_position", position)
-    assert "cannot be read" not in caplog.text
+        assert problem_of(ended.value).code == "no_frame"
+    assert not [one for one in caplog.records if one.levelno >= logging.WARNING]
     with scene.reader(Notes, "notes", stores=(store,)):
-        options = ("--yes", "--store", store, "--dir", scene.cluster.directory)
-        refused = sequencer("reader", "rebuild", "notes", "--from", first + 8, *options)
-        assert refused.returncode and f"No frame begins at position {first + 8}" in refused.stderr
+        options = ("--yes", "--store", store, "-o", "json")
+        refused = scene.run("reader", "rebuild", "notes", "--from", first + 8, *options)
+        problem = problem_in(refused)
+        assert (problem["code"], problem["facts"]) == ("no_frame", {"position": first + 8})

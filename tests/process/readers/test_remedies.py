@@ -7,6 +7,7 @@ import asyncio
 import contextlib
 import http.client
 import json
+import re
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -19,6 +20,7 @@ from sequencer.connectors.sql import Projection, Table
 from sequencer.connectors.webhook import Webhook
 from sequencer.local import free_ports
 from sequencer.reader import Reader, Retry, Sink, handles
+from support.expected import expect
 from support.kafka.scene import running_scene
 from support.processes.dev_cluster import WAIT_S, wait_for
 from support.readers.messages import SCHEMA, Numbered
@@ -114,7 +116,8 @@ def test_a_message_that_never_fits_is_named_and_its_skip_works(scene):
     with scene.reader(Stuck, NAME) as sink:
         found = problem(scene, "delivery_stuck")
         assert (found.facts["message"], found.facts["position"]) == ("Numbered", at)
-        assert health(scene).state == "reader_retrying" and "by itself" not in found.render()
+        assert health(scene).state == "reader_retrying"
+        expect(found.render())
         follow(scene, found, "reader skip")
         until(lambda: sink.rows() == [0, 1, 3], "the other rows")
 
@@ -154,7 +157,7 @@ def test_a_pause_of_the_receiver_outlasts_the_instance_and_an_order_ends_it(scen
         problem(scene, "target_busy")
     receiver.answers[1] = 503, "3600"
     with scene.reader(Hooks, NAME, **receiver.config):
-        scene.problem(NAME, "status 503", "retrying")
+        scene.problem(NAME, "target_busy", "retrying", lambda one: re.search(r"\b503\b", one.text))
         assert receiver.times[1][-1] - receiver.times[1][-2] > 1.99
         receiver.answers.clear()
         follow(scene, problem(scene, "target_busy"), "reader retry")
@@ -164,7 +167,7 @@ def test_a_message_that_always_gets_a_pause_is_named(scene, receiver):
     receiver.answers[1] = 503, "0.01"
     with scene.reader(Hooks, NAME, **receiver.config):
         publish(scene, 1)
-        scene.problem(NAME, "Numbered at position", "retrying")
+        assert scene.problem(NAME, "delivery_stuck", "retrying").facts["message"] == "Numbered"
         follow(scene, problem(scene, "delivery_stuck"), "reader skip")
 
 
@@ -203,7 +206,7 @@ def test_a_host_in_another_program_leaves_the_role_until_its_handler_returns(sce
         timeout_s = 0.2
         send = handles(Numbered)(stubborn if is_async else plain)
 
-    with scene.reader(Waiting, NAME):
+    with scene.reader(Waiting, NAME, takeover_s=8):
         try:
             (at,) = publish(scene, 1)
             advice = scene.problem(NAME, "handler_hangs", "retrying")
@@ -280,11 +283,11 @@ def test_a_hook_of_a_connector_that_hangs_is_named_and_costs_the_role(scene, bas
     setattr(Hanging, hook, fetch_secret)
     with scene.reader(Hanging, NAME, **{setting: target.format(*free_ports(1))}):
         try:
-            scene.problem(NAME, "fetch_secret", "retrying")
+            assert "fetch_secret" in scene.problem(NAME, "handler_hangs", "retrying").text
             assert "`timeout_s`" in problem(scene, "reader_absent").advice()
         finally:
             ended.set()
-        scene.problem(NAME, "The vault is back", "retrying")
+        assert "The vault is back" in scene.problem(NAME, "target_unavailable", "retrying").text
 
 
 @pytest.mark.parametrize("has_open", [False, True])
@@ -310,7 +313,7 @@ def test_an_instance_counts_as_started_only_once_its_login_works(scene, tmp_path
     )
     for port in ports:
         why = until(lambda port=port: json.loads(get(port, "/role")[1]).get("waits_for"), "a failed login")
-        assert "ValueError in mailer.py" in why and "is refused" not in why
+        assert re.search(r"ValueError.*mailer\.py", why) and "is refused" not in why
         assert [get(port, path)[0] for path in ("/startedz", "/readyz", "/healthz")] == [503, 503, 200]
     assert health(scene).status.instances == 1
 
@@ -322,4 +325,4 @@ def test_an_instance_counts_as_started_only_once_its_login_works(scene, tmp_path
 
     # The last instance takes the role, so that the status has its failure.
     new.stop()
-    assert "ValueError in mailer.py" in problem(scene, "attempt_failed").text
+    assert re.search(r"ValueError.*mailer\.py", problem(scene, "attempt_failed").text)

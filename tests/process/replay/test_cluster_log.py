@@ -10,6 +10,7 @@ from dataclasses import replace
 import msgspec
 import pyarrow.parquet
 import pytest
+from sequencer._problems import problem_of
 from sequencer._project import ServiceEntry
 from sequencer.admin import Admin, Connection
 from sequencer.cli.app import run
@@ -19,9 +20,10 @@ from sequencer.errors import UnavailableError
 from sequencer.replay import ClusterLog
 from sequencer.state_machine.log_time import to_datetime
 from support.console import serving
+from support.expected import expect
 from support.processes.archiver import CopyProcess
 from support.processes.cluster import SMALL, Cluster
-from support.processes.dev_cluster import wait_for
+from support.processes.dev_cluster import problem_in, sequencer_here, wait_for
 from support.processes.services import TESTS, Asker, ReplicaProcess
 
 MACHINES = "support.machines.services"
@@ -32,6 +34,11 @@ def test_the_log_is_read_without_access_to_a_disk(tmp_path, capsys, monkeypatch)
         assert run([*map(str, arguments), "-o", "json"]) == code, capsys.readouterr().err
         out, err = capsys.readouterr()
         return [json.loads(line) for line in out.splitlines()] if code == ExitCode.OK else err
+
+    def problem(*arguments):
+        done = sequencer_here(*arguments, "-o", "json")
+        assert done.returncode == ExitCode.FAILED, done
+        return problem_in(done)
 
     url = (tmp_path / "store").as_uri()
     with Cluster(tmp_path, limits=msgspec.structs.replace(SMALL, snapshot_every_bytes=1 << 16)) as cluster:
@@ -53,16 +60,20 @@ def test_the_log_is_read_without_access_to_a_disk(tmp_path, capsys, monkeypatch)
         tail = printed("log", "tail", *nodes, "-n", 6000)
         assert tail == printed("log", "dump", *disk, "--from", tail[0]["position"], "-n", 6000)
         assert tail[-1]["end"] >= last.end
-        assert "No frame begins" in printed(
-            "log", "dump", *nodes, "--from", last.at + 8, code=ExitCode.FAILED
-        )
-        assert "ends at" in printed("log", "dump", *nodes, "--from", 1 << 40, code=ExitCode.FAILED)
+        assert problem("log", "dump", *nodes, "--from", last.at + 8)["code"] == "no_frame"
+        assert problem("log", "dump", *nodes, "--from", 1 << 40)["code"] == "beyond_log"
 
         follow = ("subscribe", *nodes, "--no-follow", "--kind", "output", "--service")
-        assert "no service ehco. Services: echo" in printed(*follow, "ehco", code=ExitCode.FAILED)
+        unknown = problem(*follow, "ehco")
+        assert (unknown["code"], "ehco" in unknown["text"], "echo" in unknown["text"]) == (
+            "no_such_service",
+            True,
+            True,
+        )
         assert len(printed(*follow, last.source_id)) == asker.asked
         assert run(["log", "dump", *nodes, "--service", "ehco"]) == ExitCode.OK
-        assert "no frame of service ehco" in capsys.readouterr().err
+        expect(note := capsys.readouterr().err.splitlines()[-1])
+        assert "ehco" in note
 
         (replayed,) = printed("replay", f"{MACHINES}:Echo", *nodes, "--show")
         (loaded,) = printed("replay", f"{MACHINES}:Echo", *nodes, "--show", "--store", url)
@@ -102,8 +113,9 @@ def test_the_log_is_read_without_access_to_a_disk(tmp_path, capsys, monkeypatch)
 
         resolved = Admin(connection).resolved()
         cluster.close()
-        with pytest.raises(UnavailableError, match="--log reads the disk"):
+        with pytest.raises(UnavailableError, match="--log") as silence:
             ClusterLog(resolved, timeout_s=0.1)
+        assert problem_of(silence.value).code == "log_not_sent"
 
 
 def check_console(connection, url, whole, answer, monkeypatch):
@@ -112,15 +124,21 @@ def check_console(connection, url, whole, answer, monkeypatch):
     with serving(replace(connection, stores=[url]), code) as console:
         assert console.search("all=1&from=0")[0] == [one["position"] for one in whole[:100]]
         assert f"position {answer.at}" in console.text(f"/messages/{answer.at}")
-        assert "Replayed from position 0" in console.text(f"/parts/state?service=echo&at={answer.cause}")
-        state = console.text(f"/parts/state?service=echo&at={ClusterLog(connection).committed}")
-        assert int(re.search(r"Replayed from position (\d+)", state)[1]) > answer.at
-        assert "It can be restored to any time from" in console.text("/parts/backup")
+        assert replayed_from(console, answer.cause) == 0
+        assert replayed_from(console, ClusterLog(connection).committed) > answer.at
+        (_, restorable) = console.texts("/parts/backup", "p")[:2]
+        expect(restorable)
     monkeypatch.setattr(messages, "_RECENT_BYTES", 0)
     with serving(connection) as console:
         assert "/messages/" in console.html("/parts/live?all=1")
-        assert "have no log before position" in console.text("/parts/search?from=0")
+        expect(console.texts("/parts/search?from=0", "div", "notice")[0])
         assert "--store" in console.text(f"/messages/{answer.at}", status=409)
+
+
+def replayed_from(console, position):
+    """Return the first number in the notice about a past state."""
+    notice = console.texts(f"/parts/state?service=echo&at={position}", "div", "notice")[0]
+    return int(re.search(r"\d+", notice)[0])
 
 
 def snapshots_beyond_a_segment(cluster):

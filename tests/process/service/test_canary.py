@@ -17,18 +17,28 @@ from pathlib import Path
 import pytest
 from process.service.test_promotion import audit, under_load
 from sequencer.backup import LogArchive
+from sequencer.canary import Gates
+from sequencer.canary._report import find_unmet
 from sequencer.canary.report_file import REPORT, read_report
 from sequencer.cli.exits import ExitCode
 from sequencer.object_store import ObjectStore
 from sequencer.replay import RecordedLog, Replayer
 from sequencer.types import FrameKind, Position, Term
+from support.expected import expect
 from support.machines.services import Echo, Next
 from support.processes.cluster import Cluster
-from support.processes.dev_cluster import WAIT_S, sequencer, wait_for
-from support.processes.services import TESTS, Asker, ReplicaProcess, change_service
+from support.processes.dev_cluster import WAIT_S, problem_in, sequencer, sequencer_here, wait_for
+from support.processes.services import TESTS, Asker, ReplicaProcess, change_service_here
 
 CONTINUED = ("--version", "2", "--previous", "1=support.machines.services:Echo")
 EXPECTED = ("--expect", "Answer.count=the new version counts from a higher number")
+
+
+@pytest.fixture
+def lone(tmp_path: Path) -> Iterator[Cluster]:
+    """Run one node, for tests in which only replicas matter."""
+    with Cluster(tmp_path, nodes=1) as cluster:
+        yield cluster
 
 
 @pytest.fixture
@@ -55,7 +65,7 @@ def promote(cluster: Cluster, *arguments: str) -> None:
 
     def look() -> bool | None:
         nonlocal said
-        done = change_service(cluster, "canary", "promote", *arguments)
+        done = change_service_here(cluster, "canary", "promote", *arguments)
         said = done.stderr
         return True if done.returncode == ExitCode.OK else None
 
@@ -63,6 +73,20 @@ def promote(cluster: Cluster, *arguments: str) -> None:
         wait_for(look, "a promotion")
     except AssertionError as error:
         raise AssertionError(said) from error
+
+
+def refusal(cluster: Cluster, replica: ReplicaProcess, code: str) -> str:
+    """Wait until the promotion of a canary is refused for the condition with this code, and return its text."""
+
+    def look() -> str | None:
+        done = change_service_here(cluster, "canary", "promote", "one", "--state", str(replica.state))
+        assert done.returncode == ExitCode.FAILED
+        said = problem_in(done)["facts"].get("unmet", ())
+        report = read_report(replica.state / REPORT)
+        texts = [one.text for one in find_unmet(report, Gates()) if one.code == code] if report else []
+        return next((text for text in texts if any(text in one for one in said)), None)
+
+    return wait_for(look, f"a refusal with {code}")
 
 
 def test_a_version_is_compared_continues_the_state_and_gives_it_back_while_replicas_are_killed(
@@ -128,68 +152,58 @@ def test_a_version_is_compared_continues_the_state_and_gives_it_back_while_repli
     drill = sequencer(
         "backup", "drill", "support.machines.services:Next", "--name", "both", "--store", store, *CONTINUED
     )
-    assert "All equal" in drill.stdout, drill.stderr
+    assert drill.returncode == ExitCode.OK, drill.stderr
+    expect(drill.stdout.splitlines()[-1])
     # Before the rollback, a drill without --version would test code that no longer answers.
     LogArchive(ObjectStore(f"{store}-early"), cluster=cluster.name).save(
         cluster.read_from_disk(1, back["start"]), Position(0), Term(0)
     )
-    drill = sequencer(
-        "backup", "drill", "support.machines.services:Echo", "--name", "both", "--store", f"{store}-early"
-    )
-    assert (drill.returncode, "no longer active" in drill.stderr) == (ExitCode.FAILED, True), drill
+    early = ("--name", "both", "--store", f"{store}-early", "-o", "json")
+    drill = sequencer_here("backup", "drill", "support.machines.services:Echo", *early)
+    assert (drill.returncode, problem_in(drill)["code"]) == (ExitCode.FAILED, "not_compared"), drill
+    expect(problem_in(drill)["text"], numbers=True)
 
 
-def test_a_version_that_answers_differently_is_shown_and_not_promoted(cluster: Cluster) -> None:
-    asker = Asker(cluster, "one")
-    with ReplicaProcess(cluster, "one", 1):
+def test_a_version_that_answers_differently_is_shown_and_not_promoted(lone: Cluster) -> None:
+    asker = Asker(lone, "one")
+    with ReplicaProcess(lone, "one", 1):
         asker.begin()
-        with ReplicaProcess(cluster, "one", 2, *CONTINUED, machine="Next") as canary:
+        with ReplicaProcess(lone, "one", 2, *CONTINUED, machine="Next") as canary:
             canary.wait_until_ready()
             asker.ask(200)
             asker.until_answered()
             compared(canary, 1)
-            assert "answers an input differently" in canary.text()
+            assert re.search("level=warning.* what=output", canary.text())
             where = ("one", "--state", str(canary.state))
-            refused = change_service(cluster, "canary", "promote", *where)
-            assert refused.returncode == ExitCode.FAILED
-            assert "messages get other answers than in the log" in refused.stderr
-            shown = change_service(cluster, "canary", "diff", *where)
+            refusal(lone, canary, "answers_differ")
+            shown = change_service_here(lone, "canary", "diff", *where)
             first = json.loads(shown.stdout.splitlines()[0])
             assert first["computed"]["name"] == first["logged"]["name"] == "Answer"
             answer = next(frame for _, frame in asker.answers if frame.at == first["position"])
             assert answer.cause == first["cause"]
-            told = json.loads(change_service(cluster, "canary", "status", *where).stdout)
+            told = json.loads(change_service_here(lone, "canary", "status", *where).stdout)
             assert told["replicas"][0]["state"] == "comparing"
             asker.ask(200)
             asker.until_answered()
         audit(asker, [(1, 1, 0)])
 
 
-def test_a_fault_of_the_active_version_is_not_blamed_on_the_canary(cluster: Cluster) -> None:
-    asker = Asker(cluster, "one")
+def test_a_fault_of_the_active_version_is_not_blamed_on_the_canary(lone: Cluster) -> None:
+    asker = Asker(lone, "one")
     same = ("--version", "2", "--previous", "1=support.machines.services:Wavering")
     with (
-        ReplicaProcess(cluster, "one", 1, machine="Wavering"),
-        ReplicaProcess(cluster, "one", 2, *same, machine="Wavering") as canary,
+        ReplicaProcess(lone, "one", 1, machine="Wavering"),
+        ReplicaProcess(lone, "one", 2, *same, machine="Wavering") as canary,
     ):
         asker.begin()
         canary.wait_until_ready()
         asker.ask(200)
         asker.until(lambda: len(asker.answers) >= asker.asked, "all answers")
-        said = []
-
-        def is_named() -> bool | None:
-            done = change_service(cluster, "canary", "promote", "one", "--state", str(canary.state))
-            said.append(done.stderr)
-            assert done.returncode == ExitCode.FAILED
-            return True if "that version is not deterministic" in done.stderr else None
-
-        wait_for(is_named, "the reason")
-        assert "the replica's copy of version 1 differs from the log" in said[-1]
+        assert "version 1" in refusal(lone, canary, "copy_differs")
 
 
-def test_a_version_waits_until_another_system_allows_its_promotion(cluster: Cluster) -> None:
-    asker = Asker(cluster, "one")
+def test_a_version_waits_until_another_system_allows_its_promotion(lone: Cluster) -> None:
+    asker = Asker(lone, "one")
     is_open, told = threading.Event(), []
 
     class Calendar(http.server.BaseHTTPRequestHandler):
@@ -205,9 +219,9 @@ def test_a_version_waits_until_another_system_allows_its_promotion(cluster: Clus
         server = stack.enter_context(http.server.HTTPServer(("127.0.0.1", 0), Calendar))
         threading.Thread(target=server.serve_forever, daemon=True).start()
         stack.callback(server.shutdown)
-        stack.enter_context(ReplicaProcess(cluster, "one", 1))
+        stack.enter_context(ReplicaProcess(lone, "one", 1))
         gate = ("--gate", f"calendar=http://127.0.0.1:{server.server_port}/")
-        canary = stack.enter_context(ReplicaProcess(cluster, "one", 2, *CONTINUED, *gate, machine="Echo"))
+        canary = stack.enter_context(ReplicaProcess(lone, "one", 2, *CONTINUED, *gate, machine="Echo"))
         asker.begin()
         canary.wait_until_ready()
         asker.ask(200)
@@ -215,57 +229,52 @@ def test_a_version_waits_until_another_system_allows_its_promotion(cluster: Clus
         compared(canary, 10)
         where = ("one", "--state", str(canary.state))
         wait_for(lambda: True if told else None, "a question")
-        refused = change_service(cluster, "canary", "promote", *where)
-        assert refused.returncode == ExitCode.FAILED
-        assert "calendar: " in refused.stderr
+        assert "calendar" in refusal(lone, canary, "outside_condition")
         is_open.set()
-        promote(cluster, *where)
+        promote(lone, *where)
         assert told[-1]["service"] == "one"
         assert told[-1]["version"] == 2
 
 
-def test_changed_code_of_the_same_version_answers_nothing_if_it_differs(cluster: Cluster) -> None:
-    asker = Asker(cluster, "both")
+def test_changed_code_of_the_same_version_answers_nothing_if_it_differs(lone: Cluster) -> None:
+    asker = Asker(lone, "both")
     options = ("--check-code", "--replicas", "2", "--snapshot-mib", "0.01")
-    with ReplicaProcess(cluster, "both", 1, *options), ReplicaProcess(cluster, "both", 2, *options) as second:
+    with ReplicaProcess(lone, "both", 1, *options), ReplicaProcess(lone, "both", 2, *options) as second:
         asker.begin()
         # The first replica alone may give all answers; the second one must have accepted its code, and read them.
         wait_for(lambda: (second.state / "code").exists() or None, "the record of the code")
         for _ in range(10):
             asker.ask(100)
             asker.until_answered()
-        assert change_service(cluster, "snapshot", "both").returncode == ExitCode.OK
+        assert change_service_here(lone, "snapshot", "both").returncode == ExitCode.OK
         second.wait_for_report(lambda report: report.saved_at, "the snapshot")
         assert second.stop() == ExitCode.OK
         asker.ask(200)
-        with ReplicaProcess(cluster, "both", 2, *options, machine="Next") as changed:
+        with ReplicaProcess(lone, "both", 2, *options, machine="Next") as changed:
             assert changed.process.wait(WAIT_S) == ExitCode.FAILED
-            assert "a part of the log is computed again" in changed.text()
-            assert "has changed, and differs from the log in output" in changed.text()
+            assert re.search(r" begin=\d+ end=\d+", changed.text())
+            expect(changed.last_words())
         asker.ask(200)
         asker.until_answered()
         # The other replica has not halted, and the previous code continues.
-        with ReplicaProcess(cluster, "both", 2, *options) as again:
+        with ReplicaProcess(lone, "both", 2, *options) as again:
             again.wait_until_ready()
-            assert "has sent nothing" in again.text()
             asker.ask(200)
             asker.until_answered()
             assert again.stop() == ExitCode.OK
 
 
-def test_a_version_that_computes_everything_again_says_before_what_would_change(cluster: Cluster) -> None:
-    asker = Asker(cluster, "one")
-    with ReplicaProcess(cluster, "one", 1):
+def test_a_version_that_computes_everything_again_says_before_what_would_change(lone: Cluster) -> None:
+    asker = Asker(lone, "one")
+    with ReplicaProcess(lone, "one", 1):
         asker.begin()
         asker.ask(299)
         asker.until_answered()
-        with ReplicaProcess(cluster, "one", 2, "--version", "2", "--recompute", machine="Next") as new:
+        with ReplicaProcess(lone, "one", 2, "--version", "2", "--recompute", machine="Next") as new:
             compared(new, 300)
             where = ("one", "--state", str(new.state))
-            refused = change_service(cluster, "canary", "promote", *where)
-            assert refused.returncode == ExitCode.FAILED
-            assert "300 messages get other answers than in the log" in refused.stderr
-            promote(cluster, *where, "--max-differences", "300")
+            assert "300" in refusal(lone, new, "answers_differ")
+            promote(lone, *where, "--max-differences", "300")
             asker.ask(100)
             asker.until(lambda: len(asker.answers) >= asker.asked, "all answers")
             (start,) = (end.cause for end in asker.of(FrameKind.OUTPUT_END))

@@ -1,4 +1,4 @@
-"""Commands that change a service, off the straight path, with real nodes, replicas and commands.
+"""Commands that change a service, off the straight path, with a real node, replicas and commands.
 
 Input: rewinds, take-overs, skips and promotions that cannot work. Checked: each is refused or reports its failure,
 `service status` does not say "up" meanwhile, and the step that it advises makes the service answer with its state.
@@ -17,15 +17,15 @@ from sequencer.local.cluster import write_cluster
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind
 from support.processes.cluster import Cluster
-from support.processes.dev_cluster import sequencer, wait_for
-from support.processes.services import TESTS, Asker, ReplicaProcess, change_service
+from support.processes.dev_cluster import commands_of, problem_in, sequencer_here, wait_for
+from support.processes.services import TESTS, Asker, ReplicaProcess, change_service_here
 
 PREVIOUS = ("--previous", "1=support.machines.services:Echo")
 
 
 @pytest.fixture
 def cluster(tmp_path):
-    with Cluster(tmp_path) as cluster:
+    with Cluster(tmp_path, nodes=1) as cluster:
         nodes = tuple(
             LocalNode(id=one.node, address=one.listen, admin=one.admin) for one in cluster.configs.values()
         )
@@ -34,16 +34,18 @@ def cluster(tmp_path):
 
 
 def run(cluster, code, *words):
-    done = change_service(cluster, *words)
+    done = change_service_here(cluster, *words)
     assert done.returncode == code, done.stderr
-    return done.stderr
+    return problem_in(done) if code else None
 
 
 def remedies(cluster, state):
     """Wait until the service has a state, and return the commands that `service status` advises."""
 
     def look():
-        (found,) = json.loads(sequencer("service", "status", "--dir", cluster.directory, "-o", "json").stdout)
+        (found,) = json.loads(
+            sequencer_here("service", "status", "--dir", cluster.directory, "-o", "json").stdout
+        )
         return found if found["state"] == state else None
 
     return "\n".join(wait_for(look, f"the state {state}")["remedies"].values())
@@ -68,8 +70,8 @@ def test_switches_that_cannot_work_are_refused_or_reported_and_the_advice_works(
         asker.begin()
         send(FrameKind.PROMOTE, continue_body(version=2, at=0, seen=1))
         answers()
-        assert "service canary rollback till" in run(cluster, ExitCode.FAILED, "rewind", "till")
-        assert "No message begins" in run(cluster, ExitCode.FAILED, "skip", "till", "8")
+        assert "service canary rollback till" in commands_of(run(cluster, ExitCode.FAILED, "rewind", "till"))
+        assert run(cluster, ExitCode.FAILED, "skip", "till", "8")["code"] == "no_frame"
         answers()
         assert not asker.of(FrameKind.ROLLBACK) + asker.of(FrameKind.SKIP)
 
@@ -78,7 +80,7 @@ def test_switches_that_cannot_work_are_refused_or_reported_and_the_advice_works(
         new.wait_until_ready()
         assert new.stop() == ExitCode.OK
         send(FrameKind.PROMOTE, continue_body(version=LogVersion(1, 2).number, at=0, seen=2))
-        assert "start them instead" in run(cluster, ExitCode.REFUSED, "take-over", "till")
+        assert run(cluster, ExitCode.REFUSED, "take-over", "till")["code"] == "nothing_to_take_over"
         assert "take-over" not in remedies(cluster, "down")
         lacking = start(2, "--version", "2")
         advice = remedies(cluster, "halted")
@@ -89,9 +91,9 @@ def test_switches_that_cannot_work_are_refused_or_reported_and_the_advice_works(
 
         # A version without replicas is promoted. It has not run, so the rewind is harmless.
         forced = ("force-promote", "till", "--version", "7", "--wait", "2")
-        said = run(cluster, ExitCode.UNAVAILABLE, *forced, "--discard-state")
+        problem = run(cluster, ExitCode.UNAVAILABLE, *forced, "--discard-state")
         asker.until(lambda: len(asker.of(FrameKind.OUTPUT_END)) == 3, "the end of the third epoch")
-        assert "The switch is in the log, but" in said
+        assert problem["code"] in {"change_unconfirmed", "silent_after_switch"}
         run(cluster, ExitCode.OK, "rewind", "till", "--wait", "0")
         assert "take-over till" in remedies(cluster, "down")
         run(cluster, ExitCode.OK, "take-over", "till")

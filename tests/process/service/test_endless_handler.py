@@ -1,7 +1,7 @@
 """A replica gets out of a handler that never returns, and the previous version answers that message.
 
 Input: a regular expression that backtracks for ever, which holds the interpreter's lock, inside a handler that catches
-everything. Nodes, replicas, the timer signal and the copy of the process are real. Every wait is for a condition.
+everything. The node, replicas, the timer signal and the copy of the process are real. Every wait is for a condition.
 """
 
 from sequencer.admin import Admin, Connection
@@ -27,7 +27,7 @@ def test_a_version_that_hangs_in_a_handler_is_rolled_back(tmp_path):
     (tmp_path / "code").mkdir()
     (tmp_path / "code" / "endless.py").write_text(MACHINE)
     new = {"machine": "endless:Endless", "wrap": ("env", f"PYTHONPATH={tmp_path}/code")}
-    with Cluster(tmp_path / "cluster") as cluster:
+    with Cluster(tmp_path / "cluster", nodes=1) as cluster:
         cluster.finalize()
         asker = Asker(cluster, "one")
         admin = Admin(Connection(admin_endpoints=[one.admin for one in cluster.configs.values()]))

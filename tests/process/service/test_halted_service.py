@@ -1,4 +1,4 @@
-"""A new version takes over from a halted one without running its code, with real nodes, replicas and commands.
+"""A new version takes over from a halted one without running its code, with a real node, replicas and commands.
 
 Input: messages; a version with wrong replies, and another replica of it with other replies, so that both halt; and a
 version that stops at a message it cannot process. Checked: the next version replies to the remaining messages, each
@@ -21,19 +21,19 @@ from sequencer.types import FrameKind
 from support.machines.services import NEXT_BASE, POISON
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import wait_for
-from support.processes.services import Asker, ReplicaProcess, change_service
+from support.processes.services import Asker, ReplicaProcess, change_service_here
 
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    """Run three nodes."""
-    with Cluster(tmp_path) as cluster:
+    """Run one node."""
+    with Cluster(tmp_path, nodes=1) as cluster:
         yield cluster
 
 
 def change(cluster: Cluster, *arguments: str) -> dict[str, Any]:
     """Run a command that must succeed, and return its parsed output."""
-    done = change_service(cluster, *arguments)
+    done = change_service_here(cluster, *arguments)
     assert done.returncode == ExitCode.OK, done.stderr
     return dict(json.loads(done.stdout))
 

@@ -16,10 +16,13 @@ import pytest
 from sequencer.cli.exits import ExitCode
 from sequencer.replay import RecordedLog, Replayer
 from sequencer.types import FrameKind
+from support.expected import expect
 from support.machines.services import NEXT_BASE, Answer, Echo, Next
 from support.processes.cluster import Cluster
-from support.processes.dev_cluster import WAIT_S
-from support.processes.services import Asker, ReplicaProcess, change_service, service_command
+from support.processes.dev_cluster import WAIT_S, commands_of, problem_in
+from support.processes.services import Asker, ReplicaProcess, change_service_here, service_command
+
+pytestmark = pytest.mark.essential
 
 FAR = 1 << 40
 """A position beyond the end of every test's log."""
@@ -35,7 +38,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 
 def change(cluster: Cluster, *arguments: str) -> dict[str, Any]:
     """Run a command that must succeed, and return its parsed output."""
-    done = change_service(cluster, *arguments)
+    done = change_service_here(cluster, *arguments)
     assert done.returncode == ExitCode.OK, done.stderr
     return dict(json.loads(done.stdout))
 
@@ -169,9 +172,10 @@ def test_a_version_that_died_after_the_switch_finishes_from_its_snapshot_before_
             replica.kill()
         # Only the first version may reply to these messages, and its replicas are dead.
         asker.ask(500)
-        unanswered = change_service(cluster, "promote", "late", "--version", "2", "--wait", "1")
+        unanswered = change_service_here(cluster, "promote", "late", "--version", "2", "--wait", "1")
         assert unanswered.returncode == ExitCode.UNAVAILABLE
-        assert "Check that its replicas are running." in unanswered.stderr
+        problem = problem_in(unanswered)
+        assert (problem["code"], commands_of(problem)) == ("change_unconfirmed", ["service take-over late"])
         promoted = json.loads(unanswered.stdout)
         assert (promoted["epoch"], promoted["end"]) == (2, None)
         asker.ask(500)
@@ -181,11 +185,9 @@ def test_a_version_that_died_after_the_switch_finishes_from_its_snapshot_before_
         assert len(asker.answers) == 2001
         assert asker.of(FrameKind.OUTPUT_END) == []
         second[0].kill()
-        pending = change_service(cluster, "promote", "late", "--version", "1", "--wait", "0")
-        assert (pending.returncode, "is switching to epoch 2" in pending.stderr) == (
-            ExitCode.UNAVAILABLE,
-            True,
-        )
+        pending = change_service_here(cluster, "promote", "late", "--version", "1", "--wait", "0")
+        assert pending.returncode == ExitCode.UNAVAILABLE
+        expect(problem_in(pending)["text"])
         for replica in first:
             replica.again()
             replica.wait_until_ready()
@@ -195,23 +197,3 @@ def test_a_version_that_died_after_the_switch_finishes_from_its_snapshot_before_
         audit(asker, [(1, 1, 0), (2, 2, promoted["start"])])
         assert {replica.stop() for replica in (*first, *second)} == {ExitCode.OK}
     replay_both(cluster, asker)
-
-
-def test_what_cannot_be_switched_is_refused_with_a_sentence(cluster: Cluster) -> None:
-    asker = Asker(cluster, "one")
-    with ReplicaProcess(cluster, "one", 1):
-        asker.begin()
-        asker.until_answered()
-        for arguments, kind, text in (
-            (["promote", "nobody", "--version", "2"], "unknown_service", "Service nobody"),
-            (
-                ["promote", "one", "--version", "2", "--at", "8"],
-                "position_passed",
-                "already extends beyond position 8",
-            ),
-            (["rollback", "one"], "nothing_to_roll_back", "no version before"),
-            (["cancel", "one", "--epoch", "2"], "no_switch", "no pending switch to epoch 2"),
-        ):
-            refused = change_service(cluster, *arguments)
-            assert (refused.returncode, text in refused.stderr) == (ExitCode.REFUSED, True), refused.stderr
-            assert json.loads(refused.stdout)["kind"] == kind

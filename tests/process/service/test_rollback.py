@@ -6,19 +6,19 @@ Checked: balances as a client sees them, before and after each command.
 """
 
 import contextlib
-import io
 import itertools
+import re
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from sequencer.canary.report_file import REPORT, read_report
-from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.client.blocking import Client
 from sequencer.local import ClusterSettings, run_cluster
-from support.processes.dev_cluster import WAIT_S, wait_for
+from support.expected import expect
+from support.processes.dev_cluster import WAIT_S, problem_in, sequencer_here, wait_for
 from support.processes.readiness import wait_for_replica
 
 MESSAGES = """
@@ -102,10 +102,22 @@ class Service:
 
     def command(self, *words):
         """Return exit code, output and errors of `sequencer service ...`."""
-        out, err = io.StringIO(), io.StringIO()
-        with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
-            code = run(["service", *words, self.name, f"--dir={self.dev.directory}"])
-        return code, " ".join(out.getvalue().split()), " ".join(err.getvalue().split())
+        done = self._run(*words)
+        return done.returncode, " ".join(done.stdout.split()), " ".join(done.stderr.split())
+
+    def _run(self, *words):
+        return sequencer_here("service", *words, self.name, f"--dir={self.dev.directory}")
+
+    def problem(self, *words):
+        done = self._run(*words, "--output=json")
+        assert done.returncode == ExitCode.FAILED, done
+        return problem_in(done)
+
+    def unmet(self, *words):
+        """Return the conditions for which `sequencer service canary ...` refuses a switch."""
+        problem = self.problem("canary", *words)
+        assert problem["code"] == "conditions_unmet", problem
+        return problem["facts"]["unmet"]
 
     def refusal(self, *words):
         code, out, err = self.command(*words)
@@ -125,14 +137,16 @@ class Service:
 
     def promote(self, version):
         self.until_ready(version)
-        code, out, err = self.command("canary", "promote")
-        assert code == ExitCode.OK, err
-        assert f"version {version} answers all messages" in out
+        self._switch(version, "promote")
 
     def rollback(self, version, *options):
-        code, out, err = self.command("canary", "rollback", *options)
-        assert code == ExitCode.OK, err
-        assert f"version {version} answers all messages" in out
+        self._switch(version, "rollback", *options)
+
+    def _switch(self, version, *words):
+        done = self._run("canary", *words)
+        assert done.returncode == ExitCode.OK, done.stderr
+        expect(done.stdout)
+        assert re.search(r"version (\d+)", done.stdout)[1] == str(version)
 
 
 def kill(process):
@@ -164,14 +178,14 @@ def test_each_rollback_is_judged_on_the_current_state_and_goes_to_the_version_th
     service.promote(2)
     kill(one)
     service.deposit(9000)
-    assert "version 1 would lose Books.held" in service.refusal("canary", "rollback")
+    expect(said := service.refusal("canary", "rollback"))
+    assert "Books.held" in said
     service.deposit(11)
-    assert "no method for the pending timers Books.remind" in service.refusal(
-        "canary", "rollback", "--may-lose"
-    )
+    expect(said := service.refusal("canary", "rollback", "--may-lose"))
+    assert "Books.remind" in said
     assert service.deposit(-11) == 9000
     service.rollback(1, "--may-lose")
-    assert "has returned to version 1 already" in service.refusal("canary", "rollback")
+    expect(service.unmet("rollback")[-1], numbers=True)
 
     three = service.start(3)
     service.promote(3)
@@ -192,13 +206,12 @@ def test_unseen_replicas_and_newer_messages_are_refused(service, tmp_path):
     service.start(1)
     service.start(2, "--replicas=2")
     service.until_ready(2)
-    assert "reports of only 1 of 2 replicas" in service.refusal("canary", "promote")
-    assert "contains no report" in service.refusal("canary", "promote", f"--state={tmp_path}")
+    expect(service.unmet("promote")[-1], numbers=True)
+    expect(service.refusal("canary", "promote", f"--state={tmp_path}"))
     service.start(2, f"--state={tmp_path / 'elsewhere'}", replica=7)
-    assert "which are connected: 7" in service.refusal("canary", "promote")
+    expect(service.unmet("promote")[-1], numbers=True)
     assert service.command("canary", "promote", "--allow-unseen")[0] == ExitCode.OK
-    said = service.refusal("canary", "rollback", "--may-lose", "--allow-unseen")
-    assert "admits Deposit in schema version 2, but version 1 reads it only up to 1" in said
+    expect(service.unmet("rollback", "--may-lose", "--allow-unseen")[-1], numbers=True)
     assert service.deposit(5) == 5
 
 
@@ -229,10 +242,10 @@ def test_a_promotion_that_fails_prints_no_success_and_its_advice_works(service):
     service.start(2)
     service.until_ready(2)
     said = fail_at_13(service, "promote")
-    assert (
-        f"`sequencer service rewind {service.name} --wait 0 --dir {service.dev.directory}`, and then `"
-        in said
-    )
+    assert re.findall("`sequencer service ([^`]+) --dir ([^`]+)`", said) == [
+        (f"rewind {service.name} --wait 0", str(service.dev.directory)),
+        (f"take-over {service.name}", str(service.dev.directory)),
+    ]
     assert service.command("rewind", "--wait=0")[0] == service.command("take-over")[0] == ExitCode.OK
     assert service.deposit(1) == 14
 
@@ -243,7 +256,8 @@ def test_a_rollback_that_fails_prints_no_success_and_its_advice_works(service):
     service.start(1)
     two = service.start(2)
     service.promote(2)
-    assert "restart the replicas of version 2" in fail_at_13(service, "rollback")
+    expect(said := fail_at_13(service, "rollback"))
+    assert re.findall(r"version (\d)", said)[-1] == "2"
     kill(two)
     service.write(2)
     service.start(2)
@@ -267,7 +281,7 @@ def test_a_cancelled_switch_blocks_no_later_one_and_plain_commands_do_not_undo_a
 
     kill(two)
     wait_for(lambda: connected() == 1 or None, "the leader without the canary")
-    assert "replica 2 is not connected" in service.refusal("canary", "promote")
+    expect(service.unmet("promote")[-1], numbers=True)
     service.start(2)
     path = service.dev.directory / "services" / f"{service.name}-2-2" / REPORT
     path.unlink()

@@ -6,11 +6,9 @@ outputs; some messages cannot be handled or decoded. Every wait is for a conditi
 """
 
 import json
-import os
 import re
 import signal
 import subprocess
-import sys
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
@@ -19,13 +17,20 @@ import pytest
 from sequencer.cli.exits import ExitCode
 from sequencer.local.setup import free_ports
 from sequencer.types import FrameKind
+from support.expected import expect
 from support.machines.services import ASK, LATER, POISON
 from support.processes.cluster import Cluster
-from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.dev_cluster import WAIT_S, sequencer, sequencer_here, wait_for
 from support.processes.services import TESTS, Asker, ReplicaProcess, service_command
 
-# The difference is found in an output, or in a digest of the pending outputs if that is compared first.
-DIFFERS = "this replica differs from the log"
+pytestmark = pytest.mark.essential
+
+
+@pytest.fixture
+def lone(tmp_path: Path) -> Iterator[Cluster]:
+    """Run one node, for tests in which only replicas matter."""
+    with Cluster(tmp_path, nodes=1) as cluster:
+        yield cluster
 
 
 @pytest.fixture
@@ -35,10 +40,10 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
         yield cluster
 
 
-def test_a_service_registers_itself_and_answers_each_message_once(cluster: Cluster) -> None:
-    asker = Asker(cluster, "alone")
+def test_a_service_registers_itself_and_answers_each_message_once(lone: Cluster) -> None:
+    asker = Asker(lone, "alone")
     (port,) = free_ports(1)
-    with ReplicaProcess(cluster, "alone", 1, "--metrics", f"127.0.0.1:{port}") as replica:
+    with ReplicaProcess(lone, "alone", 1, "--metrics", f"127.0.0.1:{port}") as replica:
         asker.begin()
         asker.ask(5000)
         asker.until_answered()
@@ -79,7 +84,7 @@ def test_killing_stopping_slowing_and_starting_replicas_changes_nothing_that_a_c
         asker.ask(100)
         asker.until_answered()
         for replica in (one, two):
-            replica.wait_for_text(rf"cannot be decoded is skipped.* position={asker.undecodable} ")
+            replica.wait_for_text(rf"skipped.* position={asker.undecodable} ")
         # One replica runs only during every tenth turn of the client, some ms out of every hundred.
         for turn in range(200):
             one.process.send_signal(signal.SIGCONT if turn % 10 == 0 else signal.SIGSTOP)
@@ -132,9 +137,9 @@ def test_a_replica_goes_on_over_the_death_of_the_leader(cluster: Cluster) -> Non
             cluster.thaw(leader)
 
 
-def test_a_replica_that_starts_again_goes_on_from_its_snapshot(cluster: Cluster) -> None:
-    asker = Asker(cluster, "again")
-    with ReplicaProcess(cluster, "again", 1) as replica:
+def test_a_replica_that_starts_again_goes_on_from_its_snapshot(lone: Cluster) -> None:
+    asker = Asker(lone, "again")
+    with ReplicaProcess(lone, "again", 1) as replica:
         asker.begin()
         asker.ask(2000)
         asker.until_answered()
@@ -144,10 +149,9 @@ def test_a_replica_that_starts_again_goes_on_from_its_snapshot(cluster: Cluster)
         replica.again()
         asker.until_answered()
         # Another replica cannot use the same directory.
-        before = replica.text()
-        with ReplicaProcess(cluster, "again", 1) as other:
+        with ReplicaProcess(lone, "again", 1) as other:
             assert other.wait() == ExitCode.FAILED
-            assert "Another process uses" in other.text()[len(before) :]
+            expect(other.last_words())
         assert replica.process.poll() is None
         replica.kill()
         # Without its newest snapshot, the replica reads the log from the start.
@@ -158,20 +162,20 @@ def test_a_replica_that_starts_again_goes_on_from_its_snapshot(cluster: Cluster)
         assert "is skipped" in replica.text()
 
 
-def test_what_stops_a_service_is_skipped_under_load(cluster: Cluster) -> None:
-    asker = Asker(cluster, "poison")
+def test_what_stops_a_service_is_skipped_under_load(lone: Cluster) -> None:
+    asker = Asker(lone, "poison")
     options = ("--bad-input", "stop", "--snapshot-mib", "0.1")
     with (
-        ReplicaProcess(cluster, "poison", 1, *options) as one,
-        ReplicaProcess(cluster, "poison", 2, *options) as two,
+        ReplicaProcess(lone, "poison", 1, *options) as one,
+        ReplicaProcess(lone, "poison", 2, *options) as two,
     ):
         asker.begin()
 
         def skip(position: int) -> None:
             for replica in (one, two):
                 replica.wait_for_report(lambda it: it.halt and it.halt.position == position, "the halt")
-                assert re.search(rf"stopped at an input.* position={position} ", replica.text())
-            command = service_command(cluster, "skip", str(position), "--name", "poison")
+                assert re.search(rf"service skip poison {position}.* position={position} ", replica.text())
+            command = service_command(lone, "skip", str(position), "--name", "poison")
             with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as running:
                 while running.poll() is None:
                     asker.ask(100)
@@ -196,12 +200,12 @@ def test_what_stops_a_service_is_skipped_under_load(cluster: Cluster) -> None:
         assert (one.stop(), two.stop()) == (ExitCode.OK, ExitCode.OK)
 
 
-def test_when_one_of_two_is_wrong_both_stop_whichever_was_first(cluster: Cluster) -> None:
-    asker = Asker(cluster, "two")
+def test_when_one_of_two_is_wrong_both_stop_whichever_was_first(lone: Cluster) -> None:
+    asker = Asker(lone, "two")
     options = ("--replicas", "2")
     with (
-        ReplicaProcess(cluster, "two", 1, *options) as good,
-        ReplicaProcess(cluster, "two", 2, *options, machine="Wrong") as wrong,
+        ReplicaProcess(lone, "two", 1, *options) as good,
+        ReplicaProcess(lone, "two", 2, *options, machine="Wrong") as wrong,
     ):
         asker.begin()
         good.wait_until_ready()
@@ -209,13 +213,13 @@ def test_when_one_of_two_is_wrong_both_stop_whichever_was_first(cluster: Cluster
         asker.ask(500)
         asker.until(lambda: bool(asker.of(FrameKind.DIVERGENCE_REPORT)), "a report")
         assert (good.wait(), wrong.wait()) == (ExitCode.FAILED, ExitCode.FAILED)
-        late, first = (good, wrong) if DIFFERS in good.text() else (wrong, good)
-        assert (DIFFERS in late.text(), DIFFERS in first.text()) == (True, False)
-        assert "The service halts" in first.text()
+        (late,) = {int.from_bytes(one.payload[:4], "little") for one in asker.of(FrameKind.DIVERGENCE_REPORT)}
+        first = wrong if late == 1 else good
+        expect(first.last_words())
         # A restart does not make it reply.
         first.again()
         assert first.wait() == ExitCode.FAILED
-        assert first.text().count("The service halts") == 2
+        expect(first.last_words())
 
 
 def test_where_two_must_agree_one_that_is_wrong_changes_nothing(cluster: Cluster) -> None:
@@ -232,7 +236,7 @@ def test_where_two_must_agree_one_that_is_wrong_changes_nothing(cluster: Cluster
         asker.ask(500)
         asker.until_answered()
         assert wrong.wait() == ExitCode.FAILED
-        assert DIFFERS in wrong.text()
+        assert "level=error" in wrong.text()
         asker.until(lambda: bool(asker.of(FrameKind.DIVERGENCE_REPORT)), "a report")
         (report,) = asker.of(FrameKind.DIVERGENCE_REPORT)
         assert int.from_bytes(report.payload[:4], "little") == 3
@@ -241,40 +245,27 @@ def test_where_two_must_agree_one_that_is_wrong_changes_nothing(cluster: Cluster
         assert (one.stop(), two.stop()) == (ExitCode.OK, ExitCode.OK)
 
 
-def test_what_is_wrong_on_the_command_line_is_said(cluster: Cluster, tmp_path: Path) -> None:
-    def run(*arguments: str) -> subprocess.CompletedProcess[str]:
-        command = [sys.executable, "-m", "sequencer.cli", "service", *arguments]
-        connect = ("--connect", next(iter(cluster.addresses.values())), "--cluster", cluster.name)
-        return subprocess.run(
-            [*command, *connect, "--state", str(tmp_path)],
-            capture_output=True,
-            text=True,
-            check=False,
-            timeout=WAIT_S,
-            cwd=TESTS,
-            env={**os.environ, "COLUMNS": "200", "PYTHONPATH": str(tmp_path)},
+def test_what_is_wrong_on_the_command_line_is_said(lone: Cluster, tmp_path: Path, monkeypatch) -> None:
+    def refusal(*arguments: str, run=sequencer_here) -> str:
+        connect = ("--connect", lone.addresses[1], "--cluster", lone.name)
+        done = run("service", *arguments, *connect, "--state", tmp_path / "state")
+        assert done.returncode == ExitCode.CONFIGURATION, done.stderr
+        expect(
+            said := "\n".join(one for one in done.stderr.splitlines() if not one.startswith("time=")),
+            numbers=True,
         )
+        return said
 
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PYTHONPATH", str(TESTS))
     (tmp_path / "broken.py").write_text('"""A module."""\nimport missing\n')
-    cases = [
-        (["support.machines.services", "--name", "x"], ExitCode.CONFIGURATION, "Write module:Class"),
-        (["promte", "x", "--version", "2"], ExitCode.CONFIGURATION, "'promte' is neither a command"),
-        (["broken:Echo", "--name", "x"], ExitCode.CONFIGURATION, "No module named 'missing'"),
-        (["broken:Echo", "--name", "x"], ExitCode.CONFIGURATION, "broken.py, line 2)"),
-        (["nowhere:Echo", "--name", "x"], ExitCode.CONFIGURATION, "There is no module 'nowhere'"),
-        (
-            ["support.machines.services:Nobody", "--name", "x"],
-            ExitCode.CONFIGURATION,
-            "has no class 'Nobody'",
-        ),
-        (["support.machines.services:Ask", "--name", "x"], ExitCode.CONFIGURATION, "is not a state machine"),
-        (["support.machines.services:Echo", "--name", "x" * 65], ExitCode.CONFIGURATION, "1 to 64 bytes"),
-        (
-            ["support.machines.services:Echo", "--name", "x", "--client-schema", "5"],
-            ExitCode.CONFIGURATION,
-            "No state machine handles client schema 5",
-        ),
-    ]
-    for arguments, code, text in cases:
-        result = run(*arguments)
-        assert (result.returncode, text in result.stderr) == (code, True), (arguments, result.stderr)
+    module = "support.machines.services"
+    assert "module:Class" in refusal(module, "--name", "x")
+    assert "'promte'" in refusal("promte", "x", "--version", "2")
+    assert re.search(r"'missing'.*broken\.py\D+2\b", refusal("broken:Echo", "--name", "x"), re.DOTALL)
+    assert "'nowhere'" in refusal("nowhere:Echo", "--name", "x")
+    assert "'Nobody'" in refusal(f"{module}:Nobody", "--name", "x")
+    assert "Ask" in refusal(f"{module}:Ask", "--name", "x")
+    assert "64" in refusal(f"{module}:Echo", "--name", "x" * 65)
+    # This command starts its log before it fails.
+    assert "5" in refusal(f"{module}:Echo", "--name", "x", "--client-schema", "5", run=sequencer)

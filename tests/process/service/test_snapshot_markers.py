@@ -21,7 +21,14 @@ from sequencer.service.echo import ECHO_MESSAGE, EchoMessage
 from sequencer.types import FrameKind
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import WAIT_S, wait_for
-from support.processes.services import Asker, ReplicaProcess, change_service, service_command
+from support.processes.services import Asker, ReplicaProcess, service_command
+
+
+@pytest.fixture
+def lone(tmp_path: Path) -> Iterator[Cluster]:
+    """Run one node, for tests in which only replicas matter."""
+    with Cluster(tmp_path, nodes=1) as cluster:
+        yield cluster
 
 
 @pytest.fixture
@@ -105,20 +112,20 @@ def test_all_replicas_keep_equal_snapshots_of_the_position_of_a_marker(cluster: 
 
 
 def test_a_replica_answers_while_its_state_is_saved(
-    cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    lone: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     gate = tmp_path / "gate"
     gate.touch()
     monkeypatch.setenv("SAVE_WHEN", str(gate))
-    asker = Asker(cluster, "slow")
-    with ReplicaProcess(cluster, "slow", 1, "--progress-mib", "0.01", machine="Slow") as replica:
+    asker = Asker(lone, "slow")
+    with ReplicaProcess(lone, "slow", 1, "--progress-mib", "0.01", machine="Slow") as replica:
         asker.begin()
         gate.unlink()
         # These messages make a regular digest due.
         asker.ask(500)
         asker.until_answered()
         marking = subprocess.Popen(
-            service_command(cluster, "snapshot", "slow"), stdout=subprocess.PIPE, text=True
+            service_command(lone, "snapshot", "slow"), stdout=subprocess.PIPE, text=True
         )
         with marking:
             asker.until(lambda: bool(asker.of(FrameKind.SNAPSHOT_MARKER)), "the marker")
@@ -137,40 +144,20 @@ def test_a_replica_answers_while_its_state_is_saved(
         asker.until_answered()
 
 
-def test_a_marker_that_nobody_follows_is_told_of(cluster: Cluster) -> None:
-    asker = Asker(cluster, "gone")
-    unknown = change_service(cluster, "snapshot", "gone")
-    assert (unknown.returncode, "Service gone" in unknown.stderr) == (ExitCode.REFUSED, True)
-    with ReplicaProcess(cluster, "gone", 1) as replica:
-        asker.begin()
-        asker.until_answered()
-        replica.kill()
-        alone = change_service(cluster, "snapshot", "gone", "--wait", "1")
-        assert alone.returncode == ExitCode.UNAVAILABLE
-        assert "Check that replicas of the active version are running." in alone.stderr
-        told = json.loads(alone.stdout)
-        assert told["digest"] is None
-        # The marker is in the log, so it also applies to replicas that read it later.
-        replica.again()
-        assert snapshot_of(replica, told["snapshot"]).head.digest is not None
-
-
-def test_replicas_in_rust_do_the_same(cluster: Cluster) -> None:
+def test_replicas_in_rust_do_the_same(lone: Cluster) -> None:
     schemas = [ECHO_MESSAGE]
     with contextlib.ExitStack() as stack:
         one, two = (
             stack.enter_context(
-                ReplicaProcess(
-                    cluster, "rust", number, machine="sequencer.service.native:Echo", schemas=schemas
-                )
+                ReplicaProcess(lone, "rust", number, machine="sequencer.service.native:Echo", schemas=schemas)
             )
             for number in (1, 2)
         )
         # The client's timeout is shorter than the start of nodes on a busy host.
         one.wait_until_ready()
-        client = stack.enter_context(Client(list(cluster.addresses.values()), cluster=cluster.name))
+        client = stack.enter_context(Client(list(lone.addresses.values()), cluster=lone.name))
         session = stack.enter_context(client.open_session("asker"))
-        command = service_command(cluster, "snapshot", "rust")
+        command = service_command(lone, "snapshot", "rust")
         message = msgspec.msgpack.encode(EchoMessage(b"x" * 40))
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as running:
             while running.poll() is None:

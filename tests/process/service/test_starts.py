@@ -12,7 +12,7 @@ from sequencer.client.blocking import Client
 from sequencer.service.echo import ECHO_MESSAGE, SECOND_ANSWER, THIRD_ANSWER, EchoMessage
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import wait_for
-from support.processes.services import ReplicaProcess, change_service
+from support.processes.services import ReplicaProcess, change_service_here
 
 
 def test_a_late_service_answers_the_outputs_of_an_early_one_and_history_has_no_outputs(tmp_path):
@@ -39,7 +39,7 @@ def test_a_late_service_answers_the_outputs_of_an_early_one_and_history_has_no_o
             return wait_for(look, f"{count} outputs of schema {schema}")
 
         cluster.finalize()
-        assert change_service(cluster, "expect", "first", "second").returncode == ExitCode.OK
+        assert change_service_here(cluster, "expect", "first", "second").returncode == ExitCode.OK
         start("first", "sequencer.service.echo:Echo", schemas=[ECHO_MESSAGE])
         client = stack.enter_context(Client(list(cluster.addresses.values()), cluster=cluster.name))
         session = stack.enter_context(client.open_session("asker"))

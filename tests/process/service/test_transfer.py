@@ -8,12 +8,15 @@ condition, with a time limit.
 import contextlib
 import shutil
 
+import pytest
 from sequencer.admin import Admin, Connection
 from sequencer.canary import Gates
 from support.machines.services import Answer
 from support.processes.archiver import CopyProcess, wait_until_copied
 from support.processes.cluster import Cluster
 from support.processes.services import Asker, ReplicaProcess
+
+pytestmark = pytest.mark.essential
 
 MACHINE = """
 import offsets

@@ -34,7 +34,7 @@ def test_a_cluster_goes_on(tmp_path: Path, release: str) -> None:
         scene = Scene(cluster, stack, (CURRENT, CURRENT), first_payer=len(payers) + 1)
         teller = stack.enter_context(tellers.start(CURRENT, "1"))
         tellers.wait_until_active(teller)
-        assert "a snapshot was taken up" in teller.text()
+        assert teller.snapshots_loaded()
         assert all("snapshot loaded" in replica.text() for replica in scene.replicas)
         scene.wait_for_more()
         assert teller.stop() == ExitCode.OK

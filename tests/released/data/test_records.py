@@ -73,7 +73,7 @@ def test_services_readers_and_a_fix_session_continue(tmp_path: Path, release: st
         day = run(CURRENT, "fix", "log", "acme", "--state", tmp_path / "fix-a", "--msg-type", "8")
         assert all(f"|11={key}|" in day for key in ("order-1", "order-2", "order-3", "missed"))
         gateway = shop.start_gateway(CURRENT, "a")
-        assert "a snapshot was taken up" in gateway.text()
+        assert gateway.snapshots_loaded()
         peer, logon = shop.log_on(facts["next_in"])
         assert logon.number == facts["missed_number"] + 1
         peer.send(f"35=2|7=1|16={facts['missed_number']}")

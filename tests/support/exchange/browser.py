@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import os
+import re
 from collections.abc import AsyncIterator, Coroutine, Iterator
 from pathlib import Path
 from typing import Any
@@ -59,6 +60,14 @@ async def log_in(page: Page, token: str) -> None:
     """Log in at the exchange's page with the keyboard; the token field has the focus."""
     await page.keyboard.type(token)
     await page.keyboard.press("Enter")
+
+
+async def wait_for_answer(page: Page, word: str, *values: object) -> None:
+    """Wait until the exchange's page shows an outcome, such as `accepted`, in a text with these values in order."""
+    pattern = ".*".join(rf"\b{value}\b" for value in values)
+    await expect(page.locator(f'#answer[data-word="{word}"]')).to_have_text(
+        re.compile(pattern, re.IGNORECASE)
+    )
 
 
 async def shot(page: Page, name: str) -> None:

@@ -10,7 +10,6 @@ The folder FAKE_FOLDER has:
 - `calls`: the command lines so far.
 """
 
-import http.client
 import json
 import os
 import signal
@@ -123,17 +122,25 @@ def ask(
     """Send one request, and return the answer; errors end the process as they end `kubectl`."""
     path = f"{API[plural]}{f'/namespaces/{namespace}' if namespace else ''}/{plural.partition('.')[0]}"
     server = os.environ["FAKE_SERVER"]
-    connection = http.client.HTTPConnection(server.removeprefix("http://"))
-    data = None if body is None else json.dumps(body)
-    headers = {"content-type": "application/merge-patch+json"}
+    host, _, port = server.removeprefix("http://").rpartition(":")
+    data = "" if body is None else json.dumps(body)
+    # The import of `http.client` would take longer than all the rest of this process.
+    request = (
+        f"{method} {path}{f'/{name}' if name else ''}?{query} HTTP/1.0\r\n"
+        f"Content-Type: application/merge-patch+json\r\nContent-Length: {len(data)}\r\n\r\n{data}"
+    )
     try:
-        connection.request(method, f"{path}{f'/{name}' if name else ''}?{query}", data, headers)
-        answer = connection.getresponse()
+        with (
+            socket.create_connection((host.encode(), int(port))) as connection,
+            connection.makefile("rb") as answer,
+        ):
+            connection.sendall(request.encode())
+            head, _, content = answer.read().partition(b"\r\n\r\n")
     except OSError:
         fail(f"The connection to the server {server} was refused - did you specify the right host or port?")
-    found = json.load(answer)
-    if answer.status >= 300:
-        refuse(plural, name, answer.status, found)
+    status, found = int(head.split()[1]), json.loads(content)
+    if status >= 300:
+        refuse(plural, name, status, found)
     return found
 
 

@@ -27,10 +27,10 @@ def fix(venue: Venue, *arguments: object) -> Result:
     cluster = venue.cluster
     access = ["--connect", ",".join(cluster.addresses.values()), "--cluster", cluster.name]
     defaults = ["--group", GROUP, "--timeout", str(WAIT_S)]
-    out, error = io.TextIOWrapper(io.BytesIO(), write_through=True), io.StringIO()
+    out, error = (io.TextIOWrapper(io.BytesIO(), write_through=True) for _ in range(2))
     with contextlib.redirect_stdout(out), contextlib.redirect_stderr(error):
         code = run(["fix", str(arguments[0]), *defaults, *access, *map(str, arguments[1:])])
-    return Result(code, out.buffer.getvalue().decode(), error.getvalue())
+    return Result(code, out.buffer.getvalue().decode(), error.buffer.getvalue().decode())
 
 
 def administration(venue: Venue) -> FixAdmin:

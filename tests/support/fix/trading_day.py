@@ -5,6 +5,7 @@ another burst follows at once. The day then waits until every order is acknowled
 """
 
 import contextlib
+import json
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
@@ -90,10 +91,18 @@ class TradingDay(contextlib.ExitStack):
         burst: Orders of each session in a burst.
         has_tls: Whether the sessions use TLS with certificates on both sides.
         relays: Whether warm gateways relay their connections to the active one.
+        restored_nodes: Nodes of each cluster after the first. With one, no leader can be killed there.
     """
 
     def __init__(
-        self, directory: Path, *, burst: int, seed: int = 1, has_tls: bool = False, relays: bool = False
+        self,
+        directory: Path,
+        *,
+        burst: int,
+        seed: int = 1,
+        has_tls: bool = False,
+        relays: bool = False,
+        restored_nodes: int = 3,
     ) -> None:
         super().__init__()
         self._directory, self._burst, self._random = directory, burst, Random(seed)  # noqa: S311
@@ -101,7 +110,7 @@ class TradingDay(contextlib.ExitStack):
         self._ports = dict(zip(("a", "b", _CANARY), free_ports(3), strict=True))
         self._code, self._counterparties = GATEWAY, counterparties(*SESSIONS)
         self._site = self.enter_context(contextlib.ExitStack())
-        self._sites = 0
+        self._sites, self._restored_nodes = 0, restored_nodes
         self._options = ("--snapshot-mib", "0.5", *(("--relay-host", "127.0.0.1") if relays else ()))
         self._settings, self._tls = mutual_tls(directory / "tls") if has_tls else (None, None)
 
@@ -241,9 +250,7 @@ class TradingDay(contextlib.ExitStack):
         self._start_site("--init", "--restore", "latest", "--store", self._store, *replace)
         for trader, before in zip(self.traders, logons, strict=True):
             name = trader.session.terms.comp_id.lower()
-            wait_for(
-                lambda it=name: self._count(f"run `sequencer fix release {it}`") or None, "a refused logon"
-            )
+            wait_for(lambda it=name: self._count(f"`sequencer fix release {it}`") or None, "a refused logon")
             assert trader.session.logons == before, "a held session has logged on"
             released = fix(self.venue, "release", name)
             assert released.code == 0, released.error
@@ -267,7 +274,7 @@ class TradingDay(contextlib.ExitStack):
             trader.session.wait(
                 lambda it=trader, count=before: it.session.logons > count, "a logon without a release"
             )
-        assert "is released" in fix(self.venue, "release", name).out
+        assert json.loads(fix(self.venue, "release", name, "-o", "json").out)["changed"] == [name]
         held.session.log_on()
         self.trade()
 
@@ -296,9 +303,9 @@ class TradingDay(contextlib.ExitStack):
 
     def _start_site(self, *options: str) -> None:
         self._sites += 1
-        site = self._site
+        site, nodes = self._site, self._restored_nodes if options else 3
         cluster = site.enter_context(
-            cluster_with_lifelines(self._directory / f"site-{self._sites}", options=options)
+            cluster_with_lifelines(self._directory / f"site-{self._sites}", nodes=nodes, options=options)
         )
         cluster.leader()
         self._archiver = CopyProcess(cluster, None, url=self._store)

@@ -1,4 +1,4 @@
-"""Runs FIX gateways on a real cluster: three nodes, a replica of `desk.py`, and gateways with `mapping.py`."""
+"""Runs FIX gateways on a real cluster: nodes, a replica of `desk.py`, and gateways with `mapping.py`."""
 
 import contextlib
 import json
@@ -185,10 +185,13 @@ def cluster_with_lifelines(directory: Path, **options: object) -> Cluster:
 
 @contextlib.contextmanager
 def run_venue(
-    directory: Path, counterparties: Mapping[str, Mapping[str, object]], **options
+    directory: Path, counterparties: Mapping[str, Mapping[str, object]], *, nodes: int = 3, **options
 ) -> Iterator[Venue]:
     """Run a new cluster with a `Venue`."""
-    with cluster_with_lifelines(directory) as cluster, Venue(cluster, counterparties, **options) as venue:
+    with (
+        cluster_with_lifelines(directory, nodes=nodes) as cluster,
+        Venue(cluster, counterparties, **options) as venue,
+    ):
         yield venue
 
 

@@ -40,6 +40,8 @@ _CACHE = REPOSITORY / ".cache" / "kafka"
 _POM = Path(__file__).with_name("pom.xml")
 _START_S = 300
 _QUIET = {"log_level": 0, "reconnect.backoff.max.ms": 200, "enable.metrics.push": False}
+_UNVERIFIED = ("-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote")
+"""A start loads thousands of classes. The JVM warns of this option on standard output."""
 _PROPERTIES = f"""
 process.roles=broker,controller
 node.id=0
@@ -249,7 +251,7 @@ def _write_properties(directory: Path, ports: list[int]) -> None:
 
 
 def _java(jars: Path, main: str, *arguments: object, is_frugal: bool = True) -> list[str]:
-    options = maven.FRUGAL if is_frugal else ("-XX:+UseSerialGC", "-Xmx1g")
+    options = (*maven.FRUGAL, *_UNVERIFIED) if is_frugal else ("-XX:+UseSerialGC", "-Xmx1g")
     quiet = "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"
     return [need("java", package=maven.JDK), *options, quiet, "-cp", f"{jars}/*", main, *map(str, arguments)]
 

@@ -4,6 +4,7 @@ import secrets
 
 import msgspec
 import pytest
+from support.expected import expect
 from support.kafka.connectors import Received
 from support.kafka.scene import running_scene
 from support.processes.dev_cluster import wait_for
@@ -21,6 +22,18 @@ def scene(tmp_path_factory):
 def name():
     """Return a new name for a reader."""
     return f"r{secrets.token_hex(4)}"
+
+
+def expect_with(text, **names):
+    """As `expect` with its numbers, for a text with random names. Each is recorded as its keyword."""
+    for keyword, found in names.items():
+        text = text.replace(found, keyword.upper())
+    expect(text, numbers=True)
+
+
+def advises(problem, words):
+    """Return whether a step of a problem has these words in its command line."""
+    return any(words in step.words for step in problem.steps)
 
 
 def numbers_of(frames):

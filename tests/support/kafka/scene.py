@@ -1,15 +1,16 @@
 """A cluster of one node, with connectors that run in threads of the test, which saves a process for each."""
 
 import asyncio
-import re
-import shlex
 import threading
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from subprocess import CompletedProcess
 
 import msgspec
+from sequencer._problems import Problem
 from sequencer._records._bodies import OwnerKind, schema_body
+from sequencer._records._reader_problems import decode_problem
 from sequencer.backup import LogArchive
 from sequencer.client._facts import ReaderFacts
 from sequencer.local import ClusterSettings, Process, RunningCluster, run_cluster
@@ -19,7 +20,7 @@ from sequencer.reader import Reader
 from sequencer.reader.config import make_reader
 from sequencer.reading import ReaderSettings, run_reader
 from sequencer.types import FrameKind
-from support.processes.dev_cluster import WAIT_S, sequencer, wait_for
+from support.processes.dev_cluster import WAIT_S, sequencer_here, wait_for
 
 
 class Scene:
@@ -85,39 +86,74 @@ class Scene:
 
         return self.wait(look())
 
-    def problem(self, name: str, words: str, state: str = "stopped") -> str:
-        """Wait until a reader is in a state because of a problem with these words, and return the problem."""
+    def problem(
+        self,
+        name: str,
+        code: str,
+        state: str = "stopped",
+        where: Callable[[Problem], object] = lambda _: True,
+    ) -> Problem:
+        """Wait until a reader is in a state because of a problem, and return that. A mere text has the code ""."""
 
-        def look() -> str | None:
+        def look() -> Problem | None:
             facts = self.facts(name)
-            return facts.problem if facts.state == state and words in facts.problem else None
+            found = decode_problem(facts.problem, "")
+            return found if (facts.state, found.code) == (state, code) and where(found) else None
 
         try:
-            return wait_for(look, f"{name} {state} with {words!r}")
+            return wait_for(look, f"{name} {state} with {code!r}")
         except AssertionError as error:
             error.add_note(str(self.facts(name)))
             raise
 
-    def follow(self, advice: str, verb: str, *more: object) -> None:
-        """Run the command `sequencer reader VERB` that a text recommends."""
-        (command,) = re.findall(rf"`sequencer (reader {verb} [^`]*)`", advice)
-        done = sequencer(*shlex.split(command), *more, "--dir", self.cluster.directory)
+    def obstacle(
+        self, name: str, kind: str, *place: int, where: Callable[[Problem], object] = lambda _: True
+    ) -> Problem:
+        """Wait until a source has stopped at a `record`, `gap`, `topic` or `shared` topic, and return the problem.
+
+        Args:
+            place: Partition and offset of a record or a gap.
+        """
+
+        def fits(problem: Problem) -> object:
+            found, _topic_id, *numbers = problem.facts["subject"].split()
+            return (found, *map(int, numbers)) == (kind, *place) and where(problem)
+
+        return self.problem(name, "source_blocked", where=fits)
+
+    def run(self, *words: object) -> CompletedProcess[str]:
+        """Run a command on the cluster, in this process."""
+        return sequencer_here(*words, "--dir", self.cluster.directory)
+
+    def follow(self, problem: Problem, verb: str, *more: object) -> None:
+        """Run the command `sequencer reader VERB` that a problem recommends."""
+        (step,) = (one for one in problem.steps if one.command == f"reader {verb}")
+        done = self.run("reader", verb, *step.arguments, *more)
         assert done.returncode == 0, done.stdout + done.stderr
 
     @contextmanager
     def reader(
-        self, cls: type[Reader], name: str, stores: tuple[str, ...] = (), **config: object
+        self,
+        cls: type[Reader],
+        name: str,
+        stores: tuple[str, ...] = (),
+        *,
+        takeover_s: float = 30,
+        **config: object,
     ) -> Iterator:
-        """Run an instance of a reader from its first cursor record on, and stop it in order."""
+        """Run an instance of a reader from its first cursor record on, and stop it in order.
+
+        Args:
+            takeover_s: By default so long that no pause of the host ends the turn, which would repeat messages.
+        """
         found = self.cluster.connection
-        # A pause of the host must not end the turn, since a reader would repeat messages.
         settings = ReaderSettings(
             cluster=found.cluster,
             addresses=found.addresses,
             name=name,
             instance="a",
             stores=stores,
-            timeout_s=30,
+            timeout_s=takeover_s,
         )
         reader = make_reader(cls, config)
         stopping, before = asyncio.Event(), self.facts(name).reported_ns

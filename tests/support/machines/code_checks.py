@@ -1,5 +1,6 @@
 """State machines and steps for tests of the code check on a `SwitchingBank`."""
 
+from sequencer._problems import problem_of
 from sequencer.backup import SnapshotStore
 from sequencer.object_store import ObjectStore
 from sequencer.service import Mode
@@ -70,7 +71,7 @@ def outcome(bank, machine, number=11, **options):
 
 def is_refused(error):
     """Return whether the check has found a difference."""
-    return isinstance(error, DivergenceError) and "has changed, and differs" in str(error)
+    return isinstance(error, DivergenceError) and problem_of(error).code == "code_differs"
 
 
 def with_store(bank, machine=FreeTill, name="store"):

@@ -1,4 +1,4 @@
-"""Test environment for `kubectl sequencer`: the real plugin process, a small `kubectl`, and an API server in memory.
+"""Test environment for `kubectl sequencer`: the real plugin, a small `kubectl`, and an API server in memory.
 
 See `support.fakes.kubectl` and `support.fakes.kubernetes_api`. The resources are those of the namespace `trading`.
 """
@@ -15,8 +15,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from sequencer.cli.kubectl.plugin import make_app
 from support.fakes.kubernetes_api import FakeKubernetes, merged
 from support.operator.sidecars import PROXY
+from support.processes.dev_cluster import sequencer_here
 
 WAIT_S = 60.0
 CLUSTER = "5f0c2a4e-6f0e-4c58-8d5e-3f1f2f9f1a01"
@@ -49,10 +51,14 @@ def member(number: int, **changes: Any) -> dict[str, Any]:  # fields of the stat
 
 
 class PluginStage:
-    """An API server with one healthy cluster, and the plugin."""
+    """An API server with one healthy cluster, and the plugin.
 
-    def __init__(self, folder: Path, server: str, kube: FakeKubernetes) -> None:
-        self.folder, self.kube = folder, kube
+    Attributes:
+        runs_here: Whether `run`, `lines` and `refusal` run the plugin in the test's process. `started` never does.
+    """
+
+    def __init__(self, folder: Path, server: str, kube: FakeKubernetes, *, runs_here: bool = False) -> None:
+        self.folder, self.kube, self.runs_here = folder, kube, runs_here
         self.set_lease("2999-01-01T00:00:00.000000Z")
         (folder / "logs").mkdir()
         (folder / "forbidden").touch()
@@ -77,6 +83,10 @@ class PluginStage:
 
     def run(self, *words: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
         """Run the plugin, and wait until it ends."""
+        if self.runs_here:
+            return sequencer_here(
+                *words, stdin=stdin, environment=self.environment, make=make_app, name="kubectl sequencer"
+            )
         return subprocess.run(
             self.command(*words),
             env=self.environment,
@@ -223,7 +233,7 @@ class PluginStage:
 
 
 @contextmanager
-def plugin_stage(folder: Path) -> Iterator[PluginStage]:
+def plugin_stage(folder: Path, *, runs_here: bool = False) -> Iterator[PluginStage]:
     """Serve the API during the block, in a thread."""
     kube, loop = FakeKubernetes(), asyncio.new_event_loop()
     thread = threading.Thread(target=loop.run_forever)
@@ -232,7 +242,7 @@ def plugin_stage(folder: Path) -> Iterator[PluginStage]:
     try:
         server = asyncio.run_coroutine_threadsafe(served.__aenter__(), loop).result(WAIT_S)
         try:
-            yield PluginStage(folder, server, kube)
+            yield PluginStage(folder, server, kube, runs_here=runs_here)
         finally:
             asyncio.run_coroutine_threadsafe(served.__aexit__(None, None, None), loop).result(WAIT_S)
     finally:

@@ -39,8 +39,8 @@ class ReplicaStage:
     """The service `bank`, and any others, in a cluster of one node."""
 
     def __init__(self, folder: Path, server: str, kube: FakeKubernetes, dev: DevCluster) -> None:
-        self.folder, self.kube, self.plugin = folder, kube, PluginStage(folder, server, kube)
-        self.dev = dev
+        self.folder, self.kube, self.dev = folder, kube, dev
+        self.plugin = PluginStage(folder, server, kube, runs_here=True)
         self.images: dict[str, Path] = {}
         self._local = read_local_cluster(dev.directory)
         self._processes: dict[str, tuple[subprocess.Popen[bytes], int]] = {}

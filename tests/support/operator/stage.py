@@ -8,8 +8,10 @@ import asyncio
 import base64
 import contextlib
 import json
+import multiprocessing
 import os
 import random
+import re
 import signal
 import socket
 import sys
@@ -18,6 +20,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import aiohttp
 from aiohttp import web
@@ -33,6 +36,8 @@ OTHERS = [
 ]
 """Registered services besides `till`."""
 HOSTS = ["127.0.0.11", "127.0.0.12", "127.0.0.13"]
+_FORKED_VARIABLES = {"KUBECONFIG": "kubeconfig", "NO_PROXY": "*"}
+"""The path is relative, because each fork runs in the directory of its own stage."""
 
 
 async def until(
@@ -165,10 +170,61 @@ class Nodes:
         return web.json_response({"outcome": "begun", "ok": True, "facts": {}})
 
 
+class ForkedProcess:
+    """`python -m sequencer_operator`, forked from a process that has done the slow imports.
+
+    It has the part of the interface of `asyncio.subprocess.Process` that the tests use.
+    """
+
+    def __init__(self, words: list[str], directory: Path, log: Path) -> None:
+        context = multiprocessing.get_context("forkserver")
+        # Each fork also imports the main module of this process, and so pytest.
+        context.set_forkserver_preload(
+            ["sequencer_operator.__main__", "sequencer_operator.process", "pytest"]
+        )
+        self._process = context.Process(target=_run_forked, args=(words, directory, log))
+        # The client of Kubernetes reads KUBECONFIG at its import.
+        with mock.patch.dict(os.environ, _FORKED_VARIABLES):
+            self._process.start()
+        self.pid = self._process.pid
+
+    @property
+    def returncode(self) -> int | None:
+        """The exit code; None while the process runs."""
+        return self._process.exitcode
+
+    def send_signal(self, number: signal.Signals) -> None:
+        """Send a signal, unless the process has ended."""
+        if self.returncode is None:
+            os.kill(self.pid, number)
+
+    def kill(self) -> None:
+        """Kill the process."""
+        self._process.kill()
+
+    async def wait(self) -> int:
+        """Wait until the process exits, and return its exit code."""
+        await until(lambda: self.returncode is not None, "the operator has ended")
+        return self.returncode
+
+
+def _run_forked(words: list[str], directory: Path, log: Path) -> None:
+    os.chdir(directory)
+    os.environ.update(_FORKED_VARIABLES)
+    with log.open("ab") as file:
+        os.dup2(file.fileno(), sys.stderr.fileno())
+    # Only the forks need these slow imports.
+    from kubernetes.aio.config import KUBE_CONFIG_DEFAULT_LOCATION
+    from sequencer_operator.__main__ import app
+
+    assert _FORKED_VARIABLES["KUBECONFIG"] == KUBE_CONFIG_DEFAULT_LOCATION, "it would use the user's cluster"
+    app(words)
+
+
 class Operator:
     """One operator process."""
 
-    def __init__(self, process: asyncio.subprocess.Process, address: str, log: Path) -> None:
+    def __init__(self, process: asyncio.subprocess.Process | ForkedProcess, address: str, log: Path) -> None:
         self.process, self.address, self.log = process, address, log
 
     async def get(self, path: str) -> str:
@@ -186,6 +242,16 @@ class Operator:
         """Return the sum of one metric over its labels."""
         lines = (await self.get("/metrics")).splitlines()
         return sum(float(line.rpartition(" ")[2]) for line in lines if line.startswith(name))
+
+    def records(self) -> list[dict[str, str]]:
+        """Return the complete records of its log."""
+        lines = self.log.read_text(encoding="utf-8").splitlines(keepends=True)
+        return [json.loads(one) for one in lines if one.startswith("{") and one.endswith("\n")]
+
+    def faults(self) -> list[str]:
+        """Return the tracebacks that the operator's own code has logged."""
+        own = (one for one in self.records() if one["logger"].startswith("sequencer_operator"))
+        return [one["exception"] for one in own if "exception" in one]
 
     def peak_mib(self) -> int:
         """Return the peak resident memory of the process, in MiB."""
@@ -240,17 +306,35 @@ class Stage:
 
     async def start(self, listen: str = "", *, lease_s: float = LEASE_S) -> Operator:
         """Start an operator that listens on `listen`, or on a free port."""
-        address = listen or f"127.0.0.1:{free_port()}"
-        log = self.directory / f"operator-{len(self.started)}.log"
+        words, address, log = self._next_operator(listen, lease_s)
         with log.open("wb") as file:
             process = await asyncio.create_subprocess_exec(
-                *(sys.executable, "-m", "sequencer_operator", "run", "--namespace", "sequencer-system"),
-                *("--listen", address, "--lease-seconds", str(lease_s)),
+                *(sys.executable, "-m", "sequencer_operator", *words),
                 stderr=file,
                 env={**os.environ, "KUBECONFIG": str(self.directory / "kubeconfig"), "NO_PROXY": "*"},
             )
         self.started.append(Operator(process, address, log))
         return self.started[-1]
+
+    def fork(self, listen: str = "") -> Operator:
+        """As `start`, without the time of the imports. The memory of such a process is not that of an operator."""
+        words, address, log = self._next_operator(listen, LEASE_S)
+        log.touch()
+        self.started.append(Operator(ForkedProcess(words, self.directory, log), address, log))
+        return self.started[-1]
+
+    def _next_operator(self, listen: str, lease_s: float) -> tuple[list[str], str, Path]:
+        address = listen or f"127.0.0.1:{free_port()}"
+        words = [
+            "run",
+            "--namespace",
+            "sequencer-system",
+            "--listen",
+            address,
+            "--lease-seconds",
+            str(lease_s),
+        ]
+        return words, address, self.directory / f"operator-{len(self.started)}.log"
 
     async def release(self) -> str:
         """Run `release`, which prepares all clusters for the removal of the operator, and return its output."""
@@ -291,6 +375,12 @@ class Stage:
         """Return the messages of the operator's events that begin with `text`, oldest first."""
         found = sorted(self.kube.all("events"), key=lambda one: int(one["metadata"]["resourceVersion"]))
         return [one["message"] for one in found if one["message"].startswith(text)]
+
+    def transitions(self, of: str = r"\w+") -> list[tuple[str, str, str]]:
+        """Return resource, type and status for each event about a condition whose type matches, oldest first."""
+        events = sorted(self.kube.all("events"), key=lambda one: int(one["metadata"]["resourceVersion"]))
+        found = ((one, re.match(rf"({of})\b.*?\b(True|False|Unknown)\b", one["message"])) for one in events)
+        return [(event["involvedObject"]["name"], *said.groups()) for event, said in found if said]
 
     async def until_looked(self, holds: Callable[[], bool], what: str) -> None:
         """Wait for a condition, and touch the cluster meanwhile, because the operator waits longer after refusals."""

@@ -1,13 +1,12 @@
 """Runs `sequencer backup archiver` for a cluster."""
 
 import subprocess
-import sys
 
 from sequencer.backup import LogArchive
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 from support.processes.cluster import Cluster
-from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.dev_cluster import sequencer_here, wait_for
 from support.processes.program import Program
 from support.processes.s3_server import S3Server
 
@@ -30,15 +29,9 @@ class CopyProcess(Program):
 
 
 def run_backup(cluster: Cluster, command: str, *options: str) -> subprocess.CompletedProcess[str]:
-    """Run `sequencer backup COMMAND` for a cluster, and wait until it exits."""
+    """Run `sequencer backup COMMAND` for a cluster, in this process."""
     access = ["--connect", ",".join(cluster.addresses.values()), "--cluster", cluster.name]
-    return subprocess.run(
-        [sys.executable, "-m", "sequencer.cli", "backup", command, *access, *options],
-        capture_output=True,
-        text=True,
-        check=False,
-        timeout=WAIT_S,
-    )
+    return sequencer_here("backup", command, *access, *options)
 
 
 def wait_until_copied(cluster: Cluster, s3: S3Server, end: Position) -> None:

@@ -66,6 +66,7 @@ class Cluster:
 
     Args:
         directory: Directory for configurations, logs and data.
+        nodes: Number of nodes. One is enough for a test of replicas or commands in which no node fails.
         limits: Limits of each node.
         durability: Durability of each node.
         change: Final changes to each node's configuration.
@@ -76,10 +77,8 @@ class Cluster:
     Attributes:
         directory: Directory for configurations, logs and data.
         configs: Configuration of each node, by its id.
-        has_reports: Whether any leader has the reports of the replicas.
     """
 
-    has_reports = True
     _operator: str | None = None
     """Directory with the certificate of the administrator, if the nodes require TLS."""
 
@@ -87,6 +86,7 @@ class Cluster:
         self,
         directory: Path,
         *,
+        nodes: int = 3,
         limits: Limits | None = None,
         durability: Durability = Durability.FSYNC,
         change: Callable[[NodeConfig], NodeConfig] | None = None,
@@ -103,8 +103,8 @@ class Cluster:
         configs = plan(
             ClusterSettings(durability=durability),
             cluster=uuid4(),
-            data=[uuid4() for _ in range(3)],
-            ports=free_ports(6),
+            data=[uuid4() for _ in range(nodes)],
+            ports=free_ports(2 * nodes),
         )
         self.configs: dict[int, NodeConfig] = {}
         for config in configs:

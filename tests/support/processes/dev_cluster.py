@@ -1,6 +1,7 @@
 """Runs `sequencer dev` for tests, with access to its events, its command line and its processes."""
 
 import contextlib
+import io
 import json
 import os
 import queue
@@ -9,13 +10,14 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, TypeVar
 
 from sequencer import admin
 from sequencer._cluster_file import read_local_cluster
 from sequencer.admin.endpoint import AdminClient
+from sequencer.cli import app, output
 from sequencer.environment import SYSTEM
 from sequencer.errors import UnavailableError
 from sequencer.node.status import NodeStatus
@@ -39,6 +41,82 @@ def sequencer(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
     """Run one command and wait until it exits."""
     command = [sys.executable, "-m", "sequencer.cli", *map(str, arguments)]
     return subprocess.run(command, capture_output=True, text=True, check=False, timeout=WAIT_S)
+
+
+def sequencer_here(
+    *arguments: str | Path,
+    stdin: str = "",
+    environment: Mapping[str, str] | None = None,
+    make: Callable[[str | None], Any] = app.make_app,
+    name: str = "sequencer",
+) -> subprocess.CompletedProcess[str]:
+    """Run one command in the test's process, which saves the start of Python.
+
+    Only one command can run at a time. It must not handle signals, start a log, or need a descriptor for a stream.
+
+    Args:
+        environment: All variables of the command; by default those of this process.
+        make: Returns the application.
+        name: Name of the program.
+    """
+    words = [str(one) for one in arguments]
+    streams = [
+        io.TextIOWrapper(io.BytesIO(one), "utf-8", write_through=True) for one in (stdin.encode(), b"", b"")
+    ]
+    streams[2].reconfigure(errors="backslashreplace")
+    before = sys.stdin, sys.stdout, sys.stderr
+    with _own_variables(environment), _own_modules():
+        sys.stdin, sys.stdout, sys.stderr = streams
+        try:
+            code = app.run_app(app._parser(make, words), words, name=name)
+        finally:
+            sys.stdin, sys.stdout, sys.stderr = before
+            output.advise_for(None)
+    return subprocess.CompletedProcess(words, code, *(one.buffer.getvalue().decode() for one in streams[1:]))
+
+
+@contextlib.contextmanager
+def _own_variables(environment: Mapping[str, str] | None) -> Iterator[None]:
+    """Set the variables of a command, and undo its changes. Other threads keep seeing those that stay the same."""
+
+    def change_to(wanted: Mapping[str, str]) -> None:
+        for name in os.environ.keys() - wanted.keys():
+            del os.environ[name]
+        os.environ.update(wanted.items() - os.environ.items())
+
+    before = dict(os.environ)
+    change_to(before if environment is None else environment)
+    try:
+        yield
+    finally:
+        change_to(before)
+
+
+@contextlib.contextmanager
+def _own_modules() -> Iterator[None]:
+    """Let a command import the files of the current project anew, and keep them from later tests."""
+    path, names = list(sys.path), {one.stem for folder in (".", "src") for one in Path(folder).glob("*.py")}
+    hidden = {name: sys.modules.pop(name) for name in names & sys.modules.keys()}
+    try:
+        yield
+    finally:
+        for name in names:
+            sys.modules.pop(name, None)
+        sys.modules.update(hidden)
+        sys.path[:] = path
+
+
+def problem_in(done: subprocess.CompletedProcess[str]) -> dict[str, Any]:
+    """Return the problem of a command that has failed with `-o json`."""
+    lines = (json.loads(one) for one in (done.stdout + done.stderr).splitlines() if one.startswith("{"))
+    problems = [one["problem"] for one in lines if "problem" in one]
+    assert len(problems) == 1, done
+    return problems[0]
+
+
+def commands_of(problem: dict[str, Any]) -> list[str]:
+    """Return the command lines in the steps of a problem, without the program."""
+    return [" ".join((one["command"], *one["arguments"])) for one in problem["steps"] if one["command"]]
 
 
 class DevCluster:
@@ -117,6 +195,16 @@ class DevCluster:
     def ask(self, *arguments: str) -> Any:  # any JSON value
         """Run a command on this cluster, require that it succeeds, and return its parsed output."""
         result = self.run(*arguments, "-o", "json")
+        assert result.returncode == 0, result.stderr
+        return json.loads(result.stdout)
+
+    def run_here(self, *arguments: str | Path) -> subprocess.CompletedProcess[str]:
+        """As `run`, but in the test's process; see `sequencer_here`."""
+        return sequencer_here(*arguments, "--dir", self.directory)
+
+    def ask_here(self, *arguments: str) -> Any:  # any JSON value
+        """As `ask`, but in the test's process."""
+        result = self.run_here(*arguments, "-o", "json")
         assert result.returncode == 0, result.stderr
         return json.loads(result.stdout)
 

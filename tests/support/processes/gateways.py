@@ -15,8 +15,6 @@ from support.processes.services import TESTS
 
 TIMEOUT_S = 1.2
 """Session timeout of the gateways: four election timeouts, the smallest value that a cluster accepts."""
-_IN_LINE = "ready: in line"
-"""Released gateways state a new session only in this line."""
 _SESSIONS: dict[Path, dict[int, int]] = {}
 """Sessions that were seen, by the state directory of a gateway and by process id."""
 
@@ -44,7 +42,6 @@ class GatewayProcess(Program):
     ) -> None:
         self.name = name
         self.state = cluster.directory / f"{group}-{name}"
-        self._is_released = Path(python) != Path(sys.executable)
         if "--metrics" not in options:
             options = (*options, "--metrics", free_address())
         self._probes = options[options.index("--metrics") + 1]
@@ -68,12 +65,14 @@ class GatewayProcess(Program):
 
     def session_count(self) -> int:
         """Return how often a gateway of this name has got in line. An ended process counts as at its last look."""
-        if self._is_released:
-            return self.text().count(_IN_LINE)
         seen = _SESSIONS.setdefault(self.state, {})
         if role := self.role():
             seen[self.process.pid] = role["sessions"]
         return sum(seen.values())
+
+    def snapshots_loaded(self) -> int:
+        """Return how many of its starts began with a snapshot. Only the log output says so."""
+        return self.text().count("taken up")
 
     def wait_until_in_line(self, count: int = 1) -> None:
         """Wait until `session_count` has reached a number."""

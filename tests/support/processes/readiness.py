@@ -28,7 +28,7 @@ def wait_for_replica(
 ) -> None:
     """Wait until a replica tells the leader that it is ready, and has read the log up to now.
 
-    Unlike the command, this also works below cluster version 3, because all processes are of this build.
+    Unlike the command, this also works below cluster version 3, because all replicas report.
 
     Args:
         leader: Returns the admin endpoint of the present leader.

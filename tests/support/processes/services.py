@@ -16,7 +16,7 @@ from sequencer.verdict import ReplicaReport
 from sequencer.verdict.service_facts import read_replicas
 from support.machines.services import ANSWER, ASK, LATER, POISON, Answer
 from support.processes.cluster import Cluster
-from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.dev_cluster import WAIT_S, sequencer_here, wait_for
 from support.processes.program import Program
 from support.processes.readiness import read_view, wait_for_replica
 
@@ -54,7 +54,6 @@ class ReplicaProcess(Program):
         registered = [argument for schema in schemas for argument in ("--client-schema", str(schema))]
         self._cluster, self._number = cluster, replica
         self._name = options[options.index("--name") + 1] if "--name" in options else name
-        self._has_reports = python == sys.executable
         self.state = cluster.directory / f"{name}-{replica}"
         words = [
             *(
@@ -77,8 +76,12 @@ class ReplicaProcess(Program):
         self.wait_until_started()
         return super().stop()
 
+    def last_words(self) -> str:
+        """Return the error with which the latest run has ended: its output without the log records."""
+        return "\n".join(one for one in self._text_of_run().splitlines() if not one.startswith("time="))
+
     def wait_for_text(self, pattern: str) -> None:
-        """Wait until the log output matches a pattern; only for a test of that line, or of a released process."""
+        """Wait until the log output matches a pattern; only for a test of that line."""
         wait_for(lambda: re.search(pattern, self.text()), f"{pattern!r} in {self._log}")
 
     def wait_for_report(self, is_met: Callable[[ReplicaReport], object], what: str) -> ReplicaReport:
@@ -100,13 +103,7 @@ class ReplicaProcess(Program):
     def wait_until_ready(self) -> None:
         """Wait until the running process has read the whole log. Replies may all come from another replica."""
         cluster = self._cluster
-        if self._has_reports and cluster.has_reports:
-            wait_for_replica(
-                lambda: cluster.admin(cluster.leader()), self._name, self._number, self.process.poll
-            )
-        else:
-            # The first releases state their readiness only in this line.
-            wait_for(lambda: "ready: " in self._text_of_run(), f"readiness in {self._log}")
+        wait_for_replica(lambda: cluster.admin(cluster.leader()), self._name, self._number, self.process.poll)
 
 
 class Asker:
@@ -234,3 +231,8 @@ def change_service(cluster: Cluster, *arguments: str) -> subprocess.CompletedPro
     return subprocess.run(
         service_command(cluster, *arguments), capture_output=True, text=True, check=False, timeout=WAIT_S
     )
+
+
+def change_service_here(cluster: Cluster, *arguments: str) -> subprocess.CompletedProcess[str]:
+    """As `change_service`, but in the test's process; see `sequencer_here`."""
+    return sequencer_here(*service_command(cluster, *arguments)[3:])

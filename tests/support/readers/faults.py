@@ -9,7 +9,6 @@ import contextlib
 import json
 import os
 import random
-import re
 import shlex
 import signal
 import threading
@@ -21,6 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from sequencer._records._bodies import OwnerKind, schema_body
+from sequencer._records._reader_problems import decode_problem
 from sequencer.backup import BackupStores, LogArchive, LogPoint
 from sequencer.client import Client
 from sequencer.client._facts import ReaderFacts
@@ -28,7 +28,7 @@ from sequencer.client.blocking import Client as BlockingClient
 from sequencer.local import Process, RunningCluster, restore_local_cluster, run_cluster
 from sequencer.object_store import ObjectStore
 from sequencer.types import FrameKind
-from support.processes.dev_cluster import WAIT_S, sequencer, wait_for
+from support.processes.dev_cluster import WAIT_S, sequencer_here, wait_for
 from support.processes.services import TESTS
 from support.readers.messages import SCHEMA, Numbered
 
@@ -293,12 +293,12 @@ def _recover(directory: Path, sinks: Sequence[Target], first_lost: int, publishe
         run.start_readers("a")
         with run.load():
             for sink in sinks:
-                problem = run.wait_for_state(sink, "stopped").problem
-                assert "ahead of the restored cluster" in problem, problem
-                assert ("with new keys" in problem) != sink.can_clear, problem
+                problem = decode_problem(run.wait_for_state(sink, "stopped").problem, "")
+                assert problem.code == "target_ahead", problem
+                assert ("new keys" in problem.advice()) != sink.can_clear, problem
                 audit(sink, range(1, published + 1))
-                (advice,) = re.findall(r"`sequencer (reader [^`]*)`", problem)
-                result = sequencer(*shlex.split(advice), "--yes", "--dir", directory)
+                (step,) = (one for one in problem.steps if one.command)
+                result = sequencer_here(*shlex.split(step.words), "--yes", "--dir", directory)
                 assert result.returncode == 0, result.stderr
             run.wait_for_effects(run.published + _BURST)
         for sink in sinks:
