@@ -136,7 +136,9 @@ class Directory:
             return NotAuthorizedError(f"{failure}: the store is read-only. Mount it writable, or use a copy.")
         text = f"{failure}: {error.strerror or error}"
         if isinstance(error, PermissionError):
-            return NotAuthorizedError(f"{text}. Check the owner and the mode of {error.filename}.")
+            return NotAuthorizedError(
+                f"{text}. Check the owner and the mode of {error.filename or 'the directory'}."
+            )
         return UnavailableError(f"{text}.", retry_after_s=RETRY_AFTER_S)
 
     def _path(self, name: str) -> Path:
