@@ -53,7 +53,8 @@ STREAM_SEEDS ?= 50
 # Options of `make life`, such as LIFE=--story or LIFE=--mutations.
 LIFE ?=
 # A kind of history plays new seeds for this many seconds on each core. SEEDS=N plays a number of them instead.
-LIFE_SECONDS ?= $(if $(filter life,$1),12,$(if $(filter life-application life-backups,$1),8,4))
+LIFE_SECONDS ?= $$(($(LIFE_TIMES) * $(if $(filter life,$1),13,$(if $(filter life-application life-backups,$1),8,4))))
+LIFE_TIMES := 1
 PLAY = PYTHONPATH=.:tests $(BIN)/python -m $(subst -,.,$1) --first $(FIRST) \
 	$(if $(filter file,$(origin SEEDS)),--seconds $(LIFE_SECONDS),--seeds $(SEEDS)) $(LIFE)
 OTHER_LIVES := life-application life-backups life-operator life-fix life-readers
@@ -166,7 +167,7 @@ test-essential: setup  ## Run the most telling tests of real processes, which ha
 	$(PYTEST) -n 4 --dist loadfile -m 'essential and not soak' $$(grep -rl --include='test_*.py' mark.essential tests/process)
 
 test-process: setup  ## Run the other tests of real processes: nodes, services and gateways run under load, crash and restart.
-	$(PYTEST) -n 4 --dist loadfile -m 'not essential and not soak' tests/process
+	$(PYTEST) -n 5 --dist loadfile -m 'not essential and not soak' tests/process
 
 test-data: setup  ## Replay, continue and restore the data of all releases.
 	$(PYTEST) -n 4 --dist worksteal tests/released/data
@@ -201,8 +202,7 @@ else
 endif
 
 life-more: setup  ## Play further histories of all kinds, and plant all known faults; the histories must find each one.
-	$(MAKE) --keep-going life $(OTHER_LIVES) FIRST=$(MORE_FIRST) LIFE=--mutations \
-		LIFE_SECONDS='$$(if $$(filter life,$$1),28,$$(if $$(filter life-application life-backups,$$1),17,8))'
+	$(MAKE) --keep-going life $(OTHER_LIVES) FIRST=$(MORE_FIRST) LIFE=--mutations LIFE_TIMES=2
 
 life-application:  ## Play only the histories of three services, a reader and a client. LIFE_SECONDS=600 or SEEDS=2000 plays more.
 life-backups:  ## The same for backups and restores.

@@ -27,7 +27,16 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 BACKGROUND = (
-    ("released-build", "e2e-programs", "rust-tests", "sim", "check", "sim-more", "second-opinion", "check-platforms"),
+    (
+        "released-build",
+        "e2e-programs",
+        "rust-tests",
+        "sim",
+        "check",
+        "sim-more",
+        "second-opinion",
+        "check-platforms",
+    ),
     ("life", "life-more", "test-contract", "docs"),
 )
 """Queues of builds and of suites without time limits. Only the first one uses cargo, which locks its folder."""

@@ -20,8 +20,6 @@ from life import kept_histories, planting
 from life.search import play_for, workers
 
 _SHOWN_MAX = 3
-_SEEDS_PER_COMMIT = 100_000
-"""The Makefile multiplies the number of the commit by this, to get the first seed."""
 
 
 def main(suite="life"):
@@ -38,9 +36,6 @@ def main(suite="life"):
     parser.add_argument("--story", action="store_true", help="print the story of the first history")
     parser.add_argument(
         "--mutations", nargs="*", metavar="NAME", help="also plant these faults; by default all"
-    )
-    parser.add_argument(
-        "--plant-every", type=int, default=1, metavar="N", help="plant each Nth fault; --first decides which"
     )
     parser.add_argument("--no-shrink", action="store_true", help="only list the histories that fail")
     parser.add_argument("--jobs", type=int, default=len(os.sched_getaffinity(0)), help="number of processes")
@@ -74,7 +69,7 @@ def main(suite="life"):
             command = f"make {target} FIRST={one.seed} LIFE='--steps={steps}"
             print(f"Repeat it with: {command}'")
             print(f"Make it a named test with: {command} --keep=what-must-hold'\n", flush=True)
-        planted, missed = _plant(suite, wishes.mutations, share_of(wishes.first, wishes.plant_every), each)
+        planted, missed = _plant(suite, wishes.mutations, each)
     counts = sum((one.counts for one in outcomes), Counter())
     for name, count in sorted(counts.items()):
         print(f"{count:9}  {name}")
@@ -91,17 +86,12 @@ def main(suite="life"):
     return int(bool(failed or missed))
 
 
-def share_of(first, every):
-    """Return the slice of the mutations that a run plants. Consecutive commits take turns, as do consecutive seeds."""
-    return slice(sum(divmod(first, _SEEDS_PER_COMMIT)) % every, None, every)
-
-
-def _plant(suite, names, share, each):
+def _plant(suite, names, each):
     """Return how many mutations were planted, and how many of them were missed."""
     if names is None:
         return 0, 0
     mutations = import_module(f"{suite}.mutations").MUTATIONS
-    names, missed = (names or list(mutations))[share], 0
+    names, missed = names or list(mutations), 0
     for name, outcome in zip(names, each(partial(planting.hunt, suite), names), strict=True):
         missed += outcome is None
         if outcome is None:

@@ -13,6 +13,8 @@ from sequencer.cli.app import make_app, run_app
 _QUOTED = re.compile(r"`((?:kubectl )?sequencer [^`]+)`")
 _REMEDY = re.compile(r"^  (.+?): ((?:kubectl )?sequencer [^`\n]+)$", re.MULTILINE)
 
+SWITCHED = re.compile(r"version \d+ answers")
+
 
 class Result(NamedTuple):
     """Exit code of a command, and all that it has printed."""
@@ -28,7 +30,7 @@ class Result(NamedTuple):
     @property
     def claims_switch(self):
         """Whether the command says that a version answers now."""
-        return self.code == 0 and re.search(r"version \d+ answers", self.text) is not None
+        return self.code == 0 and SWITCHED.search(self.text) is not None
 
 
 @functools.cache

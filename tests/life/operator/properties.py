@@ -12,6 +12,7 @@ HELD_ROUNDS = 1
 """Rounds for which `Ready`, `Available` and `QuorumLost` may be out of date: a tick is longer than their delay."""
 UNPROVED_ROUNDS = 2
 """Rounds for which a member that works may count as unhealthy, because its state is not compared yet."""
+QUORUM = re.compile(r"a quorum needs (\d+)")
 UNHEALTHY = "member {} counts as unhealthy, and is not"
 
 
@@ -125,7 +126,7 @@ def falsehoods(resource, before, truth):
 
 
 def _of_quorum(condition, truth, listed, operation):
-    needed = re.search(r"a quorum needs (\d+)", condition["message"])
+    needed = QUORUM.search(condition["message"])
     # Without a leader, the operator cannot know whether a change of the members has taken effect.
     is_known = listed == truth.roster == truth.voters <= truth.images.keys() | truth.without_data
     # Nor does anything show the last promotion, if all disks that have it are lost.

@@ -197,8 +197,8 @@ def test_the_soak_uses_the_engine_of_the_host_and_removes_only_its_own_clusters(
         soak_kind.main([])
     assert (tmp_path / "made").read_text() == "mine-soak release\nmine-soak demo\nmine-soak demo-down\n"
     (tmp_path / "made").unlink()
-    soak_kind.main(["--release", "make", "e2e"])
-    assert (tmp_path / "made").read_text().split()[1::2] == ["release", "e2e", "demo-down"]
+    soak_kind.main(["make", "e2e"])
+    assert (tmp_path / "made").read_text().split()[1::2] == ["e2e", "demo-down"]
 
 
 @pytest.mark.parametrize(("is_root", "named"), [(False, "root"), (True, "debootstrap.*micromamba.*Go")])

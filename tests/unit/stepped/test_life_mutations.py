@@ -14,7 +14,6 @@ from types import CodeType
 
 import pytest
 from life import planting
-from life.__main__ import share_of
 from life.fix.search import seeds_like
 from life.fix.steps import VARIANTS, focused_seed
 from life.planting import Mutation, always, borrow, insert, omit, replace, returns
@@ -199,13 +198,6 @@ def test_an_edit_has_its_effect(tmp_path, name, edits, results):
 def test_an_edit_that_does_not_fit_is_refused(tmp_path, name, edit, advice):
     with pytest.raises(AssertionError, match=advice):
         paid(tmp_path, name, edit)
-
-
-@pytest.mark.parametrize("every", [2, 3, 5])
-@pytest.mark.parametrize("step", [1, 100_000], ids=["seeds", "commits"])
-def test_runs_that_take_turns_plant_each_mutation_once(every, step):
-    shares = [range(20)[share_of(number * step, every)] for number in range(7, 7 + every)]
-    assert sorted(one for share in shares for one in share) == list(range(20))
 
 
 def test_the_search_for_a_fault_of_fix_stays_within_its_focused_history():
