@@ -164,12 +164,9 @@ class _Job:
         return self.log.read_text(errors="replace").splitlines() if self.log else []
 
     def progress(self) -> str:
-        """Return the name of the suite with the share of its tests that are done, or else with its last line."""
-        lines = [one.strip() for one in self.lines() if one.strip(" .")] or [""]
-        shares = re.findall(r"\[ *(\d+%)\]$", lines[-1]) or re.findall(
-            r"\[ *(\d+%)\]$", "".join(lines[-2:-1])
-        )
-        return f"{self.suite} ({shares[0] if shares else lines[-1][:50]})"
+        """Return the name of the suite, with the share of its tests that are done if pytest has told one."""
+        shares = [share for line in self.lines() for share in re.findall(r"\[ *(\d+%)\]$", line)]
+        return " ".join([self.suite, *shares[-1:]])
 
 
 def run_all(make: str, suites: list[str]) -> list[Outcome]:
