@@ -9,6 +9,7 @@ from uuid import uuid4
 
 import aiohttp
 import pytest
+from sequencer._native import CLUSTER_VERSION
 from sequencer.client import Client
 from sequencer.types import FrameKind, Position
 from sequencer_operator.apply.orders import Leases, Orders
@@ -64,7 +65,8 @@ def test_all_commands_go_on_under_one_lease_whoever_leads(tmp_path: Path) -> Non
             assert nodes[first].checkpoint is not None
             assert [node.checkpoint for node in nodes.values()] == [nodes[first].checkpoint] * 3
             await orders.finalize(leader=first, version=nodes[first].supported_version)
-            assert (await NodeAdmin(session).read_all(admin, token=""))[first].cluster_version == 5
+            reports = await NodeAdmin(session).read_all(admin, token="")
+            assert reports[first].cluster_version == CLUSTER_VERSION
 
     with Cluster(tmp_path, change=with_patient_leader) as cluster:
         asyncio.run(story(cluster))

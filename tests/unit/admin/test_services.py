@@ -5,6 +5,7 @@ import json
 
 import pytest
 from msgspec.structs import replace
+from sequencer._native import CLUSTER_VERSION
 from sequencer._problems import problem_of
 from sequencer.admin import Admin, ClusterStatus, NodeReport, judge_services
 from sequencer.cli.app import run
@@ -118,8 +119,8 @@ def test_a_service_is_not_up_if_its_view_cannot_be_read(bank, admin):
 def test_a_lower_cluster_version_is_not_reported_as_finalized(command):
     code, said = command("finalize", "--to-version", "2", "-o", "json")
     problem = json.loads(said.splitlines()[0])["problem"]
-    assert (code, problem["code"], problem["facts"]) == (1, "already_finalized", {"version": 5})
-    assert command("finalize", "--to-version", "5")[0] == 0
+    assert (code, problem["code"], problem["facts"]) == (1, "already_finalized", {"version": CLUSTER_VERSION})
+    assert command("finalize", "--to-version", str(CLUSTER_VERSION))[0] == 0
 
 
 def test_the_status_names_more_silent_members_than_it_has_rows_for(admin):

@@ -20,8 +20,10 @@ impl ClusterVersion {
     pub const STORES: Self = Self(4);
     /// First version with strict epochs; see [`STRICT_EPOCH`].
     pub const STRICT: Self = Self(5);
+    /// First version with the fence of a site that has stood still, and with numbered rules for each epoch.
+    pub const FENCE: Self = Self(6);
     /// Newest version that this software supports.
-    pub const NEWEST: Self = Self(5);
+    pub const NEWEST: Self = Self::FENCE;
 
     /// Reads the byte of a handshake. The first release sends 0 there.
     #[must_use]

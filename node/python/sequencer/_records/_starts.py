@@ -14,6 +14,8 @@ from sequencer.types import FrameKind, Position, service_id
 
 STRICT_CLUSTER_VERSION: Final = 5
 """First cluster version with strict epochs."""
+FENCE_CLUSTER_VERSION: Final = 6
+"""First cluster version with the fence, and with numbered rules for each epoch."""
 STRICT_EPOCH: Final = 1
 """Schema version in the header of a frame that begins a strict epoch."""
 _NAME_BYTES_MAX: Final = 64
