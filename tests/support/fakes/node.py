@@ -75,6 +75,7 @@ def status_tree(**changes: Any) -> dict[str, Any]:  # any field of the status
         "subscribers": 2,
         "services": [],
         "readers": [],
+        "gateways": [],
         "troubled_gateways": [],
         "expected": [],
         "unattributed_outputs": 0,

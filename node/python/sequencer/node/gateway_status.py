@@ -1,4 +1,4 @@
-"""The part of a node's status that describes one gateway in trouble."""
+"""The parts of a node's status that describe gateways."""
 
 from typing import Annotated, Final
 
@@ -7,8 +7,17 @@ from msgspec import Meta, Struct
 from sequencer._problems import Problem, Step
 
 
+class GatewayGroup(Struct, frozen=True, kw_only=True):
+    """A gateway of the catalogue. Each of its processes reports to the leader once per second."""
+
+    name: str
+    silent_ns: Annotated[
+        int | None, Meta(description="Time since the newest report of any process; null for none in this term.")
+    ] = None
+
+
 class GatewayTrouble(Struct, frozen=True, kw_only=True):
-    """What a gateway has reported to this node in the last five seconds. A gateway that works reports nothing."""
+    """The trouble that a gateway has reported to this node in the last five seconds."""
 
     group: str
     name: str

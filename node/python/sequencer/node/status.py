@@ -12,7 +12,7 @@ from msgspec import Meta, Struct
 
 from sequencer._system._certificate_dates import Validity
 from sequencer.node.config import Durability, Idle
-from sequencer.node.gateway_status import GatewayTrouble
+from sequencer.node.gateway_status import GatewayGroup, GatewayTrouble
 from sequencer.node.reader_status import ReaderStatus
 from sequencer.node.service_status import ConnectedReplica as ConnectedReplica
 from sequencer.node.service_status import EarlyStart as EarlyStart
@@ -328,6 +328,10 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     subscribers: Annotated[int, Meta(description="Connections that subscribe to the log.")] = 0
     services: Annotated[tuple[ServiceStatus, ...], Meta(description="All services, by id.")] = ()
     readers: Annotated[tuple[ReaderStatus, ...], Meta(description="All readers, by role group.")] = ()
+    gateways: Annotated[
+        tuple[GatewayGroup, ...] | None,
+        Meta(description="Gateways of the catalogue, which report only to the leader; null up to release 0.4.0."),
+    ] = None
     troubled_gateways: Annotated[
         tuple[GatewayTrouble, ...],
         Meta(description="Gateways that have halted or cannot save; only the leader has all."),

@@ -225,6 +225,11 @@ impl Ledger {
         (part.epoch == state.current.epoch).then_some(part)
     }
 
+    /// Names of the gateway groups that have declared their messages.
+    pub fn gateway_groups(&self) -> impl Iterator<Item = &str> {
+        self.catalogue.values().filter(|part| part.kind == PartKind::Gateway).map(|part| &*part.name)
+    }
+
     /// Position of the newest declaration or switch. A check of the contract holds only as long as this stays.
     pub fn catalogue_position(&self) -> Position {
         let switches = self.services().filter_map(|(_, state)| state.versions.history.last()).map(|it| it.at);

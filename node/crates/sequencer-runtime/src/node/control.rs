@@ -377,6 +377,7 @@ pub(crate) fn status<D: Disk, N: Listener>(hot: &Hot<N, D>, now: Now) -> Vec<u8>
         "subscribers": subscribers,
         "services": services,
         "readers": reader_view::status(core),
+        "gateways": hot.gateways.groups(core, now),
         "troubled_gateways": hot.gateways.status(now),
         "expected": super::starts::expected(core.ledger()),
         "unattributed_outputs": unattributed.admitted + unattributed.repeated + unattributed.voted,

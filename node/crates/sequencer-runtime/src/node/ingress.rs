@@ -185,7 +185,7 @@ pub(crate) fn take_in<D: Disk>(
             }
             Ask::Command(command) if permitted.is_ok() && gateway_reports::of(&command).is_some() => {
                 if let Some(trouble) = gateway_reports::of(&command) {
-                    desk.gateways.note(&trouble, desk.now);
+                    desk.gateways.note(&trouble, desk.replica.core(), desk.now);
                 }
                 match service_view::confirm(desk.replica) {
                     Ok(answer) => desk.answers.answer_read(asker, answer, Ok(json!({"outcome": "found"}))),
