@@ -2,7 +2,7 @@
 
 pub use sequencer_wire::VOTERS_MAX;
 use sequencer_wire::{
-    ClusterId, FRAME_BYTES_MAX, HEADER_BYTES, Member, MemberRole, Members, Membership, NodeId,
+    ClusterId, ClusterVersion, FRAME_BYTES_MAX, HEADER_BYTES, Member, MemberRole, Members, Membership, NodeId,
 };
 use thiserror::Error;
 
@@ -27,6 +27,8 @@ pub struct Config {
     pub voters: Vec<NodeId>,
     /// Data UUIDs of the initial voters, as far as they are known. While the UUID of a voter is unknown, the loss of its disk is not detected.
     pub identities: Vec<(NodeId, [u8; 16])>,
+    /// Newest version at which this node, as the first leader, lets a new cluster begin. A cluster that has begun ignores it.
+    pub first_version: ClusterVersion,
     /// Shortest time without a leader before a follower campaigns, in ns. Each wait is random, between one and two times this value.
     pub election_timeout_ns: u64,
     /// Interval between heartbeats of a leader, in ns; at most a third of the election timeout.
@@ -87,6 +89,7 @@ impl Config {
             uncommitted_bytes_max: 8 << 20,
             data: [0; 16],
             identities: Vec::new(),
+            first_version: ClusterVersion::FIRST,
             sessions_max: 100_000,
             session_timeout_ns_min: 100_000_000,
             session_timeout_ns_max: 3_600_000_000_000,

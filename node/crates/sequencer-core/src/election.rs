@@ -172,6 +172,7 @@ impl Core {
         self.append_new_term(now);
         self.record_restore(now);
         self.start_leadership();
+        self.begin_new_cluster(now);
         self.round += 1;
         self.heartbeat_deadline_ns = now.monotonic_ns + self.config.heartbeat_ns;
         self.commit_deadline_ns = u64::MAX;

@@ -5,6 +5,7 @@
 //!    archived, the archiver must support it too: it computes the ledger, and would stop at the frame. Every archiver supports version 2.
 //! 3. A member may be downgraded just then, or an old one may be added later. A leader sends neither log nor snapshot to such a member.
 //! 4. Before a member stores the frame, or a snapshot behind it, the runtime marks its data, so that older releases refuse to open them.
+//! 5. A new cluster needs no finalization: its first leader appends that frame before it admits anything.
 //!
 //! Invariant: no member ever holds a log whose version it does not support. The first release would ignore the frame, and save snapshots without the version.
 
@@ -14,6 +15,7 @@ use sequencer_wire::{Body, ClusterVersion, FrameKind, LogEnd, NodeId};
 use crate::admission::{Head, Ruling};
 use crate::core::Core;
 use crate::effect::Outgoing;
+use crate::election::NEW_TERM_FRAME_BYTES;
 use crate::event::Now;
 use crate::refusal::Refusal;
 use crate::reply::Outcome;
@@ -46,6 +48,22 @@ impl Core {
     /// Newest checkpoint that this process has appended. Those that it replayed at its start do not count, so each restart needs a new comparison.
     pub fn checkpoint(&self) -> Option<Checkpoint> {
         self.checkpoint
+    }
+
+    /// Lets a new cluster begin at the newest version that its founders have announced. A founder that has not connected yet counts as a later member does.
+    ///
+    /// Invariant: only a log of nothing but `new_term` frames gets a version without a request. So an upgrade, a restore and a member with an empty disk never
+    /// raise one, and a leader that is lost between its first two frames leaves the decision to the next.
+    pub(crate) fn begin_new_cluster(&mut self, now: Now) {
+        if self.log.end().0 != (self.terms.len() * NEW_TERM_FRAME_BYTES) as u64 {
+            return;
+        }
+        let announced = self.config.voters.iter().filter_map(|id| self.version_of(*id));
+        let version = announced.fold(self.config.first_version, Ord::min);
+        if version > self.ledger.version() {
+            // Only thousands of terms without a commit leave no room. Such a cluster is finalized like an upgraded one.
+            let _ = self.append_version(version, now);
+        }
     }
 
     pub(crate) fn admit_finalization(&mut self, version: ClusterVersion, now: Now) -> Ruling {

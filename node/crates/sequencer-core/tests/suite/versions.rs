@@ -2,8 +2,8 @@
 //!
 //! In: clusters on a network that the test controls. Checked: refusals with their values, what outdated members receive, and the version of snapshots.
 
-use crate::kit::{Cluster, message};
-use sequencer_core::{Outcome, Refusal, Request, Snapshot};
+use crate::kit::{Cluster, Node, config, message};
+use sequencer_core::{Config, Outcome, Refusal, Request, Snapshot};
 use sequencer_wire::{BodyError, ClusterVersion, FrameKind, NodeId, Position, RecordEnvelope};
 
 const OLD: ClusterVersion = ClusterVersion::FIRST;
@@ -30,6 +30,56 @@ fn ask(cluster: &mut Cluster, request: Request<'_>) -> Result<Outcome, Refusal> 
 
 fn versions(cluster: &Cluster) -> Vec<ClusterVersion> {
     cluster.nodes.iter().map(|node| node.core.ledger().version()).collect()
+}
+
+/// Three founders with empty logs. The third has announced `third`, or has not connected yet.
+fn founders(third: Option<ClusterVersion>) -> Cluster {
+    let founder = |id| Node::new(Config { first_version: NEW, ..config(id, 3) });
+    let mut cluster = Cluster::of((1..=3).map(founder).collect());
+    (1..=2).for_each(|id| announce(&mut cluster, id, NEW));
+    match third {
+        Some(version) => announce(&mut cluster, 3, version),
+        None => cluster.crash(3),
+    }
+    cluster
+}
+
+#[test]
+fn a_new_cluster_begins_at_the_newest_version_of_its_founders() {
+    for version in [NEW, ClusterVersion::STRICT, OLD] {
+        let mut cluster = founders(Some(version));
+        cluster.elect(1);
+        assert_eq!(versions(&cluster), [version; 3]);
+    }
+}
+
+#[test]
+fn a_late_founder_gets_the_log_once_it_supports_the_version() {
+    let mut cluster = founders(None);
+    cluster.elect(1);
+    cluster.restart(3);
+    for (announced, has) in [(ClusterVersion::STRICT, OLD), (NEW, NEW)] {
+        announce(&mut cluster, 3, announced);
+        cluster.heartbeat(1);
+        cluster.settle();
+        assert_eq!(versions(&cluster), [NEW, NEW, has]);
+    }
+}
+
+#[test]
+fn a_later_leader_decides_the_version_only_while_the_log_has_nothing_but_terms() {
+    for (has_begun, version) in [(false, NEW), (true, OLD)] {
+        let mut cluster = founders(Some(OLD));
+        cluster.elect(1);
+        if has_begun {
+            cluster.heartbeat(1);
+            cluster.settle();
+        }
+        announce(&mut cluster, 3, NEW);
+        cluster.crash(1);
+        cluster.elect(2);
+        assert_eq!(versions(&cluster)[1..], [version; 2]);
+    }
 }
 
 #[test]

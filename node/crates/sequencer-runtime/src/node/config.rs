@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use sequencer_core::Config;
 use sequencer_protocol::{ADDRESS_BYTES_MAX, Credential, IDENTITY_BYTES_MAX, Keys, Role, SECRET_BYTES_MIN};
 use sequencer_storage::{Durability, Options};
-use sequencer_wire::{ClusterId, NodeId};
+use sequencer_wire::{ClusterId, ClusterVersion, NodeId};
 use serde::Deserialize;
 
 use crate::node::error::NodeError;
@@ -31,6 +31,9 @@ pub(crate) struct NodeConfig {
     pub(crate) idle: Idle,
     pub(crate) insecure: bool,
     pub(crate) founders: Vec<Founder>,
+    /// See [`Config::first_version`]. It is no field of the file.
+    #[serde(default)]
+    pub(crate) first_version: u8,
     pub(crate) peers: Vec<PeerAddress>,
     pub(crate) credentials: Vec<CredentialFile>,
     pub(crate) limits: Limits,
@@ -217,6 +220,7 @@ impl NodeConfig {
         let founders = self.founders.iter().map(|founder| NodeId(founder.id)).collect();
         let mut core = Config::new(self.cluster_id(), NodeId(self.node), founders, seed);
         core.identities = self.founders.iter().map(|founder| (NodeId(founder.id), founder.data.0)).collect();
+        core.first_version = ClusterVersion::announced(self.first_version);
         core.election_timeout_ns = self.timing.election_timeout_ms.saturating_mul(1_000_000);
         core.heartbeat_ns = self.timing.heartbeat_ms.saturating_mul(1_000_000);
         // A sleeping loop wakes after a millisecond at the earliest, so it reports commits without delay.
