@@ -70,11 +70,11 @@ def replica(cluster, code, number, *options):
 
 @pytest.fixture(scope="module")
 def replicas(cluster, directory, admin):
-    """Run two replicas that have booked some deposits; yield their metrics addresses."""
+    """Run two replicas that have booked some deposits, and outvote a third; yield their metrics addresses."""
     addresses = [f"127.0.0.1:{port}" for port in free_ports(2)]
     with ExitStack() as stack:
         for number, address in enumerate(addresses, 1):
-            stack.enter_context(replica(cluster, directory, number, "--metrics", address))
+            stack.enter_context(replica(cluster, directory, number, "--metrics", address, "--replicas", "3"))
         for number in (1, 2):
             wait_for_replica(admin.leader_endpoint, "accounts", number)
         deposit(cluster, [("ann", 500), *((f"a{number % 50}", number % 100) for number in range(1999))])

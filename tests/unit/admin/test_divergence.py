@@ -111,6 +111,24 @@ def test_other_code_continues_behind_the_last_answer_and_rewrites_no_past(desk, 
     assert (desk.service.health().state, desk.hosts[2].mode) == ("up", Mode.STANDBY)
 
 
+@pytest.mark.parametrize(("replicas", "running"), [(0, 2), (2, 3)], ids=["no count", "an extra replica"])
+def test_the_fastest_replica_does_not_go_on_without_a_known_majority(desk, replicas, running):
+    desk.settings = {"replicas": replicas}
+    hosts = [
+        desk.start(FreeTill, 1, number, may_fail=True, standby=False) for number in range(1, running + 1)
+    ]
+    desk.programs[1].is_paused = True
+    for host in hosts[1:]:
+        host.kernel.machine(FreeTill).cents = -7
+    assert desk.deposit(100) == 93
+    desk.programs[1].is_paused = False
+    desk.cluster.run_until(lambda: hosts[1].mode is Mode.CONTRADICTING)
+    assert desk.deposit(100) == 93
+    desk.start(FreeTill, 2, 9, settings={"replicas": 1})
+    assert DISPUTED_ANSWERS in desk.follow(steps(desk)["service canary promote"])
+    assert desk.deposit(100) == 300
+
+
 @pytest.mark.parametrize("outputs", [0, 1, 3])
 def test_a_state_that_contradicts_the_log_crosses_only_with_consent(desk, outputs):
     counter, is_first = itertools.count(1), iter([True])

@@ -96,7 +96,7 @@ def report(replica: int, what: Diverged = Diverged.OUTPUT) -> Divergence:
 @pytest.mark.parametrize(
     ("replicas", "reporters", "halts"),
     [
-        (0, [2, 3], False),
+        (0, [2], True),
         (2, [], False),
         (2, [2], True),
         (3, [2], False),
@@ -105,6 +105,11 @@ def report(replica: int, what: Diverged = Diverged.OUTPUT) -> Divergence:
         (4, [2, 3], True),
         (5, [2, 3], False),
         (2, [1], False),
+        (0, [1], False),
+        (1, [2], True),
+        # The extra replica of a rolling restart has the number 63.
+        (2, [63], True),
+        (3, [2, 63], True),
     ],
 )
 def test_a_service_halts_when_half_of_its_replicas_differ_from_the_log(

@@ -1,10 +1,10 @@
 """Decides which replicas stop when their outputs or digests differ.
 
 1. A replica whose output or digest differs from the log reports this in the log, sends nothing more, and stops.
-2. The other replicas continue while fewer than half of all replicas have reported in the current epoch: then the log
-   contains the outputs of the majority. With half of them or more, the correct output is unknown, so all replicas of
-   the active version stop. Of two replicas, one report is enough. If the number of replicas is not configured, the
-   others continue.
+2. The other replicas continue only while more than half of the configured number have not reported in the current
+   epoch: then the log contains the outputs of the majority. Otherwise the correct output is unknown, so all replicas of
+   the active version stop. Of two replicas, or of an unknown number, one report is enough. An extra replica, as in a
+   rolling restart, can add a report, but never adds to the majority.
 3. Reports are part of the state, so a restarted replica stops again. They count only in their own epoch: the service
    continues with the next one, whose version an operator has chosen. So a replica reads the whole log before it stops,
    and sends nothing in the meantime.
@@ -108,15 +108,16 @@ def halt_error(
     Args:
         reported: Reports of the current epoch, by replica.
         replica: Number of this replica, whose own report alone does not halt it; None if it does.
-        replicas: Number of replicas; 0 if it is not configured.
+        replicas: Number of replicas; 0 if it is not configured, and then one report is enough.
     """
     others = [one for number, one in reported.items() if number != replica]
-    if replicas == 0 or not others or 2 * len(reported) < replicas:
+    if not others or _has_majority(reported, replicas):
         return None
     first = min(others, key=lambda one: (one.cause, one.replica))
     names = ", ".join(map(str, sorted(reported)))
+    total = f"{replicas} " if replicas >= len(reported) else ""
     return _error(
-        f"The service halts: {len(reported)} of its {replicas} replicas diverged from the log in epoch {first.epoch} "
+        f"The service halts: {len(reported)} of its {total}replicas diverged from the log in epoch {first.epoch} "
         f"(replica numbers: {names}), first at {first.cause}.",
         first,
         Step("Replay the log up to there to find out which side is correct."),
@@ -132,10 +133,14 @@ def first_doubt(reported: Mapping[int, Divergence], *, replicas: int) -> int:
         reported: Reports of one epoch, by replica.
         replicas: Number of replicas; 0 if it is not configured, and then one report is enough.
     """
-    if not reported or 2 * len(reported) < replicas:
+    if not reported or _has_majority(reported, replicas):
         return NOWHERE
     # A report about an output has its position. A wrong digest may be as old as the state.
     return min(one.cause if one.what is Diverged.OUTPUT else 0 for one in reported.values())
+
+
+def _has_majority(reported: Mapping[int, Divergence], replicas: int) -> bool:
+    return 2 * len(reported) < replicas
 
 
 def read_report(item: Input) -> Divergence:

@@ -66,8 +66,7 @@ class Recovery:
         # The leader's answer may be older than the service or the finalization. A strict epoch needs a later version.
         has_records = found is not None and found.cluster_version >= SWITCH_CLUSTER_VERSION
         return (
-            self._settings.replicas > 0
-            and (has_records or self._follower.kernel.skipping.is_strict)
+            (has_records or self._follower.kernel.skipping.is_strict)
             and not self._snapshots.code.names_other_code
             and self._follower.kernel.epoch > self._given_up
         )

@@ -46,8 +46,8 @@ class _Replica:
         _option(
             "Replica",
             "--replicas",
-            "Number of replicas of this version; 0 if unknown. It determines which ones halt after a divergence, and "
-            "how many reports a canary needs.",
+            "Number of replicas of this version; 0 if unknown. From 3 on, the others continue if one diverges. A "
+            "canary needs this many reports.",
             metavar="COUNT",
             min=0,
         ),
