@@ -301,6 +301,17 @@ def test_a_version_that_recomputes_needs_consent_to_skip_past_messages():
     assert verdict(service, may_lose=("*",)).is_ready
 
 
+def test_a_violation_blocks_a_switch_unless_the_active_version_has_it_too():
+    inherited = {"violations": ["Till.adds_up returns False"], "broken": []}
+    violating = active(violated=("Till.adds_up",))
+    assert verdict(view(violating, standby(2, found=inherited))).is_ready
+    for service in (
+        view(active(violated=("Till.other",)), standby(2, found=inherited)),
+        view(violating, standby(2, found=inherited | {"broken": ["Till.adds_up"]})),
+    ):
+        assert [one.code for one in verdict(service).problems] == ["invariant_violated"]
+
+
 def test_a_canary_without_a_round_may_rehearse_whatever_it_has_compared():
     assert verdict(view(active(), standby(2, rounds=[], found={"messages": {}}))).may_rehearse
     assert not verdict(view(active(), standby(2, found={"messages": {}}))).may_rehearse

@@ -7,17 +7,12 @@ import msgspec
 
 from sequencer._wordings import Wording
 from sequencer.canary._comparison import DIFFERENCES_KEPT, Comparison
-from sequencer.canary._report import CanaryReport, MessageCount
+from sequencer.canary._report import CanaryReport, MessageCount, invariant_of
 from sequencer.canary._round import Result
 from sequencer.canary.differences import Mismatch
 
 BROKEN: Final = " (after inputs that the new code has handled)"
 """End of the sentence about an invariant that the new code has broken by its own work."""
-
-
-def invariant_of(violation: str) -> str:
-    """Return the name of the invariant in a sentence of `Kernel.violations`; the rest may contain data of users."""
-    return violation.partition(" ")[0].rstrip(":")
 
 
 def broken_in(report: CanaryReport) -> dict[str, str]:

@@ -265,6 +265,11 @@ class CanaryReport(msgspec.Struct, frozen=True, kw_only=True):
         return sum(one.expected for one in self.messages.values())
 
 
+def invariant_of(violation: str) -> str:
+    """Return the name of the invariant in a sentence of `Kernel.violations`; the rest may contain data of users."""
+    return violation.partition(" ")[0].rstrip(":")
+
+
 def shortened(report: CanaryReport, bytes_max: int) -> CanaryReport:
     """Return a report whose examples of messages have at most this size as JSON. `unmet` says the same about it."""
     differences, mismatches = [], []

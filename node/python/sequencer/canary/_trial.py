@@ -25,10 +25,10 @@ import msgspec
 from sequencer.canary._backlog import Backlog
 from sequencer.canary._comparison import decoding_of
 from sequencer.canary._expectations import Expectation
-from sequencer.canary._findings import BROKEN, Findings, invariant_of
+from sequencer.canary._findings import BROKEN, Findings
 from sequencer.canary._pace import Pace
 from sequencer.canary._rehearsal import ContinueFrom, rehearse_in_process, rehearse_transfer
-from sequencer.canary._report import CanaryReport, MessageCount, Rehearsal, Round
+from sequencer.canary._report import CanaryReport, MessageCount, Rehearsal, Round, invariant_of
 from sequencer.canary._round import Begin, Result, RoundRunner, RoundSettings
 from sequencer.canary._running_round import RunningRound
 from sequencer.canary._workers import LocalWorker, StartWorker

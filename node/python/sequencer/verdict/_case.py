@@ -3,9 +3,11 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+import msgspec
+
 from sequencer._problems import Step
 from sequencer._records._switch_records import SWITCH_CLUSTER_VERSION, SwitchMethod
-from sequencer.canary._report import Unmet
+from sequencer.canary._report import Unmet, invariant_of
 from sequencer.node.service_view import ServiceView, SwitchOutcome
 from sequencer.verdict._values import ReplicaReport, Terms
 from sequencer.verdict.service_facts import (
@@ -79,8 +81,17 @@ def read_case(view: ServiceView, terms: Terms) -> Case:
     elif version < view.version and has_standby:
         # A replica that computes its own state since a frame switch takes no part, and does not need to.
         new = [one for one in new if one.report is None or one.report.methods or one.report.problem]
-    reports = [one.report for one in new if one.report is not None]
+    violated = {name for one in old if one.report is not None for name in one.report.violated}
+    reports = [_without_inherited(one.report, violated) for one in new if one.report is not None]
     return Case(view, version, run_by, replicas, old, new, reports, is_halted)
+
+
+def _without_inherited(report: ReplicaReport, violated: set[str]) -> ReplicaReport:
+    """Drop the violations that the active version has too, unless the new code has caused them itself."""
+    if (canary := report.canary) is None or not (inherited := violated.difference(canary.broken or ())):
+        return report
+    own = [one for one in canary.violations if invariant_of(one) not in inherited]
+    return msgspec.structs.replace(report, canary=msgspec.structs.replace(canary, violations=own))
 
 
 def _has_crossed_as_data(view: ServiceView, version: int) -> bool:

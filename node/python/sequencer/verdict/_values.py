@@ -108,6 +108,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
         rehearsed_for: Version of the last round in the stores, whose form of rows its links have; None if unknown.
         tables_at: Position of the tables that it holds as a standby; None for none.
         halt: Its halt, once the log has no way out; None before release 0.4.0. The leader copies it into its status.
+        violated: Invariants that its state violates while it is active, each as `Machine.method`.
     """
 
     version: int
@@ -146,6 +147,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
     rehearsed_for: int | None = None
     tables_at: int | None = None
     halt: Halt | None = None
+    violated: tuple[str, ...] = ()
 
 
 class Terms(msgspec.Struct, frozen=True, kw_only=True):
