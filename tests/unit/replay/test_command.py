@@ -4,6 +4,7 @@ Input: in-memory logs, written to disk like a node's log.
 """
 
 import json
+import runpy
 from pathlib import Path
 from uuid import UUID
 
@@ -11,7 +12,9 @@ import msgspec
 import pytest
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
+from sequencer.errors import SequencerError
 from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
+from sequencer.state_machine import Context, StateMachine, handles
 from sequencer.testing import Incident, MemoryLog
 from support.expected import expect
 from support.logs.files import CLUSTER, LogWriter
@@ -144,3 +147,87 @@ def test_a_written_test_replaces_no_file(tmp_path, monkeypatch, capsys, suffix):
     assert {one: one.read_text() for one in Path().glob("test_*")} == {own: "mine"}
     own.unlink()
     assert run(words) == ExitCode.OK
+
+
+@pytest.mark.parametrize("is_last", [False, True])
+@pytest.mark.parametrize(
+    ("machine", "what"),
+    [("Shop", None), ("Wrong", "output"), ("Silent", "output"), ("Chatty", "output"), ("Touchy", "stop")],
+)
+def test_the_outputs_behind_the_end_are_compared_for_the_inputs_before_it(
+    tmp_path, capsys, machine, what, is_last
+):
+    log = MemoryLog()
+    log.start(Shop)
+    fill(log, count=3)
+    at = log.publish(Order("tea", 77))
+    fill(log, count=0 if is_last else 3)
+    record(log.frames, tmp_path)
+    answer_at = next(one.position for one in log.frames if one.position > at)
+    words = ["replay", f"{Shop.__module__}:{machine}", f"--log={tmp_path}", "-ojson"]
+    assert run([*words, f"--to={at}"]) == ExitCode.OK
+    assert json.loads(capsys.readouterr().out)["outputs"] == 3
+    code, facts = run([*words, f"--to={answer_at}"]), json.loads(capsys.readouterr().out)
+    if what is None or (machine == "Chatty" and is_last):
+        # At the end of the log, a further output may still come.
+        assert (code, facts["outputs"], facts["waiting"]) == (ExitCode.OK, 4, int(what is not None))
+    else:
+        assert (code, facts["difference"]["what"], facts["difference"]["cause"]) == (
+            ExitCode.DIFFERENT,
+            what,
+            at,
+        )
+
+
+def test_a_search_for_the_last_outputs_that_gives_up_proves_nothing(tmp_path, capsys, monkeypatch):
+    log = MemoryLog()
+    log.start(Shop)
+    fill(log, count=3)
+    at = log.publish(Order("tea", 77))
+    record(log.frames, tmp_path)
+    monkeypatch.setattr("sequencer.replay._later_log._SEARCH_BYTES", 0)
+    words = ["replay", f"{Shop.__module__}:Wrong", f"--log={tmp_path}", "-ojson"]
+    assert (
+        run([*words, f"--to={next(one.position for one in log.frames if one.position > at)}"])
+        == ExitCode.FAILED
+    )
+    assert json.loads(capsys.readouterr().out)["problem"]["code"] == "not_compared"
+    assert run(words) == ExitCode.DIFFERENT
+
+
+class Counter(StateMachine, on_error="halt"):
+    """Emits nothing. A test changes its rule."""
+
+    total: int = 0
+
+    @handles(Order)
+    def order(self, order: Order, ctx: Context) -> None:
+        self.total += 100 // (order.count - OFFSET)
+
+
+class AtomicCounter(StateMachine, atomic=True, on_error="refuse"):
+    total: int = 0
+
+    @handles(Order)
+    def order(self, order: Order, ctx: Context) -> None:
+        self.total += 100 // (order.count - OFFSET)
+
+
+OFFSET = 0
+
+
+@pytest.mark.parametrize("wrong", [5, 3], ids=["raises", "books another amount"])
+@pytest.mark.parametrize("machine", [Counter, AtomicCounter])
+def test_a_written_test_fails_until_a_handler_without_outputs_is_right(tmp_path, monkeypatch, machine, wrong):
+    log = MemoryLog()
+    log.start(machine)
+    at = log.publish(Order("tea", 5))
+    record(log.frames, tmp_path)
+    monkeypatch.chdir(tmp_path)
+    with monkeypatch.context() as fault:
+        fault.setitem(globals(), "OFFSET", wrong)
+        assert run(["replay", f"{__name__}:{machine.__name__}", "--log=.", f"--test-at={at}"]) == ExitCode.OK
+        written = runpy.run_path(f"test_input_{at}.py")[f"test_the_input_at_{at}"]
+        with pytest.raises(SequencerError if wrong == 5 else AssertionError):
+            written()
+    written()

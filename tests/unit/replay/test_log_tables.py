@@ -10,6 +10,7 @@ import msgspec
 import pyarrow.parquet as pq
 import pytest
 from sequencer._native import LogWriter
+from sequencer._problems import problem_of
 from sequencer.cli.app import run
 from sequencer.errors import RejectedError
 from sequencer.replay import RecordedLog
@@ -50,13 +51,17 @@ class Close(msgspec.Struct, frozen=True):
 
 @pytest.fixture
 def log(tmp_path: Path) -> RecordedLog:
+    return write_log(tmp_path, msgspec.msgpack.encode(Order(())), 2)
+
+
+def write_log(tmp_path: Path, last: bytes, version: int) -> RecordedLog:
     built, encode = LogBuilder(), msgspec.msgpack.encode
     built.add(FrameKind.MESSAGE, encode(Close()), schema=(2, 1))
     built.add(FrameKind.MESSAGE, encode(Fill(Decimal("0.10"))), schema=(1, 1))
     built.message()
     built.time_ns += 999
     built.add(FrameKind.OUTPUT, encode(Order((), Side.BUY, tags={"ü": 1})), schema=(1, 2), source=7, cause=72)
-    built.add(FrameKind.MESSAGE, b"\xc1", schema=(1, 2))
+    built.add(FrameKind.MESSAGE, last, schema=(1, version))
     writer = LogWriter(tmp_path / "log", str(uuid4()), Position(0), Term(0))
     writer.append(built.data)
     writer.finish()
@@ -67,9 +72,9 @@ def test_one_class_has_a_column_for_each_field(log: RecordedLog) -> None:
     assert log.to_arrow(Order).drop_columns(["position", "time"]).to_pydict() == {
         "cause": [0, 72, 0],
         "source_id": [0, 7, 0],
-        "fills": [[{"price": Decimal("0.10")}], [], None],
+        "fills": [[{"price": Decimal("0.10")}], [], []],
         "side": [None, "BUY", None],
-        "message.time": [NOON, NOON, None],
+        "message.time": [NOON, NOON, NOON],
         "tags": [None, '{"ü":1}', None],
     }
 
@@ -105,9 +110,13 @@ def test_the_command_chooses_the_column_for_decimals(log: RecordedLog, places: s
     assert not kind or f"price: {kind}" in str(pq.read_schema(file).field("fills").type)
 
 
-def test_uncommitted_messages_are_left_out(log: RecordedLog) -> None:
-    log.committed = Position(72)
-    assert log.to_parquet(log.path / "empty.parquet", Order, Close) == 0
+def test_messages_that_may_be_committed_fail_the_export(log: RecordedLog) -> None:
+    log.committed, file = log.to_arrow(Order)["position"][-1].as_py(), log.path / "orders.parquet"
+    with pytest.raises(RejectedError) as raised:
+        log.to_parquet(file, Order)
+    problem = problem_of(raised.value)
+    assert (problem.code, problem.facts["messages"], file.exists()) == ("export_incomplete", 1, False)
+    assert log.to_parquet(file, Order, until=problem.facts["position"]) == 2
 
 
 def test_a_module_is_exported_in_the_order_of_the_log(log: RecordedLog, tmp_path: Path) -> None:
@@ -119,13 +128,37 @@ def test_a_module_is_exported_in_the_order_of_the_log(log: RecordedLog, tmp_path
     assert run([*words, str(tmp_path / "missing" / "all.parquet")]) == 1
 
 
-def test_messages_without_a_row_or_without_fields_are_reported(log, caplog):
-    log.committed = log.to_arrow(Order)["position"][-1].as_py()
-    (undecodable,) = caplog.messages
-    expect(undecodable, numbers=True)
-    caplog.clear()
-    assert len(log.to_arrow(Order)) == 2
-    expect("\n".join(caplog.messages), numbers=True)
+@pytest.mark.parametrize(
+    ("payload", "version"),
+    [
+        pytest.param(b"\xc1", 2, id="no msgpack"),
+        pytest.param(msgspec.msgpack.encode([[]]), 3, id="a newer version"),
+        pytest.param(msgspec.msgpack.encode([[], None, NOON, None, "JPY"]), 2, id="a further field"),
+        pytest.param(msgspec.msgpack.encode([[{"price": "1", "currency": "JPY"}]]), 2, id="an inner field"),
+        pytest.param(
+            msgspec.msgpack.encode({"price": "1", "currency": "JPY"}), 1, id="a field before the upcaster"
+        ),
+    ],
+)
+def test_a_missing_value_fails_the_export_and_the_advice_leaves_out_only_that_message(
+    tmp_path, capsys, payload, version
+):
+    write_log(tmp_path, payload, version)
+    file, before = tmp_path / "orders.parquet", set(tmp_path.iterdir())
+    words = ["log", "export", f"--types={__name__}:Order", f"--log={tmp_path}", str(file), "-ojson"]
+    assert run(words) == 1
+    problem = msgspec.json.decode(capsys.readouterr().err.splitlines()[0])["problem"]
+    assert (problem["code"], set(tmp_path.iterdir())) == ("export_incomplete", before)
+    for option, fact, rows in (("--to", "position", 2), ("--from", "end", 0)):
+        assert run([*words, option, str(problem["facts"][fact])]) == 0
+        assert len(pq.read_table(file)) == rows
+
+
+def test_a_message_from_before_a_new_field_gets_its_default(tmp_path):
+    assert (
+        write_log(tmp_path, msgspec.msgpack.encode([[]]), 2).to_arrow(Order)["message.time"][2].as_py()
+        == NOON
+    )
 
 
 def test_the_type_names_the_column_also_if_classes_share_a_name(log):

@@ -48,7 +48,8 @@ def export(
     """Write the committed messages and outputs of some classes to a Parquet file, one row each. Needs pyarrow.
 
     With one class, each field is a column. With several, each class is a column, and `type` names the filled one.
-    The log from before a trim or a restore is read from the stores. If they lack it, the command fails.
+    The log from before a trim or a restore is read from the stores. If a row or a value would be missing,
+    the command fails, and writes no file.
     A cluster of `sequencer dev` is read from the disk of its most advanced node, so it need not run.
 
     Example: sequencer log export booked.parquet --class Booked

@@ -82,7 +82,7 @@ class Inspection:
         """Examine the state at the end of a replay."""
         from sequencer.replay.inspection import debug_input, write_failing_test
 
-        kernel, proof = state_at(found, until, log)
+        kernel, proof = state_at(found, until)
         if proof.doubt:
             print_note(proof.doubt)
         if self.show:
@@ -115,13 +115,12 @@ class Proof(NamedTuple):
     doubt: str
 
 
-def state_at(found: "ServiceReplay", until: int | None, log: "LogHistory") -> "tuple[Kernel, Proof]":
-    """Return the kernel of a replay that should end at a position, and compare its last outputs.
+def state_at(found: "ServiceReplay", until: int | None, _log: object = None) -> "tuple[Kernel, Proof]":
+    """Return the kernel of a replay that should end at a position, and how far the log proves its state.
 
     Raises:
         FailedError: The replay has ended elsewhere, or its state cannot be examined.
     """
-    from sequencer.replay._later_log import LaterOutputs, compare_later
     from sequencer.state_machine import Kernel
 
     kernel, report, facts = found.kernel, found.report, {"service": found.name}
@@ -136,15 +135,14 @@ def state_at(found: "ServiceReplay", until: int | None, log: "LogHistory") -> "t
             "Use the code and the --version of the epoch there, and a position outside of the switch."
         )
         raise Problem("state_not_shown", text, facts, (step,)).error(FailedError)
-    later, doubt = compare_later(kernel, log, report.service) or LaterOutputs(0, None, not report.waiting), ""
-    differs_at = later.differs_at if report.difference is None else report.difference.position
+    differs_at, doubt = None if report.difference is None else report.difference.position, ""
     if differs_at is not None:
         doubt = f"This code differs from the log at {differs_at}."
     elif not found.is_active or not (report.is_from_export or all(one.is_own for one in report.epochs)):
         doubt = "Another version answered a part of this log, so it may have had another state."
-    elif not later.is_complete:
+    elif report.waiting or not report.is_end_compared:
         doubt = "The log does not prove the effects of the last inputs: their answers come much later, or not yet."
-    return kernel, Proof(report.outputs + later.compared, differs_at, doubt)
+    return kernel, Proof(report.outputs, differs_at, doubt)
 
 
 def ask_state(kernel: "Kernel", query: msgspec.Struct, module: str) -> tuple[str, object, str]:

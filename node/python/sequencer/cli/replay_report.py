@@ -152,10 +152,11 @@ def print_report(report: "ReplayReport", service: str) -> None:
             f"The state before position {violation.position} (epoch {violation.epoch}) violates an invariant:",
         )
         print_text(*(f"  {text}" for text in violation.invariants))
-    if report.is_equal and (report.outputs or report.digests):
+    if report.is_equal and report.is_end_compared and (report.outputs or report.digests):
         omitted = len(report.epochs) - len(own)
         where = f" in {len(own)} of {len(report.epochs)} epochs" if omitted else ""
         where += f" from epoch {first} on" if first > 1 else ""
+        where += ", as far as the log has outputs" if report.waiting else ""
         left_out = sum(share.left_out for share in report.epochs)
         print_text(
             f"All equal{where}{f', but {left_out} outputs of a take-over were not compared' if left_out else ''}."

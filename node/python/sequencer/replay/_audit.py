@@ -23,6 +23,7 @@ from sequencer.errors import FailedError
 from sequencer.replay._chains import Chain, plan_chains
 from sequencer.replay._code import Code
 from sequencer.replay._epochs import Entry, Epoch, Epochs, LoggedRecord
+from sequencer.replay._later_log import find_later_skips
 from sequencer.replay._log_history import LogHistory, Survey
 from sequencer.replay._native_replay import AnyKernel
 from sequencer.replay._report import EpochShare, Omission, ReplayReport
@@ -48,7 +49,7 @@ class Audit:
 
     Args:
         snapshot: State at the start of the survey; None for none.
-        later_skips: Skips behind the survey, as `find_skips` returns those in it.
+        is_partial: Whether the log may go on behind the survey, with skips and outputs for the inputs in it.
 
     Attributes:
         epochs: Epochs of the survey.
@@ -65,7 +66,7 @@ class Audit:
         digests: bool,
         shadow: bool,
         watch: Watcher,
-        later_skips: dict[int, Position],
+        is_partial: bool,
     ) -> None:
         self._code, self._log, self._survey, self._snapshot = code, log, survey, snapshot
         self._has_shadow = shadow
@@ -80,8 +81,9 @@ class Audit:
             current=origin.current,
             version_of=lambda base: LogVersion.read(read_export(self._first_export(base)).number),
         )
+        later_skips = find_later_skips(log, survey.end, code.service) if is_partial else {}
         skips = later_skips | find_skips(log, survey, code.service)
-        self._scope = Scope(code, log, survey, self.epochs, skips, compare_from, digests, watch)
+        self._scope = Scope(code, log, survey, self.epochs, skips, compare_from, digests, watch, is_partial)
         self._last: Run | None = None
         """Replay that has got furthest. The others lose their kernels, so memory does not grow with the versions."""
         self._before: dict[int, Run] = {}
@@ -148,6 +150,7 @@ class Audit:
             following=sum(one.following for one in outcomes) + len(differences[1:]),
             violation=next((one.violation for one in outcomes if one.violation is not None), None),
             stopped_at=next((one.stopped_at for one in reversed(outcomes) if one.end == end), None),
+            is_end_compared=all(one.is_end_compared for one in outcomes),
             shadow=None if shadow is None else shadow.shadow_report(),
             seconds=time.perf_counter() - began_s,
         )

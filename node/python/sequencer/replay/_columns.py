@@ -64,7 +64,7 @@ class Columns:
             ) from error
         self._fields = {name: _column(info, (struct,), places) for name, info in infos.items()}
 
-    def of(self, messages: list[msgspec.Struct | None]) -> dict[str, pa.Array]:
+    def of(self, messages: list[msgspec.Struct]) -> dict[str, pa.Array]:
         """Return one array for each field.
 
         Raises:
@@ -72,10 +72,7 @@ class Columns:
         """
         arrays = {}
         for name, (kind, convert) in self._fields.items():
-            try:
-                values = list(map(attrgetter(name), messages))
-            except AttributeError:
-                values = [getattr(one, name, None) for one in messages]
+            values = list(map(attrgetter(name), messages))
             if convert is None:
                 values = [None if one is UNSET else one for one in values]
             try:

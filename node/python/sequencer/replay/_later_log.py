@@ -10,17 +10,19 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from sequencer._records._bodies import is_take_over
 from sequencer.errors import SequencerError
 from sequencer.hosting.service_frames import frames_of_service
 from sequencer.replay._log_history import LogHistory
 from sequencer.replay._pending_outputs import PendingOutputs
 from sequencer.state_machine import Input, Kernel
-from sequencer.state_machine.inputs import AT, CAUSE, EPOCH, KIND, SEQUENCE
+from sequencer.state_machine.inputs import AT, CAUSE, EPOCH, KIND, PAYLOAD, SEQUENCE
 from sequencer.state_machine.skips import find_skip_keys
 from sequencer.types import FrameKind, Position
 
 _BATCH_BYTES: Final = 1 << 20
 _SEARCH_BYTES: Final = 256 << 20
+_PASSING: Final = (FrameKind.PROGRESS, FrameKind.OUTPUT_END)
 
 
 class LaterOutputs(NamedTuple):
@@ -65,31 +67,65 @@ def find_later_skips(log: LogHistory, end: Position, service: int) -> dict[int, 
     return found
 
 
+def find_later_continuation(
+    log: LogHistory, end: Position, service: int, *, epoch: int, stop: Position
+) -> Position | None:
+    """Return the position of a frame behind `end` which proves that an epoch has got past the input at `stop`."""
+    for frame in _Search(log, end, service):
+        kind = frame[KIND]
+        if _is_take_over(frame) or (kind == FrameKind.OUTPUT and frame[EPOCH] > epoch):
+            break
+        is_past = (
+            frame[CAUSE] >= stop if kind == FrameKind.OUTPUT else kind in _PASSING and frame[CAUSE] > stop
+        )
+        if is_past and frame[EPOCH] == epoch:
+            return Position(frame[AT])
+    return None
+
+
+def read_later(
+    pending: PendingOutputs, log: LogHistory, service: int, *, end: Position, applied: Position
+) -> bool:
+    """Compare the outputs behind `end` whose inputs lie before `applied`. Return False if the search gives up.
+
+    Outputs stay in `pending` if the log ends without them, or if another version answers in their place.
+    """
+    search, newest = _Search(log, end, service), max(pending.epochs)
+    for frame in search:
+        kind, epoch, is_behind = frame[KIND], frame[EPOCH], frame[CAUSE] >= applied
+        if _is_take_over(frame) and epoch in pending.epochs:
+            return True
+        if kind in (FrameKind.OUTPUT, FrameKind.OUTPUT_END) and epoch in pending.epochs and not is_behind:
+            pending.read([frame])
+            continue
+        is_over = kind in (FrameKind.OUTPUT, FrameKind.OUTPUT_END) and (
+            epoch > newest or epoch in pending.epochs
+        )
+        # Progress may be ahead of the outputs that it counts.
+        is_passed = kind == FrameKind.PROGRESS and epoch in pending.epochs and is_behind
+        if is_over or (is_passed and frame[SEQUENCE] <= pending.last_k.get(epoch, 0)):
+            pending.end(frame[AT], min(epoch, newest), frame[SEQUENCE], min(applied, frame[CAUSE]))
+            return True
+    return search.is_at_end
+
+
 def compare_later(kernel: Kernel, log: LogHistory, service: int) -> LaterOutputs | None:
     """Compare the outputs for the inputs that a kernel has applied; None if it does not hold its last ones."""
     if kernel.is_observer or not kernel.is_in_charge or kernel.divergence is not None:
         return None
     epoch, position, waiting = kernel.epoch, Position(kernel.position), kernel.outbox_len
-    pending, search = PendingOutputs([epoch]), _Search(log, position, service)
+    pending = PendingOutputs([epoch])
+    kernel.rewind()
     while (batch := kernel.outputs(_BATCH_BYTES)) is not None:
         pending.expect(one for one in batch.records if batch.epoch == epoch)
     if len(pending) != waiting:
         # A switch of versions has taken them.
         return None
-    pending.last_k[epoch], has_passed = kernel.admitted[1] if kernel.admitted[0] == epoch else 0, False
-    for frame in search:
-        kind, is_behind = frame[KIND], frame[CAUSE] >= position
-        if frame[EPOCH] != epoch:
-            continue
-        if kind == FrameKind.OUTPUT and not is_behind:
-            pending.read([frame])
-        # Progress may be ahead of the outputs that it counts.
-        elif kind in (FrameKind.OUTPUT, FrameKind.OUTPUT_END) or (
-            kind == FrameKind.PROGRESS and is_behind and frame[SEQUENCE] <= pending.last_k[epoch]
-        ):
-            pending.end(frame[AT], epoch, frame[SEQUENCE], position)
-            has_passed = True
-        if has_passed or pending.first is not None:
-            break
+    pending.last_k[epoch] = kernel.admitted[1] if kernel.admitted[0] == epoch else 0
+    is_read = read_later(pending, log, service, end=position, applied=position)
     differs_at = None if pending.first is None else pending.first.position
-    return LaterOutputs(waiting - len(pending), differs_at, has_passed or (search.is_at_end and not pending))
+    return LaterOutputs(waiting - len(pending), differs_at, is_read and not pending)
+
+
+def _is_take_over(frame: Input) -> bool:
+    return frame[KIND] == FrameKind.DIVERGENCE_REPORT and is_take_over(frame[PAYLOAD])

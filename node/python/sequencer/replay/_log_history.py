@@ -5,7 +5,6 @@ finds the end of the log, its terms, and the frames about one service. The secon
 The log from before a trim or a restore comes from object stores; see `_earlier_log`.
 """
 
-import logging
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from importlib.util import find_spec
@@ -16,16 +15,15 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 import msgspec
 
 from sequencer._native import Frame
+from sequencer._problems import Problem, Step
 from sequencer._records._bodies import registered_names
 from sequencer._records._switch_records import ExportPart, read_frame
-from sequencer.errors import ConfigError
+from sequencer.errors import ConfigError, RejectedError
 from sequencer.replay._earlier_log import EarlierLog, EarlierPart
 from sequencer.types import FrameKind, Position, Term
 
 if TYPE_CHECKING:
     import pyarrow
-
-_LOG = logging.getLogger(__name__)
 
 SURVEYED_KINDS = (
     1 << FrameKind.NEW_TERM
@@ -195,9 +193,6 @@ class LogHistory(ABC):
         The columns are `position`, `time`, `cause` and `source_id`, and then the fields of the class. With several
         classes, each one is a column of structs, and `type` names the filled one. Older versions are upcast.
 
-        Two cases log a warning: a message cannot be decoded, so that its fields are null; or the disk has such messages
-        after `committed`, which are left out.
-
         Args:
             begin: Position of the first frame to read.
             until: Position at which the last frame ends; None for the end of the committed log.
@@ -206,7 +201,8 @@ class LogHistory(ABC):
 
         Raises:
             ConfigError: pyarrow is not installed, no message class is given, or as `survey`.
-            RejectedError: A value would lose its meaning in its column.
+            RejectedError: A value would be missing, or lose its meaning in its column; or the disk of a node that does
+                not run has such messages behind `committed`.
             CorruptionError, StorageError: As `survey` and `parts`.
         """
         table = self._batches(messages, Position(begin), until, decimal_places).read_all()
@@ -284,6 +280,10 @@ class LogHistory(ABC):
         """Check the range, and return the log between two committed positions at or after `start`."""
         return self.parts(self.survey(0, begin=begin, until=until))
 
+    def _committed_now(self) -> Position | None:
+        """Return the end of the committed log; None if more than `committed` may be."""
+        return self.committed
+
     def _batches(
         self,
         messages: tuple[type[msgspec.Struct], ...],
@@ -295,6 +295,8 @@ class LogHistory(ABC):
             raise ConfigError("Tables need pyarrow. Install it: `pip install pyarrow`.", path="pyarrow")
         if not messages:
             raise ConfigError("Name at least one message class.", path="messages")
+        known = self._committed_now()
+        self.committed = known or self.committed
         if until is not None and not begin <= until <= self.committed:
             raise ConfigError(
                 f"The table cannot end at {until}: it begins at {begin}, and the log {self.place} is known to be "
@@ -307,11 +309,16 @@ class LogHistory(ABC):
         stored = self.earlier.parts(begin, None if until is None else Position(until))
         end = Position(max(first, self.committed if until is None else until))
         recent = self._committed_parts(first, end)
-        if until is None and (newer := count_rows(self.parts(self.survey(0, begin=end)), messages)):
-            _LOG.warning(
-                "The newest %d of these messages are left out, because the node has recorded its commit position only "
-                "up to %d. It does so with its next write, and when it stops.",
-                newer,
-                self.committed,
+        is_open = until is None and known is None
+        if is_open and (newer := count_rows(self.parts(self.survey(0, begin=end)), messages)):
+            text = (
+                f"Nothing is exported: the log {self.place} has {newer} of these messages behind position "
+                f"{self.committed}, and its node has not recorded whether they are committed."
             )
+            steps = (
+                Step("Export from the running cluster."),
+                Step(f"To leave these messages out, pass --to {self.committed}."),
+            )
+            facts = {"position": self.committed, "messages": newer}
+            raise Problem("export_incomplete", text, facts, steps).error(RejectedError)
         return read_batches(chain(stored, recent), messages, decimal_places)

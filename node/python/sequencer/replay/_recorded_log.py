@@ -12,6 +12,7 @@ from sequencer._native import read_log, scan_log
 from sequencer._problems import Problem, Step
 from sequencer._records._log_files import cluster_of, read_segments, read_start, read_watermark
 from sequencer._system import _paths
+from sequencer.counters import CountersError, is_counting, read_counters
 from sequencer.errors import ConfigError, CorruptionError, StorageError
 from sequencer.replay._earlier_log import EarlierLog, EarlierPart
 from sequencer.replay._log_history import SURVEYED_KINDS, LogHistory, Scanned, Survey
@@ -46,6 +47,7 @@ class RecordedLog(LogHistory):
     def __init__(self, path: str | Path, *, stores: Sequence[str] | None = None) -> None:
         path = Path(path)
         self.path = path = path / "log" if _paths.is_dir(path / "log") else path
+        self._running_commit = _commit_of_running_node(path.parent)
         try:
             self._segments = read_segments(path)
             start = read_start(path)
@@ -67,6 +69,13 @@ class RecordedLog(LogHistory):
         self.cluster = cluster_of(self._segments)
         self.place = f"in {path}"
         self.earlier = EarlierLog.of_disk(path, cluster=self.cluster, end=self.start, stores=stores)
+
+    def _committed_now(self) -> Position | None:
+        # A node records its commit position on the disk only with its next write.
+        if self._running_commit is None:
+            return None
+        written = self.survey(0, begin=max(self.committed, self.start)).end
+        return max(self.committed, min(self._running_commit, written))
 
     def _scan_recent(self, begin: Position, until: Position | None) -> Iterator[Scanned]:
         position, term = self._before(begin)
@@ -166,3 +175,13 @@ class RecordedLog(LogHistory):
             f"The log in {self.path} changed at {position} while it was being read, because its node is running. Try "
             "again."
         )
+
+
+def _commit_of_running_node(directory: Path) -> Position | None:
+    try:
+        counters = read_counters(directory)
+    except CountersError:
+        return None
+    # A node that has just started may not know the commit position yet.
+    commit = counters.values.get("commit_position", 0)
+    return Position(commit) if commit and is_counting(counters) else None

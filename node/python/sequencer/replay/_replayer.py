@@ -10,7 +10,6 @@ from sequencer.errors import ConfigError
 from sequencer.replay._audit import Audit
 from sequencer.replay._chains import Chain
 from sequencer.replay._code import Code
-from sequencer.replay._later_log import find_later_skips
 from sequencer.replay._log_history import LogHistory
 from sequencer.replay._native_replay import AnyKernel
 from sequencer.replay._report import ReplayReport
@@ -90,7 +89,8 @@ class Replayer:
             snapshot: Kernel snapshot (`Snapshot.kernel`) to start from; None for empty state at the start of the log.
             since: Without a snapshot, position of a frame from which the log is read. The replay then starts from the
                 exports behind it. None is the start of the log, or else the first position that can be read.
-            until: Position at which a frame ends; None for the end of the log.
+            until: Position at which a frame ends; None for the end of the log. The outputs for the inputs before it are
+                compared wherever they lie.
             compare_from: Position at which the comparison begins. The log before it is only applied. None compares the
                 whole log.
             on_progress: Called with `survey` or `replay`, and the position reached.
@@ -150,7 +150,7 @@ class Replayer:
             digests=self._digests,
             shadow=self._shadow,
             watch=on_progress,
-            later_skips={} if until is None else find_later_skips(log, survey.end, code.service),
+            is_partial=until is not None,
         )
         is_start_missing = (
             not audit.has_start or self._shadow or (compare_from is not None and compare_from < begin)

@@ -101,6 +101,7 @@ class ReplayReport(msgspec.Struct, frozen=True, kw_only=True):
         seconds: Duration of the replay without the survey before it.
         is_from_export: Whether the replay began at a state that the service has exported.
         violation: First state that violates an invariant; None if none does.
+        is_end_compared: False if the replay ends within the log, and the search for its last outputs has given up.
     """
 
     service: int
@@ -123,6 +124,7 @@ class ReplayReport(msgspec.Struct, frozen=True, kw_only=True):
     seconds: float
     is_from_export: bool = False
     violation: Violation | None = None
+    is_end_compared: bool = True
 
     @property
     def outputs(self) -> int:

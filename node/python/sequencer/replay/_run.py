@@ -9,6 +9,7 @@
    input, as the replicas did at the take-over.
 5. After the first difference, a second run up to the frame before it shows the output of this code. So the first run
    needs to keep no data for it.
+6. If the replay ends within the log, the outputs for its last inputs lie behind its end, and are compared there.
 """
 
 from bisect import insort
@@ -23,6 +24,7 @@ from sequencer.hosting.service_frames import frames_of_service
 from sequencer.replay._chains import Chain
 from sequencer.replay._epochs import Epoch
 from sequencer.replay._explanation import explain, explain_pending
+from sequencer.replay._later_log import find_later_continuation, read_later
 from sequencer.replay._native_replay import AnyKernel
 from sequencer.replay._pending_outputs import PendingOutputs, find_take_overs
 from sequencer.replay._report import ShadowReport, Violation
@@ -148,6 +150,7 @@ class Run:
             self._check_invariants()
         if self._is_held and last is not None and (export := last.last) is not None:
             self._pending.end(export.at, export.record.epoch, export.record.k + 1, export.record.position)
+        is_end_compared = self._compare_last_outputs()
         following = self._choose_first_difference()
         waiting = len(self._pending) + (0 if self._is_drained or kernel.is_observer else kernel.outbox_len)
         return Outcome(
@@ -168,6 +171,7 @@ class Run:
             following=following,
             violation=self._violation,
             stopped_at=self._stopped_at,
+            is_end_compared=is_end_compared,
         )
 
     def _run_once(self) -> bool:
@@ -243,6 +247,28 @@ class Run:
         for at, _, frames in self._scope.log.between(self._scope.survey, stop, until):
             self._pending.read(frames_of_service(frames, at, service=self._service))
         self._last_k |= self._pending.last_k
+
+    def _compare_last_outputs(self) -> bool:
+        """Compare the outputs that lie behind the end of a partial replay; return False if the search gives up."""
+        scope, kernel, pending = self._scope, self.kernel, self._pending
+        unclosed = {
+            one.number for one in self._chain.epochs if one.closed_at is None and one.abandoned_at is None
+        }
+        has_differed = kernel.divergence is not None or pending.first is not None
+        if (
+            not (scope.is_partial and unclosed)
+            or has_differed
+            or (kernel.stopped and self._stopped_at is None)
+        ):
+            return True
+        self._is_drained = True
+        while (batch := kernel.outputs(_OUTBOX_BYTES)) is not None:
+            pending.expect(one for one in batch.records if batch.epoch in unclosed)
+        pending.epochs |= unclosed
+        pending.last_k |= {epoch: k for epoch, k in self._last_k.items() if epoch in unclosed}
+        is_read = read_later(pending, scope.log, self._service, end=scope.survey.end, applied=kernel.position)
+        self._last_k |= pending.last_k
+        return is_read
 
     def _begin_hold(self) -> None:
         """Stop applying the log, and compare the state with the export that the service has made here."""
@@ -377,6 +403,10 @@ class Run:
         went_on = find_continuation(scope.log, scope.survey, self._service, position, abandoned_at)
         if went_on is None and epoch is not None and epoch.last is not None:
             went_on = epoch.last.at
+        if went_on is None and scope.is_partial and epoch is not None and epoch.abandoned_at is None:
+            went_on = find_later_continuation(
+                scope.log, scope.survey.end, self._service, epoch=epoch.number, stop=position
+            )
         if went_on is not None:
             cause = error.__cause__
             why = f" ({type(cause).__name__}: {cause})" if cause is not None else ""

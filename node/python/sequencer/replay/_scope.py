@@ -15,7 +15,7 @@ Watcher = Callable[[str, Position], None]
 
 
 class Scope(NamedTuple):
-    """Log, code and options of one replay."""
+    """Log, code and options of one replay. `is_partial` says that the log may go on behind the survey."""
 
     code: Code
     log: LogHistory
@@ -25,6 +25,7 @@ class Scope(NamedTuple):
     compare_from: Position
     has_digests: bool
     watch: Watcher
+    is_partial: bool
 
 
 class Outcome(NamedTuple):
@@ -53,3 +54,4 @@ class Outcome(NamedTuple):
     following: int
     violation: Violation | None
     stopped_at: int | None
+    is_end_compared: bool

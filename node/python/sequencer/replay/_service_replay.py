@@ -43,8 +43,15 @@ class ServiceReplay:
         return not self.report.epochs or self.report.epochs[-1].is_own
 
     def check_compared(self) -> None:
-        """Raise a `FailedError` if nothing was compared, so that the absence of differences proves nothing."""
+        """Raise a `FailedError` if the absence of differences proves nothing, because too little was compared."""
         report = self.report
+        if report.is_equal and not report.is_end_compared:
+            text = (
+                f"The outputs for the last inputs before {report.end} were not compared: the log that can be read "
+                f"soon behind that position does not show that {self.name} has got past it."
+            )
+            step = Step("Omit --to, or choose a position before an input that the service has answered.")
+            raise Problem("not_compared", text, {"service": self.name}, (step,)).error(FailedError)
         has_shadow = report.shadow is not None and report.shadow.causes > 0
         if report.is_equal and report.outputs == 0 and report.digests == 0 and not has_shadow:
             text = (

@@ -25,10 +25,15 @@ from sequencer.testing import Incident
 
 def test_the_input_at_{position}() -> None:
     incident = Incident.load(Path(__file__).with_suffix(".incident"))
-    outputs = incident.run({classes})
-    # Replace this by the outputs that you expect.
-    {check}
+{check}
 '''
+_NO_EXCEPTION = """\
+    # This raises as long as the handler fails. Then assert the outputs that it returns.
+    incident.run({classes})"""
+_OTHER_EFFECT = """\
+    outputs = incident.run({classes})
+    # This fails as long as outputs and state stay the same. Replace it by the outputs that you expect.
+    assert repr(outputs) != {outputs!r} or incident.digest({classes}) != {digest:#x}"""
 
 
 def compare_diverged(kernel: Kernel, path: Path) -> list[str]:
@@ -78,7 +83,7 @@ def debug_input(kernel: Kernel, frame: bytes, on_halt: Callable[[StoppedError], 
 
 
 def write_failing_test(kernel: Kernel, frame: bytes) -> tuple[Path, Path]:
-    """Write a test that fails as long as the code answers the next frame as it does now.
+    """Write a test that fails as long as the code raises at the next frame, or has the same effect as now.
 
     Returns:
         Two new files in the current directory: the test, and the whole state of the service before the frame.
@@ -90,15 +95,16 @@ def write_failing_test(kernel: Kernel, frame: bytes) -> tuple[Path, Path]:
 
     classes = [type(machine) for machine in kernel.machines]
     incident = Incident(name=kernel.name, service=kernel.service, snapshot=kernel.snapshot(), frame=frame)
+    names = ", ".join(one.__name__ for one in classes)
     try:
-        check = f"assert repr(outputs) != {repr(incident.run(*classes))!r}"
-    except StoppedError:
-        check = "assert outputs"
+        outputs, digest = repr(incident.run(*classes)), incident.digest(*classes)
+        check = _OTHER_EFFECT.format(classes=names, outputs=outputs, digest=digest)
+    except (StoppedError, FailedError):
+        check = _NO_EXCEPTION.format(classes=names)
     text = _TEST.format(
         position=kernel.position,
         name=kernel.name,
         imports="\n".join(f"from {one.__module__} import {one.__name__}" for one in classes),
-        classes=", ".join(one.__name__ for one in classes),
         check=check,
     )
     test = Path(f"test_input_{kernel.position}.py")

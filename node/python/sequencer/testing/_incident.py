@@ -6,9 +6,10 @@ from typing import Self
 import msgspec
 
 from sequencer._problems import Problem, Step
-from sequencer.errors import StorageError
-from sequencer.state_machine import BadInputPolicy, Kernel, StateMachine
+from sequencer.errors import FailedError, StorageError
+from sequencer.state_machine import BadInputPolicy, Kernel, Record, StateMachine
 from sequencer.state_machine.message_types import MessageTypes
+from sequencer.state_machine.notices import FailureNotice, read_notice
 from sequencer.state_machine.versions import UNKNOWN_VERSION
 
 
@@ -39,8 +40,19 @@ class Incident(msgspec.Struct, frozen=True, kw_only=True):
 
         Raises:
             StoppedError: A handler has failed.
+            FailedError: A handler of an atomic service has failed, so that the message is refused.
             MisuseError: The state does not match the classes.
         """
+        kernel, records = self._apply(machines)
+        types = MessageTypes(kernel.emitted_schemas.values())
+        outputs = (types.decode(schema_id, version, payload) for schema_id, version, _, payload in records)
+        return [output for output in outputs if output is not None]
+
+    def digest(self, *machines: type[StateMachine]) -> int:
+        """Return the digest of the state after the input. The errors are those of `run`."""
+        return self._apply(machines)[0].measure().digest
+
+    def _apply(self, machines: tuple[type[StateMachine], ...]) -> tuple[Kernel, list[Record]]:
         kernel = Kernel.restore(
             self.snapshot,
             machines,
@@ -51,10 +63,8 @@ class Incident(msgspec.Struct, frozen=True, kw_only=True):
         kernel.name, at = self.name, kernel.position
         kernel.keep_outputs_of(None)
         kernel.apply_frames(self.frame, at)
-        types = MessageTypes(kernel.emitted_schemas.values())
-        outputs = (
-            types.decode(schema_id, version, payload)
-            for schema_id, version, cause, payload in kernel.take_kept()
-            if cause == at
-        )
-        return [output for output in outputs if output is not None]
+        records = [one for one in kernel.take_kept() if one[2] == at]
+        for schema_id, version, _, payload in records:
+            if isinstance(notice := read_notice(schema_id, version, payload), FailureNotice):
+                raise FailedError(f"The message at {at} is refused: {notice.explanation}.")
+        return kernel, records
