@@ -48,6 +48,18 @@ def test_data_outlives_the_resource_unless_that_says_twice_to_delete_it(namespac
     assert new_cluster(namespace).name != cluster.name
 
 
+def test_data_outlives_the_namespace(namespace: Namespace) -> None:
+    cluster = new_cluster(namespace, replicas=1)
+    with Load(cluster, rate_per_s=100, client=cluster.client) as load:
+        load.finish("before the namespace is deleted")
+    end = cluster.wait_until_all_agree()
+    namespace.kubectl.run("delete", "namespace", namespace.name)
+    namespace.kubectl.run("create", "namespace", namespace.name)
+    again = new_cluster(namespace, replicas=1)
+    assert again.name == cluster.name
+    assert again.wait_until_all_agree() > end
+
+
 def test_a_namespace_that_admits_no_such_pods_is_named_until_it_does(namespace: Namespace) -> None:
     label = "pod-security.kubernetes.io/enforce"
     namespace.kubectl.run("label", "--overwrite", "namespace", namespace.name, f"{label}=baseline")

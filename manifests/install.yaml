@@ -705,9 +705,9 @@ spec:
                       type: string
                     maxItems: 256
                     type: array
-                    description: UUIDs of stored clusters that this one does not continue. Without `restore`, a new cluster
-                      waits while the stores of `backup` have any other one; the condition `Ready` names it. The backups of
-                      these clusters stay.
+                    description: UUIDs of earlier clusters that a new one does not continue. It waits while the stores of
+                      `backup` have any other one, or the data of an earlier one of its name is missing; the condition `Ready`
+                      names it. Their data stays.
                 type: object
               salvage:
                 description: Ends a cluster without a quorum for good, and stores the log of its remaining disks; see condition
@@ -1489,8 +1489,8 @@ spec:
             && self.spec.bootstrap.restore.replace == oldSelf.spec.bootstrap.restore.replace && has(self.spec.bootstrap.restore.ignoreServices)
             == has(oldSelf.spec.bootstrap.restore.ignoreServices) && (!has(self.spec.bootstrap.restore.ignoreServices) ||
             self.spec.bootstrap.restore.ignoreServices == oldSelf.spec.bootstrap.restore.ignoreServices))) || (has(oldSelf.status)
-            && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(one, one.reason == ''BackupFound'' || one.reason
-            == ''BackupUnknown''))'
+            && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(one, one.reason in [''BackupFound'', ''BackupUnknown'',
+            ''DataMissing'']))'
         - message: 'an encrypted cluster cannot change to tls.mode Disabled: set tls.plainPrograms instead'
           rule: '!has(self.spec.tls) || self.spec.tls.mode != ''Disabled'' || !has(oldSelf.status) || !has(oldSelf.status.tls)
             || oldSelf.status.tls.state == ''Plain'' || oldSelf.spec.tls.mode == ''Disabled'''

@@ -183,12 +183,11 @@ class Reconciler:
         return True, await self._service(key, found)
 
     async def _cluster(self, key: Key, found: JsonObject, *, may_place: bool = False) -> bool:
-        seen = await observe_cluster(self._api, self._admin, found, self._now())
+        seen = await observe_cluster(self._api, self._admin, found, self._now(), self._lease.namespace)
         facts = replace(
             seen.facts,
             read_at=self._now(),
             writes=self._writes.get(key, UNKNOWN),
-            operator_namespace=self._lease.namespace,
             default_image=self._node_image,
         )
         judged = judge_cluster(facts)

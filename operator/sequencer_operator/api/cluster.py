@@ -341,8 +341,8 @@ class Bootstrap(Model):
     """Continue the log of another cluster from the stores of `backup`. If data of an earlier resource of this name
     exists, the members continue with it, unless it is that of the cluster to restore."""
     ignore_clusters: Annotated[list[ClusterId], Field(max_length=256)] | None = None
-    """UUIDs of stored clusters that this one does not continue. Without `restore`, a new cluster waits while the stores
-    of `backup` have any other one; the condition `Ready` names it. The backups of these clusters stay."""
+    """UUIDs of earlier clusters that a new one does not continue. It waits while the stores of `backup` have any other
+    one, or the data of an earlier one of its name is missing; the condition `Ready` names it. Their data stays."""
 
 
 _WAITS = (
@@ -364,7 +364,7 @@ _SAME_RESTORE = (
 )
 _AWAITS_DECISION = (
     "has(oldSelf.status) && has(oldSelf.status.conditions)"
-    " && oldSelf.status.conditions.exists(one, one.reason == 'BackupFound' || one.reason == 'BackupUnknown')"
+    " && oldSelf.status.conditions.exists(one, one.reason in ['BackupFound', 'BackupUnknown', 'DataMissing'])"
 )
 
 

@@ -76,7 +76,8 @@ class Applier:
             case ApplyObject():
                 await self._api.apply(action.manifest, is_new=action.reason is Reason.MISSING)
             case DeleteObject():
-                await self._api.delete(action.kind, owner.namespace, action.name, uid=action.uid)
+                namespace = action.namespace or owner.namespace
+                await self._api.delete(action.kind, namespace, action.name, uid=action.uid)
             case DeletePod():
                 await self._api.delete("Pod", owner.namespace, action.name, uid=action.uid)
             case PatchObject():

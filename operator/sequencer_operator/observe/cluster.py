@@ -38,6 +38,7 @@ from sequencer_operator.plan.names import (
     PART_LABEL,
     credentials_name,
     members_name,
+    record_copy_name,
 )
 from sequencer_operator.plan.node_config import ADMIN_TOKEN_KEY, bracketed
 from sequencer_operator.plan.permissions import BACKUP, MEMBERS, OPERATOR, logged_name
@@ -60,7 +61,7 @@ class ObservedCluster:
 
 
 async def observe_cluster(
-    api: KubeApi, admin: NodeAdmin, found: JsonObject, now: datetime
+    api: KubeApi, admin: NodeAdmin, found: JsonObject, now: datetime, operator_namespace: str
 ) -> ObservedCluster:
     """Read the current state of one cluster.
 
@@ -74,7 +75,7 @@ async def observe_cluster(
     owner = owner_of("SequencerCluster", found)
     resource = SequencerCluster.model_validate(found)
     namespace, labels = owner.namespace, f"{CLUSTER_LABEL}={owner.name}"
-    lists, clusters, secret = await asyncio.gather(
+    lists, clusters, secret, copy = await asyncio.gather(
         asyncio.gather(
             api.list("StatefulSet", namespace, labels=labels),
             api.list("Pod", namespace, labels=labels),
@@ -87,6 +88,7 @@ async def observe_cluster(
         ),
         api.list("SequencerCluster"),
         api.read("Secret", namespace, credentials_name(owner.name)),
+        api.read("ConfigMap", operator_namespace, record_copy_name(owner.name, namespace)),
     )
     sets, pods, configs, services, budgets, claims, machines, records = lists
     objects = {
@@ -143,6 +145,8 @@ async def observe_cluster(
         status=resource.status,
         now=now,
         identity=identity,
+        record_copy=(copy or {}).get("data") or {},
+        operator_namespace=operator_namespace,
         has_credentials=secret is not None,
         tls=tls,
         objects=objects,

@@ -72,6 +72,8 @@ class DeleteObject:
     uid: str
     """Uid of the object; empty for any object with this name."""
     reason: Reason
+    namespace: str = ""
+    """Namespace of the object; empty for that of the resource."""
 
 
 @dataclass(frozen=True, kw_only=True)

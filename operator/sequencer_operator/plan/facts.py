@@ -306,6 +306,8 @@ class ClusterFacts:
     status: SequencerClusterStatus
     now: datetime
     identity: Identity | None = None
+    record_copy: dict[str, str] = field(default_factory=dict)
+    """Data of the copy of a record of this name, which may be that of an earlier cluster; empty if there is none."""
     has_credentials: bool = False
     tls: TlsFacts | None = None
     """None if TLS is disabled."""

@@ -55,6 +55,16 @@ def drill_name(service: str) -> str:
     return f"{service}-drill"
 
 
+def claim_name(cluster: str, member: int) -> str:
+    """Return the name that Kubernetes gives to the PersistentVolumeClaim of a member."""
+    return f"data-{member_name(cluster, member)}-0"
+
+
+def record_copy_name(cluster: str, namespace: str) -> str:
+    """Return the name of the copy of a cluster's record, in the operator's namespace."""
+    return f"record.{namespace}.{cluster}"
+
+
 def members_name(cluster: str) -> str:
     """Return the name of the ConfigMap that records the identity of the cluster; it is kept with the data."""
     return f"{cluster}-members"

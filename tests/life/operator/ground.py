@@ -8,7 +8,7 @@ import re
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
-from life.kubernetes import Objects
+from life.kubernetes import NAMESPACE, Objects
 from life.operator.application import Application
 from life.operator.members import BAD_IMAGES, CRASHING, MISSING, Process
 from life.operator.secondary import FLAG, Secondary
@@ -16,7 +16,13 @@ from life.operator.store import Store
 from life.operator.zones import Zones
 from life.story import require
 from sequencer_operator.observe.cluster import admin_token
-from sequencer_operator.plan.names import CLUSTER_LABEL, MEMBER_LABEL, PART_LABEL, credentials_name
+from sequencer_operator.plan.names import (
+    CLUSTER_LABEL,
+    MEMBER_LABEL,
+    PART_LABEL,
+    credentials_name,
+    record_copy_name,
+)
 from support.operator.sidecars import PROXY
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
@@ -66,6 +72,8 @@ class Ground(Objects):
         self.application, self.store = Application(self), Store(self)
         self._added, self._deleted_at, self._runs = 0, {}, {}
         self._backs_off_until = {}
+        self.retained = None
+        """UUID of the cluster whose data has outlived the namespace of `main`."""
         self.crash_loops = set()
         """Cluster and image of each pod whose process has ended again and again."""
         for _ in range(setting.machines):
@@ -166,7 +174,9 @@ class Ground(Objects):
         for key, one in list(self.stored.items()):
             if one["metadata"].get("labels", {}).get(CLUSTER_LABEL) == name:
                 del self.stored[key]
+        self.stored.pop(("ConfigMap", record_copy_name(name, NAMESPACE)), None)
         self.places = {key: place for key, place in self.places.items() if key[0] != name}
+        self.retained = None
         self.remove("SequencerCluster", name)
 
     def images(self, name):

@@ -13,7 +13,13 @@ from life.operator.secondary import PRIMARY, is_secondary, restore_of
 from life.operator.shipped import KIND
 from life.operator.zones import LEADER_ZONE
 from life.story import require
-from sequencer_operator.plan.names import CLUSTER_LABEL, PART_LABEL, REPLACE_ANNOTATION, members_name
+from sequencer_operator.plan.names import (
+    CLUSTER_LABEL,
+    PART_LABEL,
+    REPLACE_ANNOTATION,
+    credentials_name,
+    members_name,
+)
 
 
 class History(Player):
@@ -151,12 +157,24 @@ class History(Player):
     # Faults.
 
     def lose_namespace(self):
-        """Destroy `main` with all its objects and data, and apply its manifest again, which names no restore."""
+        """Destroy every trace of `main` but its backup, and apply its manifest again, which names no restore."""
         resource = self.ground.stored[KIND, "main"]
         ignored = resource["spec"].get("bootstrap", {}).get("ignoreClusters")
         self.ground.lose_cluster("main")
         self._create("main", **({"bootstrap": {"ignoreClusters": ignored}} if ignored else {}))
         self.counts["namespaces lost"] += 1
+
+    def delete_namespace(self):
+        """Delete `main` with its record and its Secret, leave the disks, and apply the manifest again."""
+        ground = self.ground
+        resource, record = ground.stored[KIND, "main"], ground.stored.get(("ConfigMap", members_name("main")))
+        if record and ground.clusters["main"].sealed and not self._has_bad_image(resource):
+            ground.remove(KIND, "main")
+            ground.remove("ConfigMap", members_name("main"))
+            ground.remove("Secret", credentials_name("main"))
+            ground.put({"kind": KIND, "metadata": {"name": "main"}, "spec": resource["spec"]})
+            ground.retained = record["data"]["cluster"]
+            self.counts["namespaces deleted"] += 1
 
     def store(self, what):
         """The object store is `down` or `up`."""
@@ -179,7 +197,7 @@ class History(Player):
         names = [
             one["metadata"]["name"]
             for one in self.ground.all(kind)
-            if one["metadata"]["labels"][CLUSTER_LABEL] == name
+            if one["metadata"]["labels"].get(CLUSTER_LABEL) == name
             and part in ("", one["metadata"]["labels"].get(PART_LABEL))
         ]
         if names and (what != "record" or "status" in resource):

@@ -26,17 +26,18 @@ MUTATIONS = {
     "crash-loop-spreads-an-image": Mutation(returns(True), hint=150, needs="upgrade diverging.*crash again"),
     # Acknowledged messages vanish, or have no effect.
     "empty-cluster-beside-its-backup": Mutation(returns(False), hint=4, needs="lose namespace"),
+    "empty-cluster-beside-its-data": Mutation(returns(None), hint=3, needs="delete namespace"),
     "retained-reader-loses-its-cursor": Mutation(always(False), hint=34, needs="retire"),
     # Faults that it never had show that the properties of safety can break.
     "restart-ignores-other-members": Mutation(
-        replace("_ and successors >= _", "successors > 0"), hint=3, needs="upgrade|restart"
+        replace("_ and successors >= _", "successors > 0"), hint=7, needs="upgrade|restart"
     ),
     "silent-store-counts-as-empty": Mutation(returns(None), hint=140, needs="store down.*lose namespace"),
     "budget-allows-two-drains": Mutation(returns(1), hint=1, needs="renew|drain"),
     "learner-keeps-its-node-from-a-member": Mutation(returns(False), hint=98, needs="learners more"),
     "learner-gets-an-image-on-trial": Mutation(returns(True), hint=8, needs="learners more.*upgrade"),
     "budget-counts-learners": Mutation(
-        replace("{label: cluster, _: _}", "{label: cluster}"), hint=17, needs="learners more.*(renew|drain)"
+        replace("{label: cluster, _: _}", "{label: cluster}"), hint=35, needs="learners more.*(renew|drain)"
     ),
     "pods-start-before-the-announcement": Mutation(returns(False), hint=2, needs="deploy"),
     "reader-is-deleted-while-a-pod-runs": Mutation(always(False), hint=6, needs="retire"),

@@ -100,6 +100,8 @@ class Player:
         self.counts["rounds"] += 1
         for name, members in ground.clusters.items():
             record = ground.stored.get(("ConfigMap", members_name(name)), {}).get("data", {})
+            if record and name == "main" and ground.retained:
+                require(record["cluster"] == ground.retained, "retained data continues", "main begins again")
             members.sealed |= {one for one in members.disks if record.get(f"init-{one}") == "false"}
         if self._operator.writes_left == 0:
             self._tell("the operator is killed")

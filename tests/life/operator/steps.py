@@ -173,6 +173,8 @@ def plan(seed):
     steps = [parse(word, dice.getrandbits(32)) for word in words]
     if seed % 16 == 12 and seed % 9 != 8 and seed % 13 not in (9, 12):
         steps += _secondary(random.Random(f"secondary {seed}"))  # noqa: S311
+    if seed % 7 == 3 and not setting.has_volumes:
+        steps[1:1] = _new_namespace(random.Random(f"namespace {seed}"))  # noqa: S311
     if seed % 11 == 7:
         steps[1:1] = _crash_loop(random.Random(f"crash loop {seed}"))  # noqa: S311
     if seed % 4 == 2:
@@ -182,6 +184,18 @@ def plan(seed):
     if seed % 13 in (9, 12):
         return _in_sites(dice, setting, steps)
     return setting, steps
+
+
+def _new_namespace(dice):
+    """Delete the namespace at some moment of a request, and apply the manifest again."""
+    words = [
+        "settle",
+        dice.choice(REQUESTS[:6]),
+        *["wait:one"] * dice.randint(0, 4),
+        "delete_namespace",
+        "settle",
+    ]
+    return [parse(word, dice.getrandbits(32)) for word in words]
 
 
 def _crash_loop(dice):

@@ -38,6 +38,7 @@ from sequencer_operator.plan.actions import (
 from sequencer_operator.plan.backup_facts import BackupFacts
 from sequencer_operator.plan.cluster.identity import parse_identity
 from sequencer_operator.plan.cluster.objects import quorum
+from sequencer_operator.plan.cluster.placement import is_pinned
 from sequencer_operator.plan.facts import Checkpoint, KubeNode, NodeFacts, Owner, PodFacts, SetFacts
 from sequencer_operator.plan.names import (
     CONFIG_ANNOTATION,
@@ -60,6 +61,8 @@ DIVERGING = "node:diverging"
 """Runs, but computes another state."""
 RELEASED = "node:released"
 """Supports only the first cluster version, and computes no digests."""
+COPY = ("ConfigMap", "record.trading.main")
+"""The copy of the record, in the operator's namespace."""
 START = datetime(2026, 1, 1, tzinfo=UTC)
 
 
@@ -158,6 +161,7 @@ class World:
             status=self.status,
             now=self.now,
             identity=identity,
+            record_copy=self.objects.get(COPY, {}).get("data", {}),
             has_credentials=self.has_credentials,
             objects=copy.deepcopy(self.objects),
             sets={
@@ -263,7 +267,7 @@ class World:
                     uid=f"pod-{self.count}",
                     template=template["metadata"]["labels"][TEMPLATE_LABEL],
                     image=template["spec"]["containers"][0]["image"],
-                    machine=_pin(template["spec"]),
+                    machine=_pin(template["spec"]) if is_pinned(self.spec) else f"kube-{member}",
                     created_at=self.now,
                 )
             elif self.machine(member) not in self.down:

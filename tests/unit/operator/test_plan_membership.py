@@ -187,7 +187,8 @@ def test_a_replacement_that_cannot_begin_does_not_block_scaling() -> None:
 def test_a_member_does_not_leave_if_another_one_has_failed_since_it_was_chosen() -> None:
     world = made(3)
     world.spec = spec(replicas=1)
-    record, *_ = world.plan()
+    copy, record, *_ = world.plan()
+    world.do(copy)
     world.do(record)
     world.down.add("kube-2")
     assert run(world, 5) == []

@@ -133,13 +133,25 @@ def test_a_later_member_needs_no_store():
         assert ("SEQUENCER_RESTORE" in variables(manifest)) == ("envFrom" in container) == (member <= 3)
 
 
-def test_the_advice_after_the_loss_of_two_disks_restores_the_cluster_under_its_name():
-    world = settled(backup=BACKUP)
+def test_the_advice_after_the_loss_of_two_disks_saves_the_last_log_and_then_restores_it():
+    world = settled()
     for replicas in (1, 3):
-        world.spec = spec(backup=BACKUP, replicas=replicas)
+        world.spec = spec(replicas=replicas)
         settle(world)
     lost, members = world.status.cluster_id, sorted(world.pods)
     world.without_data = set(members[1:])
+    survivor = world.pods[members[0]].uid
+    copy = BackupFacts(commit=0, position=0, waiting_s=0, is_restorable=True, trouble="", snapshots=())
+    for world.spec, world.backup in (
+        (spec(), None),
+        (spec(backup=BACKUP), None),
+        (spec(backup=BACKUP), copy),
+    ):
+        play(world, 2)
+        early = condition(world.status, "QuorumLost").message
+        assert f"Leave member {members[0]} running" in early and "bootstrap.restore" not in early
+    assert ("StatefulSet", "main-backup") in world.objects and world.pods[members[0]].uid == survivor
+    world.backup = replace(copy, commit=world.commit, position=world.commit)
     play(world, 2)
     found = condition(world.status, "QuorumLost")
     assert (found.status, found.reason) == ("True", "DataLost")

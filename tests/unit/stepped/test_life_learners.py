@@ -44,7 +44,7 @@ class Cluster:
 
     def facts(self):
         operator, resource = Operator(self.ground), self.ground.stored[KIND, "main"]
-        return self._run(observe_cluster(operator, operator, resource, self.ground.now())).facts
+        return self._run(observe_cluster(operator, operator, resource, self.ground.now(), "system")).facts
 
 
 @pytest.fixture

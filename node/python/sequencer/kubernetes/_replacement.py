@@ -93,12 +93,7 @@ def _check(cluster: Cluster, member: Member, kubectl: Kubectl) -> None:
     healthy, quorum = sum(one.healthy for one in cluster.status.members), cluster.spec.replicas // 2 + 1
     if healthy < quorum:
         back = "Bring other members back first" if cluster.spec.replicas > 1 else "Bring its data back"
-        otherwise = (
-            ": spec.backup is not set, so no backup can replace lost data"
-            if cluster.spec.backup is None
-            else ", or restore the cluster from its backup"
-        )
         raise FailedError(
             f"{healthy} of {cluster.spec.replicas} members of {cluster.name} are healthy, and a replacement needs "
-            f"{quorum}. {back}{otherwise}."
+            f"{quorum}. {back}, or follow the advice of the condition QuorumLost."
         )

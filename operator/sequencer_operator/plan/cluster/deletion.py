@@ -10,7 +10,7 @@ resource until these steps are done:
 1. The StatefulSets and their pods are gone. After `PODS_S_MAX`, the deletion ignores pods on Kubernetes nodes that do
    not answer.
 2. A pod on each Kubernetes node has deleted the directory of the data.
-3. Claims, record and secrets are deleted. The finalizer is removed last.
+3. Claims, secrets, and the record with its copy are deleted. The finalizer is removed last.
 
 Each step starts from the observed state, so it skips objects that are already gone.
 
@@ -42,6 +42,7 @@ from sequencer_operator.plan.cluster.left_data import (
     refused_step,
     unwiped_members,
 )
+from sequencer_operator.plan.cluster.record_copy import plan_copy_deletion
 from sequencer_operator.plan.cluster.wipe_pod import wipe_pod
 from sequencer_operator.plan.conditions import find_true
 from sequencer_operator.plan.facts import ClusterFacts
@@ -136,6 +137,7 @@ def _rest(facts: ClusterFacts, reason: Reason) -> list[Action]:
         actions.append(
             DeleteObject(kind="Secret", name=credentials_name(facts.owner.name), uid="", reason=reason)
         )
+    actions += plan_copy_deletion(facts, deleted_identity(facts), reason)
     if ("ConfigMap", members_name(facts.owner.name)) in facts.objects:
         actions.append(
             DeleteObject(kind="ConfigMap", name=members_name(facts.owner.name), uid="", reason=reason)

@@ -4,7 +4,8 @@
    again.
 2. The record is written before the first member starts, and is kept with the data. A later resource of the same name
    finds both.
-3. A lost record is restored from the status. If both are lost, `search` keeps the cluster from beginning again.
+3. A lost record is restored from the status. If both are lost, `record_copy` and `search` keep the cluster from
+   beginning again.
 4. A resource that restores the recorded cluster gets a new identity. Its members take higher ids, so they share no pod,
    volume or directory with the old ones. Until one of them has data, a resource without the restore gets the old
    identity back.
@@ -29,6 +30,7 @@ from sequencer_operator.plan.cluster.placement import (
     placed,
 )
 from sequencer_operator.plan.cluster.ports import with_free_ports
+from sequencer_operator.plan.cluster.record_copy import earlier_cluster, finds_data
 from sequencer_operator.plan.cluster.secondary import must_wait
 from sequencer_operator.plan.conditions import write_time
 from sequencer_operator.plan.facts import ClusterFacts, Identity, KubeNode, Member
@@ -61,7 +63,8 @@ def wanted_restore(facts: ClusterFacts) -> Restore | None:
 
 def found_identity(facts: ClusterFacts) -> Identity | str:
     """Return the recorded identity, or a new one; or a sentence that explains why the members cannot be placed."""
-    known, restore = facts.identity or identity_from_status(facts.spec, facts.status), wanted_restore(facts)
+    known = facts.identity or identity_from_status(facts.spec, facts.status) or _copied_identity(facts)
+    restore = wanted_restore(facts)
     if known is None or (restore is not None and restore.cluster == known.cluster):
         return _new_identity(facts, known)
     if restore is not None and restore.prepare_only:
@@ -73,6 +76,12 @@ def found_identity(facts: ClusterFacts) -> Identity | str:
     if restore is None and known.ancestor is not None and not facts.sets:
         return known.ancestor
     return with_free_ports(facts, known)
+
+
+def _copied_identity(facts: ClusterFacts) -> Identity | None:
+    """Return the earlier cluster of this name, if the members would find its data."""
+    copied = None if earlier_cluster(facts) is None else parse_identity(facts.record_copy)
+    return copied if copied is not None and finds_data(facts, copied) else None
 
 
 # fault: secondary-stays-on-a-deleted-node

@@ -55,6 +55,7 @@ from sequencer_operator.plan.cluster.node_image import with_image, with_proved_i
 from sequencer_operator.plan.cluster.objects import cluster_objects, credentials_manifest
 from sequencer_operator.plan.cluster.operation import as_it_runs
 from sequencer_operator.plan.cluster.preparation import PREPARING, plan_clean_up
+from sequencer_operator.plan.cluster.record_copy import plan_copy
 from sequencer_operator.plan.cluster.rollout import (
     is_outdated,
     lacks_identity,
@@ -94,6 +95,7 @@ def plan_cluster(facts: ClusterFacts) -> list[Action]:
         manifest, keys = credentials_manifest(facts)
         actions.append(CreateCredentials(manifest=manifest, keys=keys, reason=Reason.MISSING))
     record = identity_manifest(facts, identity)
+    actions += plan_copy(facts, identity, record)
     if not covers(facts.objects.get(("ConfigMap", members_name(facts.owner.name))), record):
         actions.append(
             ApplyObject(manifest=record, reason=Reason.MISSING if facts.identity is None else Reason.RECORDED)

@@ -29,7 +29,8 @@ def restore_claims(facts: ClusterFacts, identity: Identity, health: Health) -> I
             f"Nothing was restored, because the data of cluster {identity.cluster} exists under this name, and the "
             "members continue with it. To restore that cluster, delete the resource, and apply it with this UUID in "
             f"bootstrap.restore.cluster. To restore {restore.cluster} instead, delete the resource and the ConfigMap "
-            f"{members_name(facts.owner.name)}, and apply the resource again.",
+            f"{members_name(facts.owner.name)}, and apply the resource with {identity.cluster} in "
+            "bootstrap.ignoreClusters.",
         )
     elif health.is_formed:
         yield Claim("Restored", True, "Restored", f"The log continues that of cluster {restore.cluster}.")
@@ -72,24 +73,34 @@ def _progress(facts: ClusterFacts, identity: Identity, health: Health, restore: 
     return "Restoring", f"The members restore cluster {restore.cluster}; {said}."
 
 
-def quorum_advice(facts: ClusterFacts, identity: Identity, health: Health) -> tuple[str, str]:
-    """Return the reason and the next steps for a cluster without a quorum."""
-    restore = (
-        "spec.backup is not set, so no backup can replace lost data."
-        if facts.spec.backup is None
+def _restore_advice(facts: ClusterFacts, identity: Identity) -> str:
+    """Return the next step towards a restore. A restore is advised only once the stores have the survivors' log."""
+    stored = 0 if facts.backup is None else facts.backup.position
+    # A member that restarts without a leader no longer knows how much of its log is committed.
+    ahead = " and ".join(f"member {one.id}" for _, one in sorted(facts.nodes.items()) if one.commit > stored)
+    keep = f"Leave {ahead} running, since the stores can copy the log only from there"
+    if facts.spec.backup is None:
+        if not ahead:
+            return "spec.backup is not set, so keep every disk that remains: it may have the last copy of the log."
+        return f"{keep}. If the data of the others is lost for good, set spec.backup, and read this condition again."
+    advice = (
+        f"{keep}. Once they have it, this condition says how to restore; see also condition Archiving."
+        if ahead
         else "If their data is lost for good, restore the backup: delete this resource, and apply it again with "
         f"bootstrap.restore set to {{cluster: {identity.cluster}, replace: true, assumeDead: true}}. Its services "
         "follow by themselves."
     )
-    if (
-        facts.spec.backup is not None
-        and facts.spec.replicas % 2 == 0
-        and facts.spec.log.durability is Durability.FSYNC
-    ):
-        restore += (
-            f" If half of the disks remain, first set spec.salvage to {{cluster: {identity.cluster}}}, and wait for "
-            "condition Salvaged: the backup lacks the last messages."
+    if facts.spec.replicas % 2 == 0 and facts.spec.log.durability is Durability.FSYNC:
+        return (
+            f"If half of the disks remain, set spec.salvage to {{cluster: {identity.cluster}}}, and follow condition "
+            f"Salvaged: the backup lacks the last messages. If fewer remain: {advice}"
         )
+    return advice
+
+
+def quorum_advice(facts: ClusterFacts, identity: Identity, health: Health) -> tuple[str, str]:
+    """Return the reason and the next steps for a cluster without a quorum."""
+    restore = _restore_advice(facts, identity)
     lost = sorted(member for member in health.voters if health.causes.get(member) is Cause.DATA_LOST)
     # Nobody needs the data of a member that may have no vote.
     certain = health.voters - health.unsure

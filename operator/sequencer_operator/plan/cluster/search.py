@@ -20,6 +20,11 @@ from sequencer_operator.api.common import JsonObject
 from sequencer_operator.plan.actions import Action, CreateObject, DeletePod, Reason
 from sequencer_operator.plan.cluster.identity import wanted_restore
 from sequencer_operator.plan.cluster.member_set import template_hash
+from sequencer_operator.plan.cluster.record_copy import (
+    earlier_cluster,
+    explain_missing_data,
+    ignored_clusters,
+)
 from sequencer_operator.plan.facts import ClusterFacts, Identity
 from sequencer_operator.plan.names import PART_LABEL, TEMPLATE_LABEL, cluster_labels, digest, owned
 from sequencer_operator.plan.pod_parts import add_settings, locked_down, unprivileged_pod
@@ -65,12 +70,14 @@ class _Answer(BaseModel):
 class Wait(NamedTuple):
     """Why no member may start yet, as reason and message of the condition `Ready`."""
 
-    reason: Literal["SearchingBackup", "BackupFound", "BackupUnknown"]
+    reason: Literal["DataMissing", "SearchingBackup", "BackupFound", "BackupUnknown"]
     message: str
 
 
 def why_not_founded(facts: ClusterFacts, identity: Identity) -> Wait | None:
     """Return what the founders wait for; None if they have data, restore it, or may begin with an empty log."""
+    if (earlier := _missed_cluster(facts, identity)) is not None:
+        return Wait("DataMissing", explain_missing_data(facts, earlier))
     if not _would_begin_empty(facts, identity):
         return None
     pod, name = _current_pod(facts, identity), _pod_name(facts)
@@ -90,7 +97,8 @@ def why_not_founded(facts: ClusterFacts, identity: Identity) -> Wait | None:
 
 def plan_search(facts: ClusterFacts, identity: Identity) -> list[Action]:
     """Create the pod while its answer is needed. Delete it afterwards, and if it cannot give a valid one any more."""
-    pod, is_needed = facts.search.pod, _would_begin_empty(facts, identity)
+    pod = facts.search.pod
+    is_needed = _would_begin_empty(facts, identity) and _missed_cluster(facts, identity) is None
     if pod is None:
         return (
             [CreateObject(manifest=_search_pod(facts, identity), reason=Reason.MISSING)] if is_needed else []
@@ -104,6 +112,18 @@ def plan_search(facts: ClusterFacts, identity: Identity) -> list[Action]:
             return []
     reason = Reason.OUTDATED if is_needed else Reason.UNUSED
     return [DeletePod(name=_pod_name(facts), uid=pod.uid, member=None, reason=reason)]
+
+
+def _missed_cluster(facts: ClusterFacts, identity: Identity) -> str | None:
+    """Return the earlier cluster of this name, if founders would start that neither continue nor restore it."""
+    earlier, restore = earlier_cluster(facts), wanted_restore(facts)
+    if earlier == identity.cluster or facts.sets or any(one.is_initialised for one in identity.members):
+        return None
+    # A secondary site takes the place of whatever cluster it finds under its name.
+    is_meant = restore is not None and (
+        restore.cluster == earlier or restore.prepare_only or identity.is_waiting
+    )
+    return None if is_meant else earlier
 
 
 # fault: empty-cluster-beside-its-backup
@@ -135,10 +155,6 @@ def _candidates(facts: ClusterFacts, answer: _Answer) -> dict[str, str]:
         # The others come into view once these are ignored.
         return answer.newest
     return {cluster: end for cluster, end in answer.newest.items() if cluster not in facts.search.others}
-
-
-def _ignored(facts: ClusterFacts) -> list[str]:
-    return [] if facts.spec.bootstrap is None else list(facts.spec.bootstrap.ignore_clusters or ())
 
 
 def _found(facts: ClusterFacts, stored: dict[str, str]) -> Wait:
@@ -175,7 +191,14 @@ def _search_pod(facts: ClusterFacts, identity: Identity) -> JsonObject:
         "name": SEARCH,
         "image": spec.image,
         "imagePullPolicy": spec.image_pull_policy.value,
-        "command": ["python3", "-c", _SCRIPT, "/dev/termination-log", identity.cluster, *_ignored(facts)],
+        "command": [
+            "python3",
+            "-c",
+            _SCRIPT,
+            "/dev/termination-log",
+            identity.cluster,
+            *ignored_clusters(facts),
+        ],
         "env": store_variables(spec.backup),
         **store_credentials(spec.backup),
         "terminationMessagePolicy": "FallbackToLogsOnError",

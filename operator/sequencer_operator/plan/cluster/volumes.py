@@ -5,7 +5,7 @@ from decimal import Decimal
 
 from sequencer_operator.plan.actions import Action, PatchObject, Reason
 from sequencer_operator.plan.facts import ClusterFacts, Identity
-from sequencer_operator.plan.names import member_name
+from sequencer_operator.plan.names import claim_name
 
 _FACTORS = {
     "m": Decimal("0.001"),
@@ -19,7 +19,7 @@ def plan_volumes(facts: ClusterFacts, identity: Identity) -> list[Action]:
     size = facts.spec.storage.size
     if size is None:
         return []
-    names = [f"data-{member_name(facts.owner.name, member.id)}-0" for member in identity.everyone]
+    names = [claim_name(facts.owner.name, member.id) for member in identity.everyone]
     body = {"spec": {"resources": {"requests": {"storage": size}}}}
     return [
         PatchObject(kind="PersistentVolumeClaim", name=name, body=body, reason=Reason.CHANGED)
