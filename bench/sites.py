@@ -192,7 +192,7 @@ def _far_apart(folder: Path, places: list[int]) -> dict[str, float]:
         for host, place in zip(site.nodes, places, strict=True):
             site.start(host, f"{far.entering(place)} {_NODE}")
         site.wait_for_leader()
-        _run(site, "sequencer wait cluster && sequencer finalize")
+        _run(site, "sequencer wait cluster")
         if site.admin.leader().node != 1:
             site.admin.transfer_leadership(1)
         site.start_programs(["archiver", "replica"])

@@ -100,7 +100,7 @@ def test_three_hosts_survive_the_loss_of_one(tmp_path, hosts, monkeypatch):
     with Guide("docs/guides/own-hosts.md", workstation) as guide:
         guide.run("Configure the hosts", tmp_path)
         on_each_host("Start the nodes")
-        guide.run("Finalize the cluster", tmp_path)
+        guide.run("Select the cluster", tmp_path)
         on_each_host("Start the service")
         printed = guide.run("Try it", tmp_path)
     before, after = balances(printed)

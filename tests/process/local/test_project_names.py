@@ -107,8 +107,7 @@ def test_commands_take_the_names_of_the_project():
             stack.callback(process.kill)
             wait_for(lambda: process.check() or fact in process.log_tail(100) or None, fact)
 
-        cluster.leader()
-        cluster.admin.finalize()
+        cluster.wait_for_leader()
         start("service run wallets", "service=wallets version=1")
         assert sequencer_here("wait", "service", "wallets").returncode == 0
         wait_for(lambda: cluster.admin.schemas.catalogue().parts or None, "the declaration")

@@ -17,6 +17,7 @@ from sequencer.canary.report_file import REPORT, read_report
 from sequencer.cli.exits import ExitCode
 from sequencer.client.blocking import Client
 from sequencer.local import ClusterSettings, run_cluster
+from sequencer.node.config_file import FIRST_VERSION_VARIABLE
 from support.expected import expect
 from support.processes.dev_cluster import WAIT_S, problem_in, sequencer_here, wait_for
 from support.processes.readiness import wait_for_replica
@@ -49,9 +50,11 @@ _IDS = itertools.count(100, 10)
 @contextlib.contextmanager
 def older_cluster(directory):
     """Run one node with cluster version 2, so that the commands read the reports from the replicas."""
-    with run_cluster(directory, ClusterSettings(nodes=1)) as cluster:
-        wait_for(cluster.leader, "a leader")
-        cluster.admin.finalize(2)
+    with contextlib.ExitStack() as stack:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setenv(FIRST_VERSION_VARIABLE, "2")
+            cluster = stack.enter_context(run_cluster(directory, ClusterSettings(nodes=1)))
+        assert wait_for(cluster.leader, "a leader").cluster_version == 2
         yield cluster
 
 

@@ -25,7 +25,7 @@ from sequencer.errors import CertificateRefusedError, CorruptionError, RefusedEr
 from sequencer.local.cluster import config_path, data_path, log_path
 from sequencer.local.setup import ClusterSettings, free_ports, plan
 from sequencer.node.config import MIB, Durability, Limits, NodeConfig, Timing
-from sequencer.node.config_file import config_to_toml, read_config
+from sequencer.node.config_file import FIRST_VERSION_VARIABLE, config_to_toml, read_config
 from sequencer.node.native import init_node
 from sequencer.node.status import NodeStatus, Role
 from sequencer.types import Position, Term
@@ -67,6 +67,7 @@ class Cluster:
     Args:
         directory: Directory for configurations, logs and data.
         nodes: Number of nodes. One is enough for a test of replicas or commands in which no node fails.
+        version: Cluster version at which it begins; None for that of a user's new cluster.
         limits: Limits of each node.
         durability: Durability of each node.
         change: Final changes to each node's configuration.
@@ -87,6 +88,7 @@ class Cluster:
         directory: Path,
         *,
         nodes: int = 3,
+        version: int | None = 1,
         limits: Limits | None = None,
         durability: Durability = Durability.FSYNC,
         change: Callable[[NodeConfig], NodeConfig] | None = None,
@@ -98,7 +100,7 @@ class Cluster:
         directory.mkdir(exist_ok=True)
         self._options = options
         self._wrap = wrap
-        self._environment = dict(environment or {})
+        self._environment = {FIRST_VERSION_VARIABLE: str(version or ""), **(environment or {})}
         self._processes: dict[int, Program] = {}
         configs = plan(
             ClusterSettings(durability=durability),
@@ -193,7 +195,7 @@ class Cluster:
         )
 
     def finalize(self) -> None:
-        """Finalize the newest cluster version, which switches by typed records need."""
+        """Raise a cluster of an older version to the newest one."""
         self.wait_until_all_agree()
         self.tell_leader("/v1/finalize", {})
 

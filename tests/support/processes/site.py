@@ -150,10 +150,10 @@ class Site:
         return Admin(Connection(admin_endpoints=[one.admin for one in self.members.values()]))
 
     def found(self, members: int) -> None:
-        """Start a new cluster, and finalize it."""
+        """Start a new cluster, and wait for its leader."""
         self.configure_cluster(members)
         self.start_members("sequencer node --config node.toml --init")
-        _retry(self.admin.finalize)
+        self.wait_for_leader()
 
     def wait_for_leader(self) -> None:
         """Wait until the members have a leader."""

@@ -3,7 +3,6 @@
 docs/internals/simulation.md describes what is real and what is not.
 """
 
-import json
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import cached_property
@@ -68,7 +67,7 @@ class SteppedCluster:
 
     Args:
         token: Token of the admin endpoint; None for no authentication.
-        cluster_version: Version to which the cluster is finalized; 1 is that of a cluster that never was.
+        cluster_version: Version at which the cluster begins.
         settings: Fields of `NodeConfig` that differ, such as `limits` or `credentials`.
 
     Attributes:
@@ -90,7 +89,8 @@ class SteppedCluster:
         fields = {"cluster": UUID(int=2), "node": 1, "data": data, "directory": "/stepped"}
         fields |= {"listen": ADDRESS, "insecure": True, "founders": (Founder(id=1, data=data),)}
         self.config = NodeConfig(**{**fields, "limits": SMALL_LIMITS, **settings})
-        self.node = _native.SteppedNode(config_to_json(self.config), seed)
+        self._first_version = cluster_version
+        self.node = _native.SteppedNode(self._native_config(), seed)
         self.scheduler = Scheduler(self.node, seed)
         self.before_request: Callable[[str, str], None] = lambda *_: None
         self._servers: dict[str, Server] = {}
@@ -103,11 +103,9 @@ class SteppedCluster:
         )
         self.log = CommittedLog(self.node)
         self.start_node()
-        if cluster_version > 1:
-            answer = self.node.command(
-                json.dumps({"do": "finalize", "version": cluster_version}).encode(), 1.0
-            )
-            assert self.status().cluster_version == cluster_version, answer
+
+    def _native_config(self) -> bytes:
+        return config_to_json(self.config, first_version=self._first_version)
 
     def program(self, name: str = "") -> Program:
         """Return a new process, with an environment of its own."""
@@ -165,7 +163,7 @@ class SteppedCluster:
         """
         self.config = config or self.config
         self.connection = replace(self.connection, cluster=str(self.config.cluster))
-        self.node.put_disk(config_to_json(self.config), list(files.items()))
+        self.node.put_disk(self._native_config(), list(files.items()))
         self.node.start()
         self._servers[ADMIN_ADDRESS] = self._serve_admin
         self.run_until(lambda: self.status().admits)

@@ -204,7 +204,7 @@ def test_strange_texts_are_written_as_toml(name: str) -> None:
 def test_the_native_node_gets_every_field_but_those_of_the_python_process() -> None:
     tree = json.loads(config_to_json(parse_config(FULL)))
     fields = {field.encode_name for field in msgspec.structs.fields(NodeConfig)}
-    assert tree.keys() == fields - {"admin", "admin_token_file", "tls_directory"}
+    assert tree.keys() == fields - {"admin", "admin_token_file", "tls_directory"} | {"first_version"}
     assert tree["credentials"][1]["class"] == 3
     assert tree["limits"].keys() == {field.name for field in msgspec.structs.fields(Limits)}
 

@@ -59,7 +59,7 @@ class RunningCluster:
         return self.admin.status().leader
 
     def ready_leader(self) -> NodeStatus | None:
-        """As `leader`, but first finalize the cluster version of this release, which all nodes here run.
+        """As `leader`, but first finalize a cluster that an older release has begun. All nodes here run this one.
 
         While a running node has not joined yet, the result is None. The cluster keeps its version if a node has ended,
         or if its archiver is of an earlier release or does not run.

@@ -9,6 +9,7 @@ from typing import Any, get_args, get_type_hints
 
 import msgspec
 
+from sequencer._native import CLUSTER_VERSION
 from sequencer._text._text_files import EncodingError, parse_toml, read_text_file
 from sequencer.errors import ConfigError
 from sequencer.node.config import NodeConfig
@@ -17,6 +18,7 @@ from sequencer.node.config_check import check_config
 TOKEN_BYTES_MIN = 32
 
 # Fields for the Python process alone. The native node would reject them as unknown.
+FIRST_VERSION_VARIABLE = "SEQUENCER_TEST_FIRST_VERSION"
 _PYTHON_ONLY = ("admin", "admin_token_file", "tls_directory")
 _WHERE = re.compile(r"^(?P<what>.*?)(?: - at `(?P<path>[^`]*)`)?$", re.DOTALL)
 _NAMED_FIELD = re.compile(r"(?:unknown|required) field `(?P<name>[^`]+)`")
@@ -111,9 +113,26 @@ def read_token_file(path: Path) -> str:
     return token
 
 
-def config_to_json(config: NodeConfig) -> bytes:
-    """Encode the configuration for the native node, including all defaults."""
-    tree = msgspec.to_builtins(config)
+def read_first_version() -> int:
+    """Return the newest cluster version at which a new cluster may begin. Only tests of older versions lower it.
+
+    Raises:
+        ConfigError: The variable names no version of this release.
+    """
+    text = os.environ.get(FIRST_VERSION_VARIABLE) or str(CLUSTER_VERSION)
+    if text not in map(str, range(1, CLUSTER_VERSION + 1)):
+        why = f"{FIRST_VERSION_VARIABLE} is {text!r}, but this release has the cluster versions 1 to {CLUSTER_VERSION}."
+        raise ConfigError(f"{why} Unset it.", path=FIRST_VERSION_VARIABLE)
+    return int(text)
+
+
+def config_to_json(config: NodeConfig, *, first_version: int = CLUSTER_VERSION) -> bytes:
+    """Encode the configuration for the native node, including all defaults.
+
+    Args:
+        first_version: Newest cluster version at which a new cluster may begin.
+    """
+    tree = msgspec.to_builtins(config) | {"first_version": first_version}
     for name in _PYTHON_ONLY:
         del tree[name]
     for peer in tree["peers"]:

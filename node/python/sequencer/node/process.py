@@ -37,7 +37,7 @@ from sequencer.node.admin_listener import Caller, accept_forever
 from sequencer.node.admin_surface import Surface
 from sequencer.node.config import NodeConfig
 from sequencer.node.config_check import split_address
-from sequencer.node.config_file import config_to_json, read_admin_token
+from sequencer.node.config_file import config_to_json, read_admin_token, read_first_version
 from sequencer.node.evidence import Evidence
 from sequencer.node.health_log import Watch
 from sequencer.node.lifelines import serve_lifelines
@@ -119,7 +119,7 @@ def start_node(config: NodeConfig, access: Access | None = None) -> NativeNode:
         UnavailableError: The disk is full, or too many files are open; nothing has changed.
         NotFormattedError, StorageError, StartError: As for `run_node`.
     """
-    fields = msgspec.json.decode(config_to_json(config))
+    fields = msgspec.json.decode(config_to_json(config, first_version=read_first_version()))
     fields["access"] = None if access is None else msgspec.Raw(access.native)
     try:
         node = _native.Node(msgspec.json.encode(fields))

@@ -12,6 +12,12 @@ from sequencer.performance.values import OK, UNKNOWN, PerformanceVerdict
 
 REMEDIED: Final = frozenset({"replica_trouble", *CODES.values()})
 """Findings whose advice has the form of remedies: each line ends with its command."""
+_VERDICTS: Final = {
+    "inputs_dropped": Verdict.FAILED,
+    # A sender that has a notice knows what to do, and a service that is not strict may never drop a message.
+    "inputs_unhandled": Verdict.NOTE,
+    "not_strict": Verdict.NOTE,
+}
 
 
 def judge_service_health(seen: Observations) -> Iterator[Finding]:
@@ -48,8 +54,7 @@ def judge_service_health(seen: Observations) -> Iterator[Finding]:
             code = "replica_trouble" if one.state == "up" else CODES[one.state]
             yield Finding(verdict, code, text, "\n".join(line.strip() for line in remedies), steps=steps)
     for problem in (problem for one in services for problem in one.warnings):
-        # A sender that has a notice knows what to do, and a service that is not strict may never drop a message.
-        verdict = Verdict.NOTE if problem.code in ("inputs_unhandled", "not_strict") else Verdict.WARNING
+        verdict = _VERDICTS.get(problem.code, Verdict.WARNING)
         yield advised(verdict, problem.code, problem.text, problem.steps, options=seen.options)
     for problem in gateway_problems(seen.leader.troubled_gateways):
         verdict = Verdict.FAILED if problem.code == HALTED else Verdict.WARNING
