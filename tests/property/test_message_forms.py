@@ -2,7 +2,8 @@
 
 In: random message classes, random changes of them, and random values. Checked: a class that the rules call compatible
 decodes every value, and loses or changes none; a class that is built from a form accepts the same payloads as
-the original. Each field has an identity, which follows it through renamings and moves, and which no form contains.
+the original; a client finds each value that a reader would drop. Each field has an identity, which
+follows it through renamings and moves, and which no form contains.
 Real: classes, encoder and decoders. The generator here shares no code with the catalogue.
 """
 
@@ -18,6 +19,7 @@ import msgspec
 import pytest
 from sequencer.catalogue.classes import build_class
 from sequencer.catalogue.compatibility import differences
+from sequencer.catalogue.dropped_values import DroppedValues
 from sequencer.catalogue.forms import describe, read_form
 
 Side = enum.Enum("Side", {"BUY": "buy", "SELL": "sell"})
@@ -241,6 +243,32 @@ def is_intact(sent, got):
     return sent == got or msgspec.msgpack.encode(sent) == msgspec.msgpack.encode(got)
 
 
+def lacks_value(sent, got):
+    """Return whether a field has a value besides its default, and the reader has no field of its identity or name."""
+    if isinstance(sent, msgspec.Struct) and isinstance(got, msgspec.Struct):
+        return any(
+            lacks_value(getattr(sent, name), getattr(got, name))
+            if got.names.get(key) == name
+            else name not in got.names.values() and getattr(sent, name) != sent.defaults.get(key, ...)
+            for key, name in sent.names.items()
+        )
+    if isinstance(sent, dict) and isinstance(got, dict):
+        return any(map(lacks_value, sent.values(), got.values()))
+    return (
+        isinstance(sent, list | tuple) and isinstance(got, list | tuple) and any(map(lacks_value, sent, got))
+    )
+
+
+def check_dropped_values(writer, reader, payloads):
+    """Check that a client refuses each message that lacks a value, and none that arrives as it was sent."""
+    search = DroppedValues.between(describe(writer), [describe(reader)])
+    for payload in (one for one in payloads if decodes(reader, one)):
+        sent, got = (msgspec.msgpack.decode(payload, type=one) for one in (writer, reader))
+        found = search and search.find(payload)
+        assert found or not lacks_value(sent, got), (sent, got)
+        assert not found or repr(sent) != repr(got), (found, sent)
+
+
 def compare(shape, other):
     """Check one pair of shapes, and return what the rules and `msgspec` have said."""
     try:
@@ -254,6 +282,7 @@ def compare(shape, other):
     assert differences(form, msgspec.structs.replace(form, records=form.records | {"": form.root})) == []
     built, accepted = build_class(form), [decodes(reader, one) for one in payloads]
     assert [decodes(built, one) for one in payloads] == accepted, other
+    check_dropped_values(writer, reader, payloads)
     found = differences(describe(writer), form)
     if not all(accepted):
         assert not all(one.is_silent for one in found), (shape, other)

@@ -46,6 +46,12 @@ class FakeSession:
         self.published: list[bytes] = []
         self.is_closed = False
 
+    def _watch_classes(self) -> None:
+        pass
+
+    def _check_values(self, kind: type, payload: bytes) -> None:
+        pass
+
     def set_role(self, role_epoch: int) -> None:
         """Take the role in the next iteration of the event loop."""
         asyncio.get_running_loop().call_soon(setattr, self, "role", role_epoch)

@@ -45,17 +45,25 @@ def differences(written: Form, read: Form) -> list[Difference]:
     return list(dict.fromkeys((*found, *comparison.renamed())))
 
 
+def may_drop_values(written: Form, read: Form) -> bool:
+    """Return whether a class of the form `read` may fail to get some value of a message of the form `written`."""
+    if written == read:
+        return False
+    comparison = _Comparison(written, read)
+    return any(comparison.records(written.name, read.name, read.name)) or bool(comparison.ignored)
+
+
 class _Comparison:
     def __init__(self, written: Form, read: Form) -> None:
         self._written, self._read = written, read
         self._seen: set[tuple[str, str]] = set()
-        self._ignored: dict[str, Shape] = {}
+        self.ignored: dict[str, Shape] = {}
         self._defaulted: dict[str, Shape] = {}
 
     def renamed(self) -> Iterator[Difference]:
         """Find the fields that may have got another name or place. `records` must have run."""
-        for path, shape in self._defaulted.items() if self._ignored else ():
-            former = min(self._ignored, key=lambda one: self._ignored[one] != shape)
+        for path, shape in self._defaulted.items() if self.ignored else ():
+            former = min(self.ignored, key=lambda one: self.ignored[one] != shape)
             text = f"is not written, and `{former}` is not read: a renamed field would lose its value"
             yield Difference(path, text, True)
 
@@ -91,7 +99,7 @@ class _Comparison:
             if place not in wanted and (read.is_closed or place == read.tag_field):
                 yield Difference(f"{path}.{field.name}", "is written, but the class forbids such a field")
             elif place not in wanted:
-                self._ignored[f"{path}.{field.name}"] = field.shape
+                self.ignored[f"{path}.{field.name}"] = field.shape
 
     def _field(self, written: Field, read: Field, path: str) -> Iterator[Difference]:
         if written.name != read.name and _attribute(written) != _attribute(read):

@@ -214,13 +214,13 @@ class Client:
             ConnectionErrors(self._addresses),
             on_end=self._open.discard,
             check_service=lambda service: self._queries().check_registered(service),
-            # The holder of a role publishes marks and commands that must not be separated.
-            classes=None if group else self._classes,
+            classes=self._classes,
             late_replies=self._late_replies,
         )
         self._open.add(session)
         try:
-            await session.opened(timeout_s)
+            # Most sessions with a role publish no commands.
+            await session.opened(timeout_s, prepares=not group)
         except BaseException:
             session.abandon()
             raise

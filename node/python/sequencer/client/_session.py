@@ -139,7 +139,7 @@ class Session:
         Raises:
             RetryableError: The cluster refused the message for now. It is not in the log.
             RejectedError: The cluster refused the message; or a value does not match its field, in the message's class
-                or in that of a service (`invalid_message`). It is not in the log.
+                or in that of a service, or no service has that field (`invalid_message`). It is not in the log.
             SessionLostError, FencedError: The message may be in the log; read the log to find out.
         """
         if not self._standing.room.queued:
@@ -445,6 +445,12 @@ class Session:
         """
         self._standing.set_role(role_epoch)
 
+    def _watch_classes(self) -> None:
+        self._standing.classes.keep_fresh(self._standing)
+
+    def _check_values(self, kind: type[msgspec.Struct], payload: bytes) -> None:
+        self._standing.classes.check_at_once(kind, payload)
+
     def wake(self) -> None:
         """Process received data in the next turn of the event loop; see `Client.wake`."""
         self._standing.wake()
@@ -478,14 +484,14 @@ class Session:
             text += f" with {count} unacknowledged messages, which may be in the log"
         self._standing.give_up_all(lambda: SessionClosedError(text + "."))
 
-    async def opened(self, timeout_s: float | None) -> None:
-        """Wait until the session is open for the first time.
+    async def opened(self, timeout_s: float | None, *, prepares: bool = True) -> None:
+        """Wait until the session is open for the first time. With `prepares`, fetch the services' classes meanwhile.
 
         Raises:
             RejectedError: The cluster refused, or every node refuses the connection.
             UnavailableError: The session did not open within `timeout_s`.
         """
-        await self._standing.opened(timeout_s)
+        await self._standing.opened(timeout_s, prepares=prepares)
 
 
 def chunks(items: Iterable[T], count: int) -> Iterator[list[T]]:

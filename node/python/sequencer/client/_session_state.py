@@ -221,14 +221,14 @@ class SessionState:
             self._driver.resume()
             self._driver.turn()
 
-    async def opened(self, timeout_s: float | None) -> None:
-        """Wait until the session is open for the first time.
+    async def opened(self, timeout_s: float | None, *, prepares: bool = True) -> None:
+        """Wait until the session is open for the first time. With `prepares`, fetch the services' classes meanwhile.
 
         Raises:
             RejectedError: The cluster refused, or every node refuses the connection.
             UnavailableError: The session did not open within `timeout_s`.
         """
-        prepared = self.classes.prepare(self)
+        prepared = self.classes.prepare(self) if prepares else None
         try:
             async with asyncio.timeout(timeout_s):
                 await self._opened
@@ -358,6 +358,8 @@ class SessionState:
 
     def _refuse(self, count: int, why: "Why") -> None:
         refusal = refusal_error(why)
+        if why[0] == "unknown_schema":
+            self.classes.on_unknown_schema()
 
         def error(index: int) -> SequencerError:
             # The loss of the role is the reason for all dropped messages, not only the first.

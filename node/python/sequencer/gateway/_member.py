@@ -70,6 +70,12 @@ class RoleSession(Protocol):
     ) -> "asyncio.Future[Position]":
         """Publish a message without waiting."""
 
+    def _watch_classes(self) -> None:
+        """Keep the classes of the services fresh for `_check_values`; called periodically."""
+
+    def _check_values(self, kind: type[msgspec.Struct], payload: bytes) -> None:
+        """Raise `RejectedError` if no service would get some value of a message."""
+
     async def close(self) -> None:
         """Close the session after all messages are acknowledged."""
 
@@ -176,6 +182,8 @@ class Member:
                 use=self.active_address,
             )
         schema_id, schema_version, payload = encode_for_group(message, self._group)
+        if schema_id:
+            self._session._check_values(type(message), payload)
         try:
             future = self._session.publish_nowait(
                 payload, schema_id=schema_id, schema_version=schema_version, cause=cause
@@ -321,6 +329,8 @@ class Member:
             session = None
         if self.state is GatewayState.LEAVING or self.problem is not None:
             return
+        if session is not None:
+            session._watch_classes()
         if self._open_at_s is not None and (self._role.grant is None or now_s >= self._open_at_s):
             self._open_at_s = None
             self._open()

@@ -197,6 +197,8 @@ class Cluster:
             self._logged_s[problem.code] = now_s
             facts = {"why": problem.render() or "The time is over.", "code": problem.code}
             _LOG.warning("a request has had no answer", extra={"facts": facts})
+        if problem.code == "value_dropped":
+            return invalid(f"The service does not read this value of `{problem.facts['field']}`.")
         if isinstance(error, RejectedError) and error.kind == "invalid_message":
             return invalid("A value is out of the range that this request admits.")
         return Refusal(code, detail)

@@ -1,0 +1,192 @@
+"""No value of a command is dropped: clients and gateways refuse one that no handling service would get.
+
+Real: the node, replicas, client and gateway, on a stepped cluster. Checked: the refusals, and the deposits in the log.
+"""
+
+import asyncio
+from decimal import Decimal
+
+import msgspec
+import pytest
+from msgspec import Struct, defstruct
+from sequencer._problems import problem_of
+from sequencer.catalogue.dropped_values import DroppedValues
+from sequencer.catalogue.forms import describe
+from sequencer.client import Client
+from sequencer.errors import RejectedError
+from sequencer.gateway import Gateway, GatewayHost, GatewaySettings, GatewayState, _host
+from sequencer.gateway._snapshots import GatewaySnapshots
+from sequencer.state_machine import StateMachine, handles, message
+from sequencer.types import FrameKind
+from support.machines.bank import SERVICE, Balance, Till
+from support.machines.switching_bank import SwitchingBank
+from support.stepped.loop import SteppedLoop
+
+CLIENTS = {"client_schemas": (401,)}
+
+
+@message(schema=401)
+class Deposit(Struct, frozen=True):
+    """Has a field that `Till` lacks."""
+
+    cents: int
+    currency: str = "EUR"
+
+
+class CurrencyTill(StateMachine, name="Till"):
+    def __init__(self):
+        self.cents = 0
+
+    @handles(Deposit)
+    def deposit(self, deposit, ctx):
+        self.cents += deposit.cents * (deposit.currency == "EUR")
+        ctx.emit(Balance(self.cents))
+
+
+def thing(*fields, **options):
+    return defstruct("Thing", fields, **options)
+
+
+CENTS, EUR, CCY = ("cents", int), ("currency", str, "EUR"), ("ccy", str, "EUR")
+LINE = thing(CENTS, EUR)
+
+
+@pytest.mark.parametrize(
+    ("sent", "readers", "field"),
+    [
+        (thing(CENTS, CCY)(1, "JPY"), [LINE], "ccy"),
+        (thing(CENTS, CCY)(1), [LINE], None),
+        (thing(CENTS, ("ccy", str))(1, "EUR"), [LINE], "ccy"),
+        (thing(CENTS, CCY, array_like=True)(1, "JPY"), [thing(CENTS, EUR, array_like=True)], "ccy"),
+        (thing(CENTS, EUR, array_like=True)(1, "JPY"), [thing(CENTS, array_like=True)], "currency"),
+        (thing(CENTS, EUR, omit_defaults=True)(1), [thing(CENTS, ("currency", str, "USD"))], "currency"),
+        (thing(CENTS, EUR)(1), [thing(CENTS, ("currency", str, "USD"))], None),
+        (thing(CENTS)(2**53 + 1), [thing(("cents", float))], "cents"),
+        (thing(CENTS)(2**53), [thing(("cents", float))], None),
+        (thing(CENTS, ("fee", Decimal, Decimal(0)))(1, Decimal("0.00")), [thing(CENTS)], None),
+        (
+            thing(("of", list[LINE]))([LINE(1), LINE(1, "JPY")]),
+            [thing(("of", list[thing(CENTS)]))],
+            "of[].currency",
+        ),
+        (thing(("of", LINE), CCY)(LINE(1, "JPY")), [thing(("of", dict))], None),
+        (thing(CENTS, EUR, CCY)(1, "JPY", "JPY"), [LINE, thing(CCY)], None),
+        (thing(CENTS, EUR, CCY)(1, "JPY", "JPY"), [LINE, thing(CENTS)], "ccy"),
+    ],
+)
+def test_each_value_must_reach_one_of_the_readers(sent, readers, field):
+    search = DroppedValues.between(describe(type(sent)), [describe(one) for one in readers])
+    assert (search and search.find(msgspec.msgpack.encode(sent))) == field
+
+
+class Scene:
+    def __init__(self, directory):
+        self.bank = SwitchingBank(directory)
+        self.cluster = self.bank.cluster
+        self.loop = SteppedLoop(self.cluster.program())
+        self.place = {
+            "cluster": self.cluster.connection.cluster,
+            "addresses": self.cluster.connection.addresses,
+        }
+        self.client = Client(**self.place, environment=self.loop.program.environment)
+
+    def run(self, work):
+        async def call():
+            return await work()
+
+        task = self.loop.create_task(call())
+        self.cluster.run_until(task.done)
+        return task.result()
+
+    def check_refusal(self, work):
+        with pytest.raises(RejectedError) as raised:
+            self.run(work)
+        problem = problem_of(raised.value)
+        assert (raised.value.kind, problem.code) == ("invalid_message", "value_dropped")
+        assert problem.facts["field"] == "currency"
+
+    def start(self, machine=Till, version=1):
+        self.bank.start_version(machine, version, standby=version > 1, **CLIENTS)
+        if version > 1:
+            self.bank.switch(version)
+        self.cluster.run(3)
+
+    @property
+    def currencies(self):
+        frames = [one for one in self.bank.log.frames(kind=FrameKind.MESSAGE) if one.schema_id == 401]
+        return [msgspec.msgpack.decode(one.payload, type=Deposit).currency for one in frames]
+
+
+@pytest.fixture
+def scene(tmp_path):
+    scene = Scene(tmp_path)
+    yield scene
+    scene.loop.kill()
+    scene.bank.kill()
+
+
+@pytest.mark.parametrize("group", [0, 7])
+def test_a_session_refuses_the_value_until_a_service_reads_it(scene, group):
+    scene.start()
+    session = scene.run(lambda: scene.client.open_session("desk", group=group))
+    yen = Deposit(9, "JPY")
+    for send in (
+        session.publish,
+        session.publish_nowait,
+        lambda one: session.publish_many([one]),
+        lambda one: session.call(SERVICE, one, Balance),
+    ):
+        scene.check_refusal(lambda send=send: send(yen))
+    if not group:
+        scene.run(lambda: session.publish(Deposit(1)))
+        scene.start(CurrencyTill, 2)
+        assert scene.run(lambda: session.call(SERVICE, yen, Balance)) == Balance(1)
+    assert scene.currencies == ([] if group else ["EUR", "JPY"])
+
+
+@pytest.mark.parametrize("tries_early", [False, True])
+def test_a_session_that_is_older_than_the_service_checks_its_first_message(scene, tries_early):
+    session = scene.run(lambda: scene.client.open_session("desk"))
+    for _ in range(2 * tries_early):
+        with pytest.raises(RejectedError) as raised:
+            scene.run(lambda: session.publish(Deposit(9, "JPY")))
+        assert raised.value.kind == "unknown_schema"
+    scene.start()
+    scene.check_refusal(lambda: session.publish(Deposit(9, "JPY")))
+
+
+def test_an_idle_session_learns_of_a_removed_field_before_it_sends_even_through_an_outage(scene):
+    scene.start(CurrencyTill)
+    session = scene.run(lambda: scene.client.open_session("desk", idle_timeout_s=60))
+    scene.run(lambda: session.publish(Deposit(9, "JPY")))
+    scene.start(Till, 2)
+    scene.cluster.run(31)
+    scene.cluster.pause_node()
+    sending = scene.loop.create_task(session.publish(Deposit(9, "JPY")))
+    scene.cluster.run(5)
+    scene.cluster.pause_node(is_paused=False)
+    scene.check_refusal(lambda: sending)
+    assert scene.currencies == ["JPY"]
+
+
+def test_a_gateway_refuses_the_value_until_a_service_reads_it(scene, monkeypatch):
+    monkeypatch.setattr(_host, "now_s", scene.loop.time)
+
+    class Door(Gateway):
+        messages = (Balance,)
+
+    async def open_door():
+        settings = GatewaySettings(**scene.place, group="doors", name="a")
+        snapshots = GatewaySnapshots(settings, door, None, environment=scene.loop.program.environment)
+        host = GatewayHost(settings, door, snapshots, scene.client)
+        return host, asyncio.create_task(host.run(asyncio.Event()))
+
+    door = Door()
+    host, _running = scene.run(open_door)
+    scene.cluster.run_until(lambda: host.state is GatewayState.ACTIVE)
+    scene.start()
+    scene.check_refusal(lambda: host.publish(Deposit(9, "JPY")))
+    scene.run(lambda: host.publish(Deposit(1)))
+    scene.start(CurrencyTill, 2)
+    scene.run(lambda: host.publish(Deposit(9, "JPY")))
+    assert scene.currencies == ["EUR", "JPY"]
