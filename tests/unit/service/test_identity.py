@@ -1,5 +1,6 @@
 """The digests of a replica, computed in new processes with real files."""
 
+import json
 import subprocess
 import sys
 
@@ -137,3 +138,58 @@ for name in ("unchanged", "added"):
         print("missing")
 """
     assert run(tmp_path, request, program, LIBRARY | {"src/unchanged.py": ""}) == [b"found", b"missing"]
+
+
+READING = """
+import json, os, pathlib, tempfile
+import library, rates
+from support.machines.bank import Till
+FEE = int(open("fee.txt").read())
+LIMITS = [json.loads(one.read_text()) for one in pathlib.Path("limits").iterdir()]
+RATE, MODE = os.environ["RA" + "TE"], os.getenv("MODE")
+CAP, HOME, FOLDER = library.setting("CAP"), library.home(), tempfile.gettempdir()
+open("written.txt", "a").close()
+class Own(Till): pass
+"""
+READ_FILES = {
+    "src/own.py": READING,
+    "src/fee.txt": "0",
+    "src/limits/eur.json": "1",
+    "src/limits/usd.json": "2",
+    "src/written.txt": "",
+    "src/unread.txt": "",
+    "libs/rates.py": "import os\nALL = {key: value for key, value in os.environ.items() if key.startswith('SHOP_')}\n",
+    "site-packages/library.py": (
+        "import os\nLEVEL = os.getenv('LEVEL')\nsetting = lambda name: os.getenv(name)\n"
+        "home = lambda: os.getenv('HOSTNAME')\n"
+    ),
+}
+BUILDS = """
+import json, os, pathlib, sys
+from sequencer.hosting.import_reads import reads_of
+from sequencer.service._identity import Build, Identity
+from sequencer.service.program import ReplicaCode
+sys.path.append("../site-packages")
+os.environ.update(RATE="secret-1", CAP="1", LEVEL="1", HOSTNAME="a", TMPDIR=".", SHOP_FEE="1", OTHER="1")
+for change in json.loads(os.environ["CHANGES"]):
+    if not (child := os.fork()):
+        for name, value in change.items():
+            pathlib.Path(name).write_text(value) if "." in name else os.environ.update({name: value})
+        machines = ReplicaCode.load(["own:Own"]).machines
+        assert "secret" not in repr(reads_of(sys.modules)) and type(os.environ) is os._Environ
+        print(f"{Build.of(machines).own}/{Identity.of(machines).code}", flush=True)
+        os._exit(0)
+    assert os.waitpid(child, 0)[1] == 0
+"""
+
+
+def test_the_build_follows_the_files_and_variables_that_own_modules_read_at_their_import(tmp_path, request):
+    harmless = [{}, *({name: "2"} for name in ("unread.txt", "written.txt", "LEVEL", "HOSTNAME", "OTHER"))]
+    harmless.append({"TMPDIR": ".."})
+    deciding = [{name: "7"} for name in ("RATE", "MODE", "CAP", "SHOP_FEE", "SHOP_NEW", "fee.txt")]
+    deciding += [{"limits/eur.json": "2", "limits/usd.json": "1"}, {"limits/jpy.json": "1"}]
+    program = f"import os; os.environ['CHANGES'] = {json.dumps(harmless + deciding)!r}\n{BUILDS}"
+    found = [one.split(b"/") for one in run(tmp_path, request, program, READ_FILES)]
+    for digests in zip(*found, strict=True):
+        assert len(set(digests[: len(harmless)])) == 1
+        assert len(set(digests)) == 1 + len(deciding)

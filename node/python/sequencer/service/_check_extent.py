@@ -8,8 +8,8 @@ as lies between two snapshots, or all log from the base, the registration, the c
 state of its own build on. If the log does not reach back that far, one output is enough.
 
 With `check_code`, a build that finds no output behind its own snapshot goes back once, to the last output, because a
-variable or a data file may have changed. In an epoch without outputs, it goes back by one snapshot. Invariant: a lack
-of older state or log never keeps that build down, and it reads no log from before its first check.
+build does not cover what native code reads. In an epoch without outputs, it goes back by one snapshot. Invariant:
+a lack of older state or log never keeps that build down, and it reads no log from before its first check.
 """
 
 from typing import Final

@@ -11,7 +11,8 @@ behind those, so at the end of the log:
 5. Without a fresh digest, a message that only this code handles must lie in front of the newest one.
 6. An unknown build must have kept the methods with `@migrates`, as long as a replica without a snapshot needs them.
 7. An unknown build that computes the first state of a later epoch itself needs a digest of that epoch.
-8. The log names the build, and the replica answers from there on: see `_build_record`.
+8. If a running replica has given a digest, both must answer its recent queries alike: see `_query_check`.
+9. The log names the build, and the replica answers from there on: see `_build_record`.
 
 Invariant: code is accepted only if it has computed all that the log has of its epoch, and has matched a fresh digest if
 a running replica gives one. Until then the replica is not ready, and a difference ends only this replica.
@@ -28,10 +29,11 @@ from sequencer.errors import FailedError
 from sequencer.hosting.service_frames import frames_of_service
 from sequencer.service._build_record import BuildRecord
 from sequencer.service._declaration import Declaration
-from sequencer.service._divergence import changed_code_error
+from sequencer.service._divergence import DivergenceError, changed_code_error
 from sequencer.service._follower import Follower
 from sequencer.service._leader._leader_requests import LeaderRequests
 from sequencer.service._mode import Mode, Stage
+from sequencer.service._query_check import QueryCheck
 from sequencer.service._saving._snapshots import ReplicaSnapshots
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._switching._epoch_takeover import Restart
@@ -83,6 +85,7 @@ class CodeAcceptance:
         self._follower = follower
         self._snapshots = snapshots
         self._requests = requests
+        self._queries = QueryCheck(requests.leader, settings, lambda: follower.kernel)
         self._logged: dict[Position, Progress] = {}
         """The last progress frames, by position of their state."""
         self._own: dict[Position, Progress] = {}
@@ -98,6 +101,7 @@ class CodeAcceptance:
 
     def read(self, frames: bytes, at: Position) -> None:
         """Note what other replicas have sent in a part of the log."""
+        self._queries.read(frames, at)
         if self._gained:
             inputs, _ = decode_inputs(
                 frames, at=at, previous_term=0, kinds=KINDS_OF_INPUT, schemas=self._gained, service=NO_SERVICE
@@ -116,6 +120,7 @@ class CodeAcceptance:
 
     def on_applied(self) -> None:
         """Compute the digest if the kernel stands where the log has its newest one."""
+        self._queries.on_applied()
         kernel = self._follower.kernel
         if kernel.position == self._follower.extent.cut_at and (found := kernel.measure()) is not None:
             self._own[found.applied] = found
@@ -128,7 +133,7 @@ class CodeAcceptance:
             is_permitted: Whether the code keeps the contract. Halted code needs that too: it answers behind a skip.
 
         Raises:
-            DivergenceError: The state differs from a digest in the log.
+            DivergenceError: The state differs from a digest in the log, or an answer from that of a running replica.
             FailedError: There is nothing to compare the code with.
         """
         follower, snapshots = self._follower, self._snapshots
@@ -145,7 +150,9 @@ class CodeAcceptance:
             if not self._has_matched() and (self._awaits_digest(now_s, term) or self._repeats_check()):
                 return
             self._check_first_state()
-            if self._looks_for_gained() or self._lacks_outputs() or not self._is_named(now_s, term):
+            if self._looks_for_gained() or self._lacks_outputs() or self._compares_queries(now_s, term):
+                return
+            if not self._is_named(now_s, term):
                 return
             self._report_pass()
         snapshots.accept_code()
@@ -208,6 +215,23 @@ class CodeAcceptance:
             )
             raise Problem("code_unchecked", text).error(FailedError)
 
+    @property
+    def _has_fresh_digest(self) -> bool:
+        """Whether a replica that ran during this check has reported a digest that this one has computed too."""
+        fresh_from = self._fresh_from
+        return fresh_from is not None and any(at > fresh_from for at in self._own.keys() & self._logged)
+
+    def _compares_queries(self, now_s: float, term: int) -> bool:
+        """Return whether the answers of a running replica are awaited. At a halt or a switch, it gives none."""
+        follower = self._follower
+        if not self._has_fresh_digest or follower.stage is not Stage.APPLYING or follower.kernel.stopped:
+            return False
+        try:
+            return self._queries.is_pending(now_s, term)
+        except DivergenceError:
+            self._snapshots.drop_unchecked()
+            raise
+
     def _looks_for_gained(self) -> bool:
         """Read the log again for the messages that only this code handles, once; return False if that is not needed.
 
@@ -215,10 +239,7 @@ class CodeAcceptance:
             FailedError: No digest shows whether such a message has changed the state.
         """
         follower, kernel = self._follower, self._follower.kernel
-        is_fresh = self._fresh_from is not None and any(
-            at > self._fresh_from for at in self._own.keys() & self._logged
-        )
-        if is_fresh or not isinstance(kernel, Kernel):
+        if self._has_fresh_digest or not isinstance(kernel, Kernel):
             return False
         if not self._gained and (gained := self._declaration.gained_handlers(kernel.acting.version)):
             self._gained = gained

@@ -1,8 +1,8 @@
 """Digests of what a replica runs: its own code, and the environment around it.
 
 Replicas of one version must get equal digests, on every host and with every option. So installed packages count by name
-and version, whether they are imported or not, and other modules by the contents of their files. Data files that the
-code reads do not count.
+and version, whether they are imported or not, and other modules by the contents of their files, and by the files and
+variables that they have read at their import: see `hosting.import_reads`.
 """
 
 import ast
@@ -19,6 +19,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from sequencer.canary import Expectation
+from sequencer.hosting.import_reads import Read, reads_of
 from sequencer.hosting.imports import (
     Sources,
     imported_names,
@@ -105,6 +106,7 @@ def _digest_of_previous(machines: Sequence[type]) -> str:
         late = (one for name, file in loaded.items() for one in _late_imports(name, file_digest(file), file))
         later = imported_sources(late, without=loaded, folder=sys.modules[package].__path__[0])
         contents = sorted(map(file_digest, [*loaded.values(), *later.files]))
+        contents += map(_digest, reads_of(f"{package}.{name}" for name in loaded))
     return _digest([[one.__qualname__ for one in machines], contents])
 
 
@@ -151,11 +153,17 @@ def environment_digest(machines: Machines) -> str:
 
 
 def code_digest(machines: Machines) -> str:
-    """Return the digest of the state machines' names, the modules in their folders, and all that is imported later."""
+    """Return the digest of the state machines' names, the modules in their folders, later imports, and their reads."""
     files = [(name, file_digest(file)) for name, file, is_own in _modules(machines) if is_own]
     late = _late_sources(machines)
     later = sorted(zip(late.modules, map(_digest, late.files.values()), strict=True))
-    return _digest([[getattr(one, "__qualname__", "") for one in machines], sorted(files), *later])
+    names = [getattr(one, "__qualname__", "") for one in machines]
+    return _digest([names, sorted(files), *later, *import_reads(machines)])
+
+
+def import_reads(machines: Machines) -> list[Read]:
+    """Return the files and variables that the modules outside of installed packages have read at their import."""
+    return reads_of(name for name, *_ in _modules(machines))
 
 
 def pin_late_imports(machines: Machines) -> None:

@@ -11,7 +11,9 @@ from sequencer._system._stop_requests import Stopping
 from sequencer.canary import Expectation, OutsideGate
 from sequencer.errors import ConfigError
 from sequencer.hosting.garbage_collection import collect_rarely
+from sequencer.hosting.import_reads import recording
 from sequencer.service._host import Host
+from sequencer.service._identity import import_reads
 from sequencer.service._run import run_service
 from sequencer.service._settings import ServiceSettings
 from sequencer.service.machine_loader import Machines, Previous, load_machines, native_of
@@ -65,7 +67,7 @@ class ReplicaCode:
         recomputes: bool = False,
         is_standby: bool = False,
     ) -> Self:
-        """Import the code.
+        """Import the code. The files and variables that it reads meanwhile become a part of its build.
 
         Args:
             names: State machines, each as `module:Class`.
@@ -75,9 +77,12 @@ class ReplicaCode:
         Raises:
             ConfigError: A name is invalid, or its code cannot be imported.
         """
-        machines = load_machines(names)
+        with recording(names):
+            machines = load_machines(names)
         try:
-            return cls(machines, load_previous(previous, names), recomputes, is_standby)
+            with recording(names):
+                earlier = load_previous(previous, names)
+            return cls(machines, earlier, recomputes, is_standby)
         except ConfigError as error:
             if not is_standby or not previous:
                 raise
@@ -108,6 +113,9 @@ def run_until_signal(
         if metrics is not None:
             serve_metrics(host, metrics)
 
+    if reads := import_reads(code.machines):
+        facts = {f"{kind}s": [one.name for one in reads if one.kind == kind] for kind in ("file", "variable")}
+        _LOG.info("the build covers what the code has read at its import", extra={"facts": facts})
     collect_rarely()
     with Stopping((signal.SIGTERM, signal.SIGINT), with_stdin=stop_with_stdin) as stopping:
         run_service(

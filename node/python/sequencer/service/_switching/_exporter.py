@@ -3,7 +3,7 @@
 | request | state | made |
 | --- | --- | --- |
 | a switch | in front of the `switch` record | in this process, which has nothing else to do |
-| samples | none: only recent queries | in this process |
+| samples | none: only recent queries; for a new build of this version, with digests of the answers | in this process |
 | a rehearsal | in front of the request, or where the replica has caught up | in a copy of the process |
 | the base | in front of the request, so that all replicas export the same | in a copy, which also restores it |
 
@@ -40,6 +40,7 @@ from sequencer.hosting.exports import ExportStores, LoggedExport
 from sequencer.hosting.process_copies import CopyOutcome, ProcessCopies
 from sequencer.service._leader._leader import Leader
 from sequencer.service._native_kernel import NativeKernel
+from sequencer.service._query_check import digest_answers
 from sequencer.service._saving._snapshots import ReplicaSnapshots
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._switching._export_chain import ExportChain, is_chained
@@ -71,6 +72,8 @@ _VOTES_MAX: Final = 600
 """Times that a vote for a base is sent, over some minutes, before the replica stops waiting for the others."""
 _LINK_VOTES_MAX: Final = 3
 """Times that a vote for the link of a switch is sent, half a second apart, before all rows are exported."""
+_SAMPLE_KEPT_S: Final = 10.0
+_ANSWERING_S_MAX: Final = 0.05
 _UPLOAD_WAIT_S: Final = 0.02
 """Time between two looks at the log while a switch waits for an upload. The end of the upload ends the wait."""
 
@@ -104,6 +107,8 @@ class Exporter:
         self._threads: dict[int, ExportInThread] = {}
         self._writer = ExportWriter(environment.clock, has_stores=bool(snapshots.stores))
         self._executor = environment.executor("exporting", 1)
+        self._sample: Sequence[Query] = ()
+        self._sample_until_s = -math.inf
         self._chain = ExportChain()
         self.rehearsed_for: int | None = None
         self._lowered = LoweredRows(environment.executor("lowering", 1))
@@ -182,12 +187,29 @@ class Exporter:
             digest=0,
             attributes={},
             schemas={},
-            queries=tuple(SampledQuery(query, None) for query in queries),
+            queries=tuple(
+                self._answered(kernel, queries)
+                if request.version == version
+                else (SampledQuery(query, None) for query in queries)
+            ),
         )
         path = next(self._paths)
         exported = self._writer.write(self._describe(at, kernel), path, lambda: [write_export(samples)])
         self._deliver(exported, path, is_lasting=False)
         return True
+
+    def _answered(self, kernel: Kernel | NativeKernel, recent: Sequence[Query]) -> list[SampledQuery]:
+        """Answer a sample for `_query_check`. It stays the same for a while, and is as long as clients can wait."""
+        began_s = self._clock()
+        if began_s >= self._sample_until_s or not self._sample:
+            self._sample, self._sample_until_s = recent, began_s + _SAMPLE_KEPT_S
+        samples: list[SampledQuery] = []
+        for query in self._sample:
+            samples += digest_answers(kernel, [query])
+            if self._clock() >= began_s + _ANSWERING_S_MAX:
+                break
+        self._sample = self._sample[: len(samples)]
+        return samples
 
     def begin(
         self, kernel: Kernel | NativeKernel, source: Source, queries: Sequence[Query], amend: Amend | None
