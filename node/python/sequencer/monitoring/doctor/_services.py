@@ -14,9 +14,11 @@ REMEDIED: Final = frozenset({"replica_trouble", *CODES.values()})
 """Findings whose advice has the form of remedies: each line ends with its command."""
 _VERDICTS: Final = {
     "inputs_dropped": Verdict.FAILED,
+    "invariant_violated": Verdict.FAILED,
     # A sender that has a notice knows what to do, and a service that is not strict may never drop a message.
     "inputs_unhandled": Verdict.NOTE,
     "not_strict": Verdict.NOTE,
+    "old_rules": Verdict.NOTE,
 }
 
 
