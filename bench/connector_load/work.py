@@ -38,7 +38,6 @@ class Rows(Projection):
     tables = (
         Table("payments", {"number": int, "account": str, "cents": int, "reference": str}, key="number"),
     )
-    portable = True
 
     @handles(Payment)
     def insert(self, paid: Payment, _: Delivery) -> None:

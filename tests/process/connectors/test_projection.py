@@ -101,7 +101,7 @@ def test_each_type_comes_back_unchanged(start, url):
 
 
 def test_arguments_are_converted_by_one_rule(start, url):
-    start(url, portable=True).commit(
+    start(url).commit(
         (ADD, "i\0da", 0.1), (ADD, "i\0da", "0.20"), (INSERT, 7, 1, Decimal("2.0"))
     )
     assert balances(url) == {"i\ufffdda": ("0.30", 2), "7": ("1", 2)}
@@ -109,12 +109,12 @@ def test_arguments_are_converted_by_one_rule(start, url):
 
 def test_a_parameter_without_a_typed_neighbour_takes_the_type_of_its_value(start, url):
     update = "UPDATE balances SET moves = abs($1) WHERE $2 < $3 AND $4 IS DISTINCT FROM NULL"
-    start(url, portable=True).commit(ONE, (update, 2**53 + 1, Decimal(9), 10, "a"))
+    start(url).commit(ONE, (update, 2**53 + 1, Decimal(9), 10, "a"))
     assert balances(url) == {"ida": ("1", 2**53 + 1)}
 
 
 def test_a_quoted_literal_takes_the_type_of_its_column(start, url):
-    start(url, Table("files", {"data": bytes}), portable=True).commit(
+    start(url, Table("files", {"data": bytes})).commit(
         (r"INSERT INTO files VALUES ('a'), ('\x00ff')",)
     )
     assert sql(url, "SELECT * FROM files") == [(b"a",), (b"\0\xff",)]
@@ -426,6 +426,18 @@ def test_a_change_of_portable_stops_sqlite_until_a_rebuild(start, url, portable)
             start(url, portable=portable).commit(ONE)
         start(url, portable=portable).commit(clear=True)
     start(url, portable=portable).commit(ONE)
+    assert balances(url) == {"ida": ("1", 1)}
+
+
+def test_a_file_with_the_rules_of_sqlite_keeps_them_until_a_rebuild(start, tmp_path):
+    url = f"sqlite:///{tmp_path}/report.db"
+    close = ("DELETE FROM balances WHERE account LIKE 'I%'",)
+    start(url, portable=False).commit(ONE)
+    report = start(url)
+    report.commit(close, ("INSERT OR REPLACE INTO balances VALUES ('bob', 2, 1)",))
+    assert balances(url) == {"bob": ("2", 1)}
+    report.commit(ONE, close, clear=True)
+    start(url).commit(close)
     assert balances(url) == {"ida": ("1", 1)}
 
 

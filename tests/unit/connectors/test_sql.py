@@ -198,6 +198,15 @@ def test_only_a_portable_projection_refuses_a_division_by_zero():
         running(statement, is_portable=True)
 
 
+def test_by_default_sqlite_gives_the_rows_of_postgres():
+    assert running("DELETE FROM sales WHERE item LIKE 'T%'", is_portable=None)[0]["item"] == "tea"
+    with pytest.raises(EffectRefused):
+        running("UPDATE sales SET count = coalesce(count / 0, 2)", is_portable=None)
+    with pytest.raises(StopReading) as raised:
+        running("UPDATE sales SET count = max(count, 2)", is_portable=None)
+    assert problem_of(raised.value).code == "statement_not_portable"
+
+
 def test_long_chains_of_operators_fit_into_sqlite():
     total, test = " + ".join(["count"] * 200), " OR ".join(f"count = {n}" for n in range(200))
     assert running(f"UPDATE sales SET count = {total} WHERE {test}", is_portable=True)[0]["count"] == 200

@@ -15,10 +15,10 @@ from sequencer.reader import EffectRefused, StopReading
 
 
 class Binder(NamedTuple):
-    """Binds the statements of one projection."""
+    """Binds the statements of one projection, with the attributes of its class."""
 
     tables: tuple[Table, ...]
-    is_portable: bool
+    portable: bool | None
 
     def bind(self, run: Run, rules: Rules) -> Iterator[tuple[Plan, Sequence[Arguments]]]:
         """Yield consecutive executions that share a plan. No plan depends on the other executions of the batch.
@@ -39,17 +39,21 @@ class Binder(NamedTuple):
             yield found, _converted(statement, found, rules, *_columns(part)) or part
 
     def _plan(self, statement: Statement, values: tuple[type, ...], rules: Rules) -> Plan:
-        if rules is Rules.POSTGRES and not self.is_portable:
+        if rules is Rules.POSTGRES and self.portable is False:
             return untyped(statement.sql, len(values))
         found = plan(statement, values, self.tables, rules)
-        if found.text and not (found.dialect and self.is_portable):
+        if found.text and (rules is Rules.NATIVE or not found.dialect):
             return found
+        if rules is Rules.POSTGRES and not self.portable:
+            # The rows of PostgreSQL are the reference, whatever the statement.
+            return untyped(statement.sql, len(values))
         word = found.dialect[:60]
-        if self.is_portable:
-            text, other = f"SQLite and PostgreSQL may differ at `{word}`", "set `portable = False`"
-        else:
+        if rules is Rules.NATIVE:
             text, other = f"SQLite cannot keep decimals exact at `{word}`", "use PostgreSQL"
-        step = Step(f"Correct the statement or {other}, and restart the reader.")
+        else:
+            text, other = f"SQLite and PostgreSQL may differ at `{word}`", "set `portable = False`"
+        rebuild = " With SQLite's own rules, the tables then need a rebuild." * (rules is Rules.SQLITE)
+        step = Step(f"Correct the statement or {other}, and restart the reader.{rebuild}")
         text = f"{text}, in: {statement.sql[:600]}."
         raise Problem("statement_not_portable", text, {"word": word}, (step,)).error(StopReading)
 

@@ -27,7 +27,7 @@ from sequencer.connectors.sql._config import without_secrets
 from sequencer.connectors.sql._database import BOOKKEEPING, REPLACE_CHECKPOINT, needs_person, swap_checkpoint
 from sequencer.connectors.sql._postgres_url import Login, UrlError, read_url
 from sequencer.connectors.sql._statements import Run, regroup
-from sequencer.connectors.sql._translation import TYPE_NAMES, Rules
+from sequencer.connectors.sql._translation import TYPE_NAMES, Plan, Rules
 from sequencer.reader import EffectRefused, Retry, StopReading
 
 T = TypeVar("T")
@@ -167,12 +167,12 @@ class Postgres:
         if len(joined) < len(runs) - 1 and not (await self.fetch(_ARE_CONNECTED, self._reader))[0][0]:
             runs = joined
         # Untyped parameters take their types from the columns, which may change between transactions.
-        known = self._described if self._binder.is_portable else {}
+        untyped: dict[str, Any] = {}
         for run in runs:
             for plan, rows in self._binder.bind(run, Rules.POSTGRES):
                 sql = run[0].sql
-                described = await self._describe(plan.text, sql, known)
-                await self._answer(self._execute(described, rows, sql), sql)
+                described = await self._describe(plan.text, sql, self._described if plan.is_typed else untyped)
+                await self._answer(self._execute(described, plan, rows, sql), sql)
 
     async def close(self) -> None:
         """See `Database`."""
@@ -188,8 +188,8 @@ class Postgres:
             f"SELECT pg_terminate_backend(pid) {holder}; ROLLBACK TO own; RELEASE own"
         )
 
-    async def _execute(self, described: Any, rows: Sequence[Any], sql: str) -> None:  # noqa: ANN401  # asyncpg has no types
-        for index, parameter in enumerate(() if self._binder.is_portable else described.get_parameters()):
+    async def _execute(self, described: Any, plan: Plan, rows: Sequence[Any], sql: str) -> None:  # noqa: ANN401  # asyncpg has no types
+        for index, parameter in enumerate(() if plan.is_typed else described.get_parameters()):
             inexact = _WOULD_ROUND.get(parameter.name)
             if inexact and (found := inexact.intersection(map(type, map(itemgetter(index), rows)))):
                 raise EffectRefused(

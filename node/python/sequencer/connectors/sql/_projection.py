@@ -5,6 +5,8 @@
 3. For the first checkpoint or a rebuild, create the tables. Otherwise check once per connection that they are as
    declared.
 4. Run the statements of the handlers, and commit.
+
+Invariant: all rows of a table in SQLite were computed by one set of rules, which its declaration names.
 """
 
 import asyncio
@@ -28,6 +30,8 @@ FILE: Final = "projection.db"
 STATEMENTS_MAX: Final = 1024
 """Bounds the cache of checked statements if a handler builds its SQL from data."""
 
+_PORTABLE: Final = ", portable"
+"""Ends the declaration of a table in SQLite that has the rows of PostgreSQL."""
 _READ: Final = "SELECT checkpoint FROM sequencer_checkpoints WHERE reader = $1"
 
 
@@ -37,12 +41,13 @@ class Projection(Sink[Effect]):
     Attributes:
         tables: The tables that it creates and owns. After a change, it stops until `sequencer reader rebuild`. It
             also stops if it gains or loses a handler.
-        portable: Whether SQLite gives the rows of PostgreSQL, and both refuse a statement outside the SQL that they
-            share. Otherwise each database follows its own rules. On SQLite, a change needs a rebuild.
+        portable: By default, SQLite gives the rows of PostgreSQL, and refuses a statement outside the SQL that they
+            share. With True, PostgreSQL refuses it too. With False, each database follows its own rules. Tables in
+            SQLite keep their rules until a rebuild.
     """
 
     tables: ClassVar[Sequence[Table]] = ()
-    portable: ClassVar[bool] = False
+    portable: ClassVar[bool | None] = None
     config_type = ProjectionConfig
     config: ProjectionConfig
     start = "beginning"
@@ -78,7 +83,7 @@ class Projection(Sink[Effect]):
         Args:
             sql: One statement on the declared tables, with `$1`, `$2` and so on for the arguments.
             arguments: Values of the types that a `Table` accepts, or None. A datetime needs a time zone. In a text,
-                U+0000 becomes U+FFFD, except on SQLite without `portable`.
+                U+0000 becomes U+FFFD, except with SQLite's own rules.
 
         Raises:
             TypeError, ValueError: The statement or an argument is invalid.
@@ -213,6 +218,7 @@ class Projection(Sink[Effect]):
                     raise Problem("table_exists", text, {"table": name}, steps).error(StopReading)
                 await database.fetch(f"DROP TABLE {quoted(name)}")
             await database.fetch("DELETE FROM sequencer_tables WHERE name = $1", name)
+        self._choose_rules(by_default=True)
         for table in self.tables:
             for sql in create_statements(table, database.column_types):
                 await database.fetch(sql)
@@ -224,14 +230,16 @@ class Projection(Sink[Effect]):
             )
 
     async def _check_tables(self, database: Database) -> None:
-        stored, declared = {}, {table.name: f"({self._declaration(table)})" for table in self.tables}
+        stored, names = {}, {table.name for table in self.tables}
         for name, owner, form in await database.fetch(
             "SELECT name, reader, declaration FROM sequencer_tables"
         ):
-            if (owner == self.name or name in declared) and await database.has_table(name):
+            if (owner == self.name or name in names) and await database.has_table(name):
                 if owner != self.name:
                     raise self._foreign(database, name, owner, is_new=False)
                 stored[name] = f"({form})"
+        self._choose_rules(by_default=all(one.endswith(f"{_PORTABLE})") for one in stored.values()))
+        declared = {table.name: f"({self._declaration(table)})" for table in self.tables}
         for name in sorted(stored.keys() | declared.keys()):
             if stored.get(name) != declared.get(name):
                 text = (
@@ -243,11 +251,14 @@ class Projection(Sink[Effect]):
                 )
                 raise Problem("table_differs", text, {"table": name}, (step,)).error(StopReading)
 
+    def _choose_rules(self, *, by_default: bool) -> None:
+        if isinstance(self._database, Sqlite):
+            self._database.is_portable = by_default if self.portable is None else self.portable
+
     def _declaration(self, table: Table) -> str:
-        """In SQLite, `portable` belongs to the form of a table, because it changes the rows."""
-        return declaration(table) + (
-            ", portable" if self.portable and isinstance(self._database, Sqlite) else ""
-        )
+        """In SQLite, the rules belong to the form of a table, because they change the rows."""
+        is_marked = isinstance(self._database, Sqlite) and self._database.is_portable
+        return declaration(table) + _PORTABLE * is_marked
 
     def _foreign(self, database: Database, table: str, owner: str, *, is_new: bool) -> StopReading:
         text = f"Table {table} in {database.place} belongs to the reader {owner}."

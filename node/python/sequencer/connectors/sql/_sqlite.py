@@ -31,7 +31,11 @@ _NEEDS_PERSON: Final = {
 
 
 class Sqlite:
-    """The `Database` for a file. Without a path it is in memory, and its rows survive `close`."""
+    """The `Database` for a file. Without a path it is in memory, and its rows survive `close`.
+
+    Attributes:
+        is_portable: Whether statements give the rows of PostgreSQL. The projection sets it to match its tables.
+    """
 
     # The checks refuse what PostgreSQL refuses, such as a sum that has overflowed into a float.
     column_types: Mapping[type, str] = {
@@ -49,7 +53,7 @@ class Sqlite:
     def __init__(self, path: Path | None, binder: Binder, *, reader: str, timeout_s: float) -> None:
         self.place = "SQLite in memory" if path is None else str(path.absolute())
         self._path, self._reader, self._timeout_s = path, reader, timeout_s
-        self._binder, self._rules = binder, Rules.SQLITE if binder.is_portable else Rules.NATIVE
+        self._binder, self.is_portable = binder, True
         self._failures: list[Exception] = []
         self._connection: Any = None
         self._inode = 0
@@ -146,9 +150,10 @@ class Sqlite:
             connection.close()
 
     def _apply(self, runs: Sequence[Run]) -> None:
+        rules = Rules.SQLITE if self.is_portable else Rules.NATIVE
         for run in runs:
             try:
-                for plan, rows in self._binder.bind(run, self._rules):
+                for plan, rows in self._binder.bind(run, rules):
                     self._connection.executemany(plan.text, rows)
             except sqlite3.Error as error:
                 if self._failures:

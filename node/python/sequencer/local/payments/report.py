@@ -26,7 +26,6 @@ class Report(Projection):
             indexes=["payer"],
         ),
     )
-    portable = True
 
     @handles(Authorized)
     def authorized(self, event: Authorized, delivery: Delivery) -> None:

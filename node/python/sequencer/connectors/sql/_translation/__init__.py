@@ -5,8 +5,8 @@
 2. Write it for SQLite, with the functions of `_sqlite_functions` wherever SQLite would compute something else.
 3. PostgreSQL gets the handler's own text, with those types on the parameters.
 
-That holds for a portable projection, which refuses *dialect*: any word outside the shared SQL. For any other
-projection, PostgreSQL gets the statement unchanged, and SQLite keeps its own rules for everything but decimals.
+A statement with *dialect*, which is any word outside the shared SQL, is refused on SQLite, and reaches PostgreSQL
+unchanged. With `Rules.NATIVE`, SQLite keeps its own rules for everything but decimals.
 """
 
 from collections.abc import Sequence
@@ -48,11 +48,13 @@ class Plan(NamedTuple):
         text: Its SQL for the database; empty if that would compute wrong values.
         slots: For each parameter of the text, the index of its argument, and the type to which that is converted.
         dialect: A word outside the shared SQL; empty if there is none.
+        is_typed: False if the database chooses the types of the arguments.
     """
 
     text: str
     slots: tuple[tuple[int, Kind], ...]
     dialect: str
+    is_typed: bool = True
 
 
 @lru_cache(maxsize=4096)
@@ -88,7 +90,7 @@ def plan(statement: Statement, values: tuple[type, ...], tables: tuple[Table, ..
 
 def untyped(text: str, arity: int, dialect: str = "") -> Plan:
     """Return the plan that leaves the types of the arguments to the database."""
-    return Plan(text, tuple((index, None) for index in range(arity)), dialect)
+    return Plan(text, tuple((index, None) for index in range(arity)), dialect, is_typed=False)
 
 
 @lru_cache(maxsize=256)
