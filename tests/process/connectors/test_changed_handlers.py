@@ -25,43 +25,41 @@ class New(Old):
         self.sent(message, delivery)
 
 
-def change(scene, name):
+def wait_for_rows(path, *numbers):
+    def look():
+        with contextlib.suppress(sqlite3.OperationalError), contextlib.closing(sqlite3.connect(path)) as db:
+            return db.execute("SELECT n FROM numbers").fetchall() == [(one,) for one in numbers] or None
+
+    wait_for(look, f"the rows {numbers}")
+
+
+def change(scene, name, *, numbers=True):
     """Wait until a reader has stopped at a change of its handlers, which the text must name."""
     problem = scene.problem(name, "handlers_changed")
-    expect(problem.text, numbers=True)
+    expect(problem.text, numbers=numbers)
     return problem
 
 
 def test_a_projection_that_gains_or_loses_a_handler_stops_until_a_person_decides(tmp_path):
     path = tmp_path / "report.db"
 
-    def wait_for_rows(*numbers):
-        def look():
-            with (
-                contextlib.suppress(sqlite3.OperationalError),
-                contextlib.closing(sqlite3.connect(path)) as db,
-            ):
-                return db.execute("SELECT n FROM numbers").fetchall() == [(one,) for one in numbers] or None
-
-        wait_for(look, f"the rows {numbers}")
-
     with running_scene(tmp_path / "cluster") as scene:
         scene.allow(3701, 3702)
         scene.publish([Received(1), Sent(2)])
         with scene.reader(Old, "report", database=f"sqlite:///{path}"):
-            wait_for_rows(2)
+            wait_for_rows(path, 2)
         with scene.reader(New, "report", database=f"sqlite:///{path}"):
             scene.follow(change(scene, "report"), "rebuild", "--yes")
-            wait_for_rows(1, 2)
+            wait_for_rows(path, 1, 2)
         with scene.reader(Old, "report", database=f"sqlite:///{path}"):
             scene.follow(change(scene, "report"), "skip")
         # An order covers one change.
         scene.publish([Received(3), Sent(4)])
         with scene.reader(New, "report", database=f"sqlite:///{path}"):
             problem = change(scene, "report")
-            wait_for_rows(1, 2)
+            wait_for_rows(path, 1, 2)
             scene.follow(problem, "skip")
-            wait_for_rows(1, 2, 3, 4)
+            wait_for_rows(path, 1, 2, 3, 4)
 
 
 def test_a_plain_reader_may_gain_a_handler_but_stops_if_it_loses_one(tmp_path):
@@ -95,3 +93,40 @@ def test_a_plain_reader_may_gain_a_handler_but_stops_if_it_loses_one(tmp_path):
             scene.follow(change(scene, "mail"), "skip")
             wait_for(lambda: 7 in numbers or None, "the last message")
     assert numbers == [1, 2, 3, 4, 5, 7]
+
+
+class Doubled(Old):
+    @handles(Sent)
+    def sent(self, message, delivery):
+        self.execute("INSERT INTO numbers VALUES ($1)", 2 * message.number)
+
+
+class Reworded(Old):
+    @handles(Sent)
+    def sent(self, message, delivery):
+        number = message.number
+        self.execute("insert into numbers  -- one for each\n values ($1);", number)
+
+
+def test_a_projection_stops_if_it_writes_other_rows_but_not_at_a_harmless_change(tmp_path):
+    path = tmp_path / "report.db"
+    with running_scene(tmp_path / "cluster") as scene:
+        scene.allow(3701, 3702)
+        for number, code in enumerate((Old, Reworded), 1):
+            scene.publish([Sent(number)])
+            with scene.reader(code, "report", database=f"sqlite:///{path}"):
+                wait_for_rows(path, *range(1, number + 1))
+        scene.publish([Sent(3)])
+        with scene.reader(Doubled, "report", database=f"sqlite:///{path}"):
+            problem = change(scene, "report", numbers=False)
+            wait_for_rows(path, 1, 2)
+            scene.follow(problem, "rebuild", "--yes")
+            wait_for_rows(path, 2, 4, 6)
+        with scene.reader(Old, "report", database=f"sqlite:///{path}"):
+            scene.follow(change(scene, "report", numbers=False), "skip")
+        # The skip has accepted that code alone, although no message has come since.
+        with scene.reader(Doubled, "report", database=f"sqlite:///{path}"):
+            change(scene, "report", numbers=False)
+        scene.publish([Sent(7)])
+        with scene.reader(Old, "report", database=f"sqlite:///{path}"):
+            wait_for_rows(path, 2, 4, 6, 7)

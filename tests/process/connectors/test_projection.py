@@ -101,9 +101,7 @@ def test_each_type_comes_back_unchanged(start, url):
 
 
 def test_arguments_are_converted_by_one_rule(start, url):
-    start(url).commit(
-        (ADD, "i\0da", 0.1), (ADD, "i\0da", "0.20"), (INSERT, 7, 1, Decimal("2.0"))
-    )
+    start(url).commit((ADD, "i\0da", 0.1), (ADD, "i\0da", "0.20"), (INSERT, 7, 1, Decimal("2.0")))
     assert balances(url) == {"i\ufffdda": ("0.30", 2), "7": ("1", 2)}
 
 
@@ -114,9 +112,7 @@ def test_a_parameter_without_a_typed_neighbour_takes_the_type_of_its_value(start
 
 
 def test_a_quoted_literal_takes_the_type_of_its_column(start, url):
-    start(url, Table("files", {"data": bytes})).commit(
-        (r"INSERT INTO files VALUES ('a'), ('\x00ff')",)
-    )
+    start(url, Table("files", {"data": bytes})).commit((r"INSERT INTO files VALUES ('a'), ('\x00ff')",))
     assert sql(url, "SELECT * FROM files") == [(b"a",), (b"\0\xff",)]
 
 

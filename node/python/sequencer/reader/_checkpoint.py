@@ -8,6 +8,16 @@ from sequencer._problems import Problem, Step
 from sequencer.reader._errors import StopReading
 
 
+class Sample(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """The `count` messages of one schema from the position `at` to `end`, with a digest of their effects."""
+
+    schema: int
+    at: int
+    end: int
+    count: int
+    digest: str
+
+
 class Checkpoint(msgspec.Struct, frozen=True, kw_only=True):
     """How far a reader has come. A target stores it as text; only the host interprets it."""
 
@@ -29,6 +39,10 @@ class Checkpoint(msgspec.Struct, frozen=True, kw_only=True):
     """Ids of the messages that the reader has handled; empty if an earlier release has not noted them."""
     restores: tuple[tuple[int, int], ...] = ()
     """For each restore from which that cluster descends, the end of the restored log and the start of the new one."""
+    samples: tuple[Sample, ...] = ()
+    """Recent messages of a projection, by which the host notices handlers that write other rows."""
+    code: str = ""
+    """Digest of the code that reproduces the samples; empty if none has taken any."""
 
     def to_text(self) -> str:
         """Encode it as JSON. Equal checkpoints have equal texts."""

@@ -166,6 +166,9 @@ class Sink(Reader, Generic[Effect]):
     effects: list[Effect]
     delivery: Delivery
 
+    _normal_effects: ClassVar[Callable[[Sequence[Any]], bytes] | None] = None
+    """With this function, the host compares the effects of changed code; see `reading/_samples.py`."""
+
     async def read_checkpoint(self) -> Checkpoint | None:
         """Return the committed checkpoint in the target; None if it has none. Called after each `open`."""
         raise NotImplementedError

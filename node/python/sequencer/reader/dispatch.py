@@ -104,6 +104,16 @@ class Pass:
                 # fault: undecodable-message-is-skipped
                 yield handlers[schema_id], decode(item), delivery
 
+    def prepare(self, sink: Sink[Any], inputs: Iterable[Input]) -> list[int]:
+        """Give a sink the effects of the `calls`, and return their number after each call."""
+        # fault: effects-of-a-failed-batch-stay
+        sink.effects = []
+        ends = []
+        for handler, message, sink.delivery in self.calls(inputs):  # the sink is not iterated
+            handler(message, sink.delivery)
+            ends.append(len(sink.effects))
+        return ends
+
     def after(self, anchor: tuple[int, int, int]) -> Checkpoint:
         """Return the checkpoint behind a frame, before which `calls` has yielded all messages."""
         # fault: key-depends-on-the-start/2

@@ -18,6 +18,8 @@ from collections import Counter
 from collections.abc import AsyncGenerator, Sequence
 from typing import Final
 
+from msgspec.structs import replace
+
 from sequencer._problems import Problem, Step
 from sequencer._records._anchors import Anchor
 from sequencer.client import Batch
@@ -30,6 +32,7 @@ from sequencer.reading._backlog import Backlog
 from sequencer.reading._batch_limit import BatchLimit
 from sequencer.reading._remedies import Work, asked_wait_s, asks_for_less, is_outage, poisoned
 from sequencer.reading._resume import lost_history, resume, with_schemas
+from sequencer.reading._samples import Sampler
 from sequencer.reading._turn import IDLE_REPORT_S, POLL_S, REPORT_S, Turn, TurnOver
 from sequencer.state_machine import Input
 from sequencer.state_machine.inputs import AT, SCHEMA_ID, TIMESTAMP_NS
@@ -66,6 +69,9 @@ class Deliverer:
         self._reader, self._call = reader, call
         self._sink = reader if isinstance(reader, Sink) else None
         self.dispatcher = Dispatcher(reader)
+        self._sampler: Sampler | None = None
+        if isinstance(reader, Sink) and (normal := type(reader)._normal_effects) is not None:
+            self._sampler = Sampler(reader, self.dispatcher, normal)
         self._batch = BatchLimit()
         self._failed_at = 0
         self._failures: Counter[bool] = Counter()
@@ -108,6 +114,8 @@ class Deliverer:
             reader, stored, turn.facts, cluster=cluster, token=turn.token, cursor=turn.cursor
         )
         checkpoint = with_schemas(reader, checkpoint, stored, self.dispatcher.decoders.classes, turn.facts)
+        if self._sampler is not None:
+            checkpoint = await self._sampler.checked(turn, checkpoint, stored)
         if stored is None or clears:
             # Begin, and above all remove effects, only if the log can be read.
             try:
@@ -119,7 +127,7 @@ class Deliverer:
             async with asyncio.timeout(reader.timeout_s):
                 await self._call(sink.commit, [], stored, checkpoint, clear=clears)
         is_first = not turn.facts.data
-        turn.cursor, turn.data = Position(checkpoint.position), checkpoint.to_text().encode()
+        turn.cursor, turn.data = Position(checkpoint.position), _for_log(checkpoint).to_text().encode()
         if is_first:
             # From this record on, a missing checkpoint is a loss, and the order to rebuild is done.
             await turn.store()
@@ -156,7 +164,7 @@ class Deliverer:
                 turn._work = Work()
                 self._batch.note_success(len(inputs), now() - began_s, self._reader.timeout_s or math.inf)
                 # fault: cursor-moves-before-the-effect/1
-                turn.advance(checkpoint.position, checkpoint.to_text().encode())
+                turn.advance(checkpoint.position, _for_log(checkpoint).to_text().encode())
                 # Only an effect shows that the trouble is over: the message behind a skipped one may fail too.
                 if any(one[AT] not in turn.facts.skips for one in inputs):
                     turn.recover()
@@ -184,8 +192,12 @@ class Deliverer:
         run, sink = self.dispatcher.pass_from(checkpoint, frozenset(turn.facts.skips)), self._sink
         if sink is None:
             await turn.confirm_if_old()
+        ends: list[int] = []
         try:
-            await self._call_handlers(run, inputs)
+            if sink is None:
+                await self._call_handlers(run, inputs)
+            else:
+                ends = run.prepare(sink, inputs)
         except TurnOver:
             raise
         except Exception as error:
@@ -193,6 +205,8 @@ class Deliverer:
             raise _Failed(handled, is_outage=is_outage(error)) from error
         # fault: cursor-moves-before-the-effect/2
         new = run.after(anchor)
+        if self._sampler is not None:
+            new = self._sampler.taken(new, inputs, ends)
         if sink is not None:
             try:
                 async with asyncio.timeout(sink.timeout_s):
@@ -205,12 +219,6 @@ class Deliverer:
         return new
 
     async def _call_handlers(self, run: Pass, inputs: list[Input]) -> None:
-        if (sink := self._sink) is not None:
-            # fault: effects-of-a-failed-batch-stay
-            sink.effects = []
-            for handler, message, sink.delivery in run.calls(inputs):  # the sink is not iterated
-                handler(message, sink.delivery)
-            return
         for handler, message, delivery in run.calls(inputs):
             async with asyncio.timeout(self._reader.timeout_s):
                 await self._call(handler, message, delivery)
@@ -267,6 +275,11 @@ class Deliverer:
         rebuild = Step(purpose, "reader rebuild", (turn.settings.name, "--from", str(first)))
         facts = {"cursor": turn.cursor, "first": first}
         return Problem("reader_lacks_log", text, facts, (rebuild,)).error(StopReading)
+
+
+def _for_log(checkpoint: Checkpoint) -> Checkpoint:
+    """Return a checkpoint without its largest part, which only the target needs."""
+    return replace(checkpoint, samples=()) if checkpoint.samples else checkpoint
 
 
 def _follow(turn: Turn, checkpoint: Checkpoint, *, live: bool = True) -> AsyncGenerator[Batch, None]:

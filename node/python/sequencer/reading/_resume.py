@@ -154,8 +154,7 @@ def with_schemas(
 
     Raises:
         StopReading: The reader has lost a handler, so it would pass messages without a word. Or it has gained one, and
-            a rebuild would give another result. The position is the stored token, which names no message, and changes
-            once the reader has gone on.
+            a rebuild would give another result.
     """
     known, can_clear = checkpoint.schemas, _can_clear(reader)
     changes = [
@@ -163,21 +162,30 @@ def with_schemas(
     ]
     changes += [f"no longer handles schema {one}" for one in known if one not in handled]
     if stored is not None and known and changes and stored.token not in facts.skips:
-        at = checkpoint.position
-        if can_clear:
-            consequence = "its target may differ from what this code makes of the log"
-            first = Step("Run {command}, which replaces all its effects,", "reader rebuild", (facts.name,))
-            skip = f"or {{command}} to keep them and apply the change only from position {at} on."
-        else:
-            consequence = "such messages would have no effect"
-            first = Step("Deploy code with that handler and stop the instances without it,")
-            skip = f"or run {{command}} to leave them out from position {at} on."
-        text = f"The reader {' and '.join(changes)[:500]}, so {consequence}."
-        steps = first, Step(skip, "reader skip", (facts.name, str(stored.token)))
-        raise Problem("handlers_changed", text, {"cursor": at}, steps).error(
-            StopReading, position=stored.token
-        )
+        raise changed_handlers(reader, " and ".join(changes), checkpoint, stored, facts)
     return msgspec.structs.replace(checkpoint, schemas=tuple(sorted(handled)))
+
+
+def changed_handlers(
+    reader: Reader, change: str, checkpoint: Checkpoint, stored: Checkpoint, facts: ReaderFacts
+) -> StopReading:
+    """Return the error for code that does not continue what the earlier code has done.
+
+    Its position is the stored token, which names no message, and changes once the reader has gone on. So a skip of it
+    accepts one change.
+    """
+    at = checkpoint.position
+    if _can_clear(reader):
+        consequence = "its target may differ from what this code makes of the log"
+        first = Step("Run {command}, which replaces all its effects,", "reader rebuild", (facts.name,))
+        skip = f"or {{command}} to keep them and apply the change only from position {at} on."
+    else:
+        consequence = "such messages would have no effect"
+        first = Step("Deploy code with that handler and stop the instances without it,")
+        skip = f"or run {{command}} to leave them out from position {at} on."
+    text = f"The reader {change[:500]}, so {consequence}."
+    steps = first, Step(skip, "reader skip", (facts.name, str(stored.token)))
+    return Problem("handlers_changed", text, {"cursor": at}, steps).error(StopReading, position=stored.token)
 
 
 def lost_history(reader: Reader, facts: ReaderFacts, position: int) -> StopReading:

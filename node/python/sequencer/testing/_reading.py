@@ -114,15 +114,13 @@ class TestedReader:
             self._dispatcher.pass_from(self._checkpoint, () if self._calls else self._skips),
         )
         if isinstance(reader, Sink):
-            reader.effects = []
-        for handler, message, delivery in run.calls([item]):
-            if isinstance(reader, Sink):
-                reader.delivery = delivery
-                handler(message, delivery)
-            elif self._calls:
-                await self._call_out(self._calls[delivery.schema_id], handler, message, delivery)
-            else:
-                await self._call(handler, message, delivery)
+            run.prepare(reader, [item])
+        else:
+            for handler, message, delivery in run.calls([item]):
+                if self._calls:
+                    await self._call_out(self._calls[delivery.schema_id], handler, message, delivery)
+                else:
+                    await self._call(handler, message, delivery)
         new = run.after(item[:3])
         if isinstance(reader, Sink):
             await self._call(reader.commit, reader.effects, self._stored, new)

@@ -171,7 +171,9 @@ class Postgres:
         for run in runs:
             for plan, rows in self._binder.bind(run, Rules.POSTGRES):
                 sql = run[0].sql
-                described = await self._describe(plan.text, sql, self._described if plan.is_typed else untyped)
+                described = await self._describe(
+                    plan.text, sql, self._described if plan.is_typed else untyped
+                )
                 await self._answer(self._execute(described, plan, rows, sql), sql)
 
     async def close(self) -> None:

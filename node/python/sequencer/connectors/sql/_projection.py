@@ -20,7 +20,15 @@ from sequencer.connectors.sql._binding import Binder
 from sequencer.connectors.sql._config import POSTGRES, ProjectionConfig, sqlite_path
 from sequencer.connectors.sql._database import Database
 from sequencer.connectors.sql._sqlite import Sqlite
-from sequencer.connectors.sql._statements import PLAIN, Effect, Statement, argument, parse, to_runs
+from sequencer.connectors.sql._statements import (
+    PLAIN,
+    Effect,
+    Statement,
+    argument,
+    normal_effects,
+    parse,
+    to_runs,
+)
 from sequencer.connectors.sql._tables import Table, create_statements, declaration, quoted
 from sequencer.errors import ConfigError
 from sequencer.reader import Checkpoint, CheckpointMoved, Retry, Sink, StopReading
@@ -40,7 +48,7 @@ class Projection(Sink[Effect]):
 
     Attributes:
         tables: The tables that it creates and owns. After a change, it stops until `sequencer reader rebuild`. It
-            also stops if it gains or loses a handler.
+            also stops if it gains or loses a handler, or if a handler writes other rows for recent messages.
         portable: By default, SQLite gives the rows of PostgreSQL, and refuses a statement outside the SQL that they
             share. With True, PostgreSQL refuses it too. With False, each database follows its own rules. Tables in
             SQLite keep their rules until a rebuild.
@@ -52,6 +60,7 @@ class Projection(Sink[Effect]):
     config: ProjectionConfig
     start = "beginning"
     can_clear = True
+    _normal_effects = normal_effects
 
     _database: Database | None = None
     _read: tuple[Checkpoint, str] | None = None

@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterable, Sequence
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from enum import Enum
+from functools import lru_cache
 from itertools import groupby, pairwise
 from operator import itemgetter
 from types import NoneType
@@ -107,6 +108,34 @@ def argument(value: object) -> object:
     if isinstance(value, Enum):
         return argument(value.value)
     raise TypeError(f"no column holds a {type(value).__name__}; convert it, for example to JSON text")
+
+
+def normal_effects(effects: Sequence[Effect]) -> bytes:
+    """Return what the statements of one message do. Checkpoints keep digests of it, so its format must not change.
+
+    It does not depend on spaces, comments, the case of words, the numbers of parameters, or the order of statements
+    on different tables.
+    """
+    if len(effects) > 1 and all(statement.table for statement, _ in effects):
+        effects = sorted(effects, key=lambda one: one[0].table or "")
+    parts: list[object] = []
+    for statement, arguments in effects:
+        text, order = _normal_form(statement.sql)
+        parts += text, [arguments[index] for index in order]
+    return ascii(parts).encode()
+
+
+@lru_cache(maxsize=1024)
+def _normal_form(sql: str) -> tuple[str, tuple[int, ...]]:
+    """Return a statement with `?` for each parameter, and the indexes of their arguments."""
+    words, order = [], []
+    for token in TOKEN.findall(sql):
+        if token[0] == "$" and token[1:].isdecimal():
+            words.append("?")
+            order.append(int(token[1:]) - 1)
+        elif not token.startswith(("--", "/*", ";")):
+            words.append(token if token[0] == "'" else token.lower().strip('"'))
+    return " ".join(words), tuple(order)
 
 
 def to_runs(effects: Iterable[Effect]) -> list[Run]:
