@@ -14,20 +14,30 @@ from messages import (
     Reserved,
     Settled,
 )
-from sequencer import Context, Moment, Requests, StateMachine, Table, answers, handles, invariant
+from msgspec import Struct
+from sequencer import Context, Moment, Request, Requests, StateMachine, Table, answers, handles, invariant
 
 FEES = "acct-0"
 OPENING_CENTS = {FEES: 0, "acct-1": 100_000, "acct-2": 0}
 """A real application opens its accounts with messages of their own."""
 
 
+class Reservation(Struct, frozen=True):
+    """A payment whose caller waits for the risk check."""
+
+    request: Request
+    payment: Payment
+
+
 class Accounts(StateMachine, name="accounts", atomic=True, on_error="refuse"):
     """Each cent is in a balance, or in a payment that is under way. A bug in `pay` costs only that request."""
 
     balances: Table[str, int]
-    reserved: Table[str, Pay]
+    reserved: Table[str, Reservation]
     authorized: Table[str, Payment]
     requests: Requests[Authorized | Declined]
+    used: Table[str, None]
+    """Receivers drop a known business key, also after the key of its request has expired."""
     from_cards: int = 0
 
     def __init__(self) -> None:
@@ -36,27 +46,32 @@ class Accounts(StateMachine, name="accounts", atomic=True, on_error="refuse"):
     @handles(Pay, once=KEEP_KEYS)
     def pay(self, pay: Pay, ctx: Context) -> None:
         """Reserve the money, or decline at once."""
-        payment = _payment(f"pay-{ctx.new_id()}", pay)
-        if pay.payer == pay.payee or pay.payer not in self.balances or pay.payee not in self.balances:
+        key = pay.request.business_key
+        payment = Payment(f"pay-{ctx.new_id()}", pay.payer, pay.payee, pay.cents, ctx.time, key)
+        if key in self.used:
+            self.requests.answer(pay.request, Declined(payment, "this key was used before"), ctx)
+        elif pay.payer == pay.payee or pay.payer not in self.balances or pay.payee not in self.balances:
             self.requests.answer(pay.request, Declined(payment, "invalid account"), ctx)
         elif pay.cents > self.balances[pay.payer]:
             self.requests.answer(pay.request, Declined(payment, "insufficient funds"), ctx)
         else:
             self.balances[pay.payer] -= pay.cents
-            self.reserved[payment.id] = pay
+            self.reserved[payment.id] = Reservation(pay.request, payment)
+            self.used[key] = None
             ctx.emit(Reserved(payment))
 
     @handles(Assessed)
     def assessed(self, assessed: Assessed, ctx: Context) -> None:
         """Authorize the payment, or give the money back. The caller has waited for this."""
-        pay = self.reserved.pop(assessed.id)
-        payment = _payment(assessed.id, pay)
+        reservation = self.reserved.pop(assessed.id)
+        request, payment = reservation.request, reservation.payment
         if assessed.objection:
-            self.balances[pay.payer] += pay.cents
-            self.requests.answer(pay.request, Declined(payment, assessed.objection), ctx)
+            self.balances[payment.payer] += payment.cents
+            del self.used[payment.business_key]
+            self.requests.answer(request, Declined(payment, assessed.objection), ctx)
         else:
             self.authorized[payment.id] = payment
-            self.requests.answer(pay.request, Authorized(payment), ctx)
+            self.requests.answer(request, Authorized(payment), ctx)
 
     @handles(Cleared)
     def cleared(self, cleared: Cleared, ctx: Context) -> None:
@@ -91,14 +106,10 @@ class Accounts(StateMachine, name="accounts", atomic=True, on_error="refuse"):
     @invariant
     def adds_up(self) -> bool:
         """No payment creates or destroys money, or overdraws an account."""
-        under_way: list[Pay | Payment] = [*self.reserved.values(), *self.authorized.values()]
+        under_way = [*(one.payment for one in self.reserved.values()), *self.authorized.values()]
         total = sum(self.balances.values()) + sum(one.cents for one in under_way)
         return total == sum(OPENING_CENTS.values()) + self.from_cards and min(self.balances.values()) >= 0
 
     def _add(self, account: str, cents: int) -> None:
         self.balances[account] = self.balances.get(account, 0) + cents
         self.from_cards += cents
-
-
-def _payment(name: str, pay: Pay) -> Payment:
-    return Payment(name, pay.payer, pay.payee, pay.cents, pay.request.business_key)

@@ -10,5 +10,5 @@ class Hooks(Webhook):
 
     @handles(Settled)
     def settled(self, event: Settled, delivery: Delivery) -> None:
-        """A restore can settle a payment again, with another `delivery.key`. So pass the business key."""
+        """A timer causes this event, so a restore can repeat it with another `delivery.key`. Pass the business key."""
         self.post("payment.settled", event, delivery, key=event.payment.business_key)

@@ -4,7 +4,7 @@ Pay -> accounts -> Reserved -> risk -> Assessed -> accounts -> Authorized or Dec
 Authorized -> settlement, after a timer -> Cleared -> accounts -> Settled
 """
 
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Annotated, Final
 
 from msgspec import Meta, Struct
@@ -25,6 +25,8 @@ class Payment(Struct, frozen=True):
     payer: str
     payee: str
     cents: int
+    time: datetime
+    """When the money has left the payer. Each service and the report take the payment's day from this."""
     business_key: str
     """Names the request. `id` does not: a request that a restore has lost gets another one when it comes again."""
 

@@ -20,7 +20,7 @@ class Report(Projection):
                 "cents": int,
                 "status": str,
                 "fee_cents": int | None,
-                "decided_at": datetime,
+                "time": datetime,
             },
             key="id",
             indexes=["payer"],
@@ -30,12 +30,12 @@ class Report(Projection):
     @handles(Authorized)
     def authorized(self, event: Authorized, delivery: Delivery) -> None:
         """Add the payment."""
-        self._add(event.payment, "authorized", delivery)
+        self._add(event.payment, "authorized")
 
     @handles(Declined)
     def declined(self, event: Declined, delivery: Delivery) -> None:
         """Add the payment."""
-        self._add(event.payment, "declined", delivery)
+        self._add(event.payment, "declined")
 
     @handles(Settled)
     def settled(self, event: Settled, delivery: Delivery) -> None:
@@ -46,6 +46,6 @@ class Report(Projection):
             event.fee_cents,
         )
 
-    def _add(self, payment: Payment, status: str, delivery: Delivery) -> None:
-        row = payment.id, payment.payer, payment.payee, payment.cents, status, delivery.time
+    def _add(self, payment: Payment, status: str) -> None:
+        row = payment.id, payment.payer, payment.payee, payment.cents, status, payment.time
         self.execute("INSERT INTO payments VALUES ($1, $2, $3, $4, $5, NULL, $6)", *row)

@@ -17,7 +17,7 @@ class Risk(StateMachine, name="risk"):
     def assess(self, reserved: Reserved, ctx: Context) -> None:
         """Answer each reservation exactly once."""
         payment = reserved.payment
-        key = f"{payment.payer} {ctx.time.date()}"
+        key = f"{payment.payer} {payment.time.date()}"
         total = (self.spent.get(key, ctx) or 0) + payment.cents
         if total > DAILY_LIMIT_CENTS:
             ctx.emit(Assessed(payment.id, "daily limit"))

@@ -33,7 +33,7 @@ def test_a_payment_is_settled_after_the_delay(project_log: MemoryLog) -> None:
     assert balances(project_log) == [97_401, 2574, 25]
 
 
-def test_a_key_makes_one_payment_until_it_expires(project_log: MemoryLog) -> None:
+def test_a_key_makes_one_payment_also_after_it_has_expired(project_log: MemoryLog) -> None:
     first = pay(project_log, "a", 100)
     project_log.advance(KEEP_KEYS.total_seconds() - 1)
     assert pay(project_log, "a", 100) == first
@@ -41,7 +41,8 @@ def test_a_key_makes_one_payment_until_it_expires(project_log: MemoryLog) -> Non
         pay(project_log, "a", 101)
     assert balances(project_log) == [99_900, 99, 1]
     project_log.advance(2)
-    assert pay(project_log, "a", 100).payment.id != first.payment.id
+    assert isinstance(pay(project_log, "a", 100), Declined)
+    assert balances(project_log) == [99_900, 99, 1]
 
 
 def test_a_repeat_during_the_risk_check_reserves_nothing(memory_log: MemoryLog) -> None:
@@ -80,6 +81,18 @@ def test_the_limit_is_for_one_day(project_log: MemoryLog) -> None:
     assert isinstance(pay(project_log, "b", 1), Declined)
     project_log.advance(24 * 3600)
     assert isinstance(pay(project_log, "c", 1), Authorized)
+
+
+def test_a_payment_keeps_its_time_if_the_risk_check_comes_on_the_next_day(memory_log: MemoryLog) -> None:
+    accounts, report = memory_log.start(Accounts), Report()
+    memory_log.read(report)
+    with pytest.raises(NoAnswerError):
+        pay(memory_log, "a", 100)
+    (reserved,) = accounts.take()
+    assert isinstance(reserved, Reserved)
+    memory_log.advance(24 * 3600)
+    memory_log.publish(Assessed(reserved.payment.id))
+    assert [row["time"] for row in report.rows("payments")] == [reserved.payment.time]
 
 
 def test_extreme_payments_halt_no_service(project_log: MemoryLog) -> None:
