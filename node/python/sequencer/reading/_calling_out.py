@@ -203,7 +203,7 @@ class _Flight:
         state, (schema_id, version, payload) = turn.session._standing, encode_message(result)
         while True:
             try:
-                if turn.client._classes.doubt(state, type(result), payload) is not None:
+                if turn.client._classes.doubt(state, type(result), payload):
                     async with state.room.turn():
                         await turn.client._classes.check(state, type(result), payload)
                 await turn.session.publish(
