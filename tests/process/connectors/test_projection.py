@@ -160,6 +160,15 @@ def test_bad_data_is_refused_and_leaves_neither_rows_nor_checkpoint(start, url, 
     assert balances(url) == {"ida": ("2", 2)}
 
 
+def test_a_fraction_reaches_an_integer_column_if_the_statement_rounds_it(start, url):
+    start(url).commit(
+        ONE,
+        ("UPDATE balances SET moves = moves + round(moves * $1)", Decimal("2.5")),
+        ("UPDATE balances SET moves = moves * $1", Decimal("2.0")),
+    )
+    assert balances(url) == {"ida": ("1", 8)}
+
+
 def test_wrong_sql_needs_a_person(start, url):
     with stops("statement_refused", "retry report", "colour.*UPDATE balances SET colour"):
         start(url).commit(("UPDATE balances SET colour = 1",))
@@ -216,14 +225,14 @@ def test_two_readers_share_a_database_but_no_table(start, url):
             [BALANCES, Table("more", {"n": int})],
             "table_differs",
             "more",
-            r"\(n int\)",
+            r"\(n int\b",
         ),
         (
             "SELECT 1",
             [Table("balances", {"account": str, "amount": Decimal, "moves": int | None}, key="account")],
             "table_differs",
             "balances",
-            r"moves int, key \(account\)\).* moves int \| None",
+            r"moves int, key \(account\).* moves int \| None",
         ),
     ],
 )
@@ -244,7 +253,7 @@ def test_tables_that_are_not_as_declared_stop_it_until_a_rebuild(
 
 def test_a_rebuild_drops_a_table_that_is_no_longer_declared(start, url):
     start(url, BALANCES, Table("old", {"n": int})).commit()
-    with stops("table_differs", "rebuild report", r"\(n int\)", table="old"):
+    with stops("table_differs", "rebuild report", r"\(n int\b", table="old"):
         start(url).commit()
     start(url).commit(clear=True)
     sql(url, "CREATE TABLE old (n int)")

@@ -31,12 +31,25 @@ class Binder(NamedTuple):
         columns, types = _columns(rows)
         if all(len(one) == 1 for one in types):
             found = self._plan(statement, tuple(map(type, rows[0])), rules)
+            self._check_fractions(statement, found, rows)
             yield found, _converted(statement, found, rules, columns, types) or rows
             return
         plan_for = cache(lambda values: self._plan(statement, values, rules))
         for found, group in groupby(rows, lambda row: plan_for(tuple(map(type, row)))):
             part = list(group)
+            self._check_fractions(statement, found, part)
             yield found, _converted(statement, found, rules, *_columns(part)) or part
+
+    def _check_fractions(self, statement: Statement, found: Plan, rows: Sequence[Arguments]) -> None:
+        for index in found.squeezed if self.portable is None else ():
+            try:
+                for row in rows:
+                    convert(row[index], int)
+            except ValueError:
+                raise EffectRefused(
+                    f"${index + 1} has a fraction, and the result goes into an integer column. Write round(...) or "
+                    f"floor(...) around it, in: {statement.sql}"
+                ) from None
 
     def _plan(self, statement: Statement, values: tuple[type, ...], rules: Rules) -> Plan:
         if rules is Rules.POSTGRES and self.portable is False:

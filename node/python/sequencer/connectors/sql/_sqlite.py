@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import sqlite3
 import weakref
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from datetime import date, datetime
 from decimal import Decimal
@@ -16,10 +16,10 @@ from sequencer._system import _paths
 from sequencer.connectors.sql._binding import Binder
 from sequencer.connectors.sql._database import BOOKKEEPING, needs_person, swap_checkpoint
 from sequencer.connectors.sql._sqlite_functions import Sum, add_functions
-from sequencer.connectors.sql._statements import Run
+from sequencer.connectors.sql._statements import Arguments, Run
 from sequencer.connectors.sql._tables import Column, Table, quoted
-from sequencer.connectors.sql._translation import Rules, with_question_marks
-from sequencer.reader import EffectRefused, Retry
+from sequencer.connectors.sql._translation import Plan, Rules, with_question_marks
+from sequencer.reader import EffectRefused, Retry, StopReading
 
 T = TypeVar("T")
 
@@ -153,13 +153,25 @@ class Sqlite:
         rules = Rules.SQLITE if self.is_portable else Rules.NATIVE
         for run in runs:
             try:
-                for plan, rows in self._binder.bind(run, rules):
+                for plan, rows in self._bound(run, rules):
                     self._connection.executemany(plan.text, rows)
             except sqlite3.Error as error:
                 if self._failures:
                     raise sqlite3.DataError(f"{self._failures.pop()}, in: {run[0].sql}") from error
                 error.args = (f"{error}, in: {run[0].sql}",)
                 raise
+
+    def _bound(self, run: Run, rules: Rules) -> Iterator[tuple[Plan, Sequence[Arguments]]]:
+        """Bind a run. A misspelt column looks like dialect, so SQLite gets the chance to name it."""
+        try:
+            yield from self._binder.bind(run, rules)
+        except StopReading:
+            try:
+                self._connection.execute(f"EXPLAIN {with_question_marks(run[0].sql)}", [None] * run[0].arity)
+            except sqlite3.Error as error:
+                if not self._binder.portable and "no such column" in str(error):
+                    raise
+            raise
 
     async def _call(self, function: Callable[[], T]) -> T:
         """Call a function in the thread of the connection, and classify errors."""

@@ -49,12 +49,14 @@ class Plan(NamedTuple):
         slots: For each parameter of the text, the index of its argument, and the type to which that is converted.
         dialect: A word outside the shared SQL; empty if there is none.
         is_typed: False if the database chooses the types of the arguments.
+        squeezed: Indexes of the arguments whose fraction an integer column would round without a word.
     """
 
     text: str
     slots: tuple[tuple[int, Kind], ...]
     dialect: str
     is_typed: bool = True
+    squeezed: tuple[int, ...] = ()
 
 
 @lru_cache(maxsize=4096)
@@ -77,15 +79,16 @@ def plan(statement: Statement, values: tuple[type, ...], tables: tuple[Table, ..
             # PostgreSQL would convert one into the other in the time zone of the server.
             types.note_dialect(f"${index + 1}")
     numbers = {slot: number for number, slot in enumerate(slots, 1)}
+    found = Plan("", slots, types.dialect, squeezed=tuple(sorted({uses[one] for one in types.squeezed})))
     if rules is not Rules.POSTGRES:
-        return Plan(replace_parameters(text, lambda _, use: f"?{numbers[wanted[use]]}"), slots, types.dialect)
+        return found._replace(text=replace_parameters(text, lambda _, use: f"?{numbers[wanted[use]]}"))
 
     def typed(use: int, _: int) -> str:
         kind, name = types.kinds[use] or str, f"${numbers[wanted[use]]}"
         # A text stays open where it can: somebody may have changed its column to `jsonb` or an enum.
         return name if kind is str and use in types.inferred else f"({name}::{TYPE_NAMES[kind]})"
 
-    return Plan(replace_parameters(sql, typed), slots, types.dialect)
+    return found._replace(text=replace_parameters(sql, typed))
 
 
 def untyped(text: str, arity: int, dialect: str = "") -> Plan:

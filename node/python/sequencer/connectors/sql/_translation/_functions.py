@@ -170,6 +170,8 @@ def _unary(types: Typing, name: str, term: Term, scale: Sequence[Term]) -> Term 
     term = types.closed(term)
     if term.kind not in NUMBERS or (scale and term.kind is float):
         return None
+    if name != "abs":
+        types.rounded |= types.widened_in(term)
     if name != "abs" and term.kind in INTEGERS:
         term = types.cast(term, Decimal if scale else float, name)
     texts = [term.text, *(types.expect(one, Int32, name).text for one in scale)]

@@ -72,6 +72,8 @@ class Typing:
         kinds: Kind of each use.
         inferred: Uses that have the kind of their place.
         widened: Uses that have a wider kind than the integer beside them.
+        rounded: Those of them whose fraction a function such as `round` removes.
+        squeezed: The others whose result goes into an integer column.
         dialect: The first word outside the SQL that both databases share.
     """
 
@@ -82,6 +84,8 @@ class Typing:
         self.kinds: list[Kind] = [None] * len(arguments)
         self.inferred: set[int] = set()
         self.widened: set[int] = set()
+        self.rounded: set[int] = set()
+        self.squeezed: set[int] = set()
         self.dialect = ""
         self._first: dict[int, int] = {}
         """For each argument, the use from which PostgreSQL takes its type."""
@@ -154,6 +158,8 @@ class Typing:
         term = self.placed(term, kind)
         if kind is not str and _common({term.kind, kind}) is None:
             self.note_dialect(column)
+        if kind in INTEGERS and term.kind in (Decimal, float):
+            self.squeezed |= self.widened_in(term) - self.rounded
         return self.cast(term, kind, column).text
 
     def cast(self, term: Term, kind: Kind, word: str) -> Term:
