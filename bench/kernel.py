@@ -19,7 +19,7 @@ from typing import Any
 
 import msgspec
 from sequencer._native import encode_body, encode_frame
-from sequencer._records._starts import STRICT_EPOCH
+from sequencer._records._rules import Rules
 from sequencer.state_machine import Context, Kernel, StateMachine, handles, message
 from sequencer.state_machine.engine_view import read_records
 from sequencer.types import FrameKind, Position, Term
@@ -124,7 +124,7 @@ def measure(payloads: list[bytes], batch: int, guard: bool, machine: type[Any] =
     body = encode_body(
         FrameKind.SERVICE_REGISTRATION, version=1, hold_bytes_max=0, tick_ns=0, agree=1, name="echo"
     )
-    strict = {"source_id": SERVICE, "schema_version": STRICT_EPOCH}
+    strict = {"source_id": SERVICE, "schema_version": Rules.EXACT}
     kernel.apply_frames(*log.write([(FrameKind.SERVICE_REGISTRATION, body, strict)]))
     apply_s = whole_s = 0.0
     message = {"source_id": 9, "schema_id": 1, "schema_version": 1}

@@ -72,7 +72,7 @@ def test_a_rolling_restart_fails_no_request(namespace, tmp_path, say):
         (home / "ledger/keys.json").write_text(json.dumps({"keys": [issuer.public]}))
         tokens = f'tokens = {{ issuer = "{ISSUER}", audience = "{AUDIENCE}", keys = "keys.json" }}\n'
         project = home / "ledger/pyproject.toml"
-        project.write_text(project.read_text().replace("may_halt =", tokens + "may_halt ="))
+        project.write_text(project.read_text().replace("port =", tokens + "port =", 1))
         shell(DEPLOY, home / "ledger")
         words = ("--restart=Never", f"--image={IMAGE}", "--command", "--", "python", "-c", CALLER)
         namespace.run("run", "caller", *words, issuer.token("ann"))

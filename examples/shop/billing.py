@@ -6,7 +6,7 @@ from sequencer.state_machine import Context, StateMachine, handles
 CENTS = {"tea": 350, "cups": 900}
 
 
-class Billing(StateMachine):
+class Billing(StateMachine, atomic=True):
     """Has no state."""
 
     @handles(Reserved)

@@ -4,7 +4,7 @@ from messages import Billed, Confirmed, Order, Placed, Refused, SoldOut
 from sequencer.state_machine import Context, StateMachine, handles
 
 
-class Orders(StateMachine):
+class Orders(StateMachine, atomic=True):
     """Knows the number of the last order."""
 
     last: int = 0

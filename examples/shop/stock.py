@@ -1,16 +1,16 @@
 """The service that reserves goods."""
 
 from messages import Placed, Reserved, SoldOut
-from sequencer.state_machine import Context, StateMachine, handles
+from sequencer.state_machine import Context, StateMachine, Table, handles
 
 
-class Stock(StateMachine):
+class Stock(StateMachine, atomic=True):
     """Knows how much of each item is left."""
 
-    left: dict[str, int]
+    left: Table[str, int]
 
     def __init__(self) -> None:
-        self.left = {"tea": 100, "cups": 4}
+        self.left = Table({"tea": 100, "cups": 4})
 
     @handles(Placed)
     def reserve(self, placed: Placed, ctx: Context) -> None:

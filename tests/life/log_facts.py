@@ -91,7 +91,7 @@ class LogFacts:
                 self.outputs.append((frame.cause, msgspec.msgpack.decode(frame.payload)))
                 self._answering = frame.epoch
             elif frame.source_id == SERVICE and frame.kind == FrameKind.SERVICE_REGISTRATION:
-                self._is_strict |= frame.schema_version == 1
+                self._is_strict |= frame.schema_version >= 1
             elif frame.source_id == SERVICE and frame.kind in _TOLD:
                 self._note(frame)
         return self

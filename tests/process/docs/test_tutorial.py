@@ -79,12 +79,9 @@ def test_the_ledger_is_built_changed_and_debugged_as_it_is_printed(
         printed = guide.run("Debug it", project, typed=b"p transfer\nc\np target\nq\n")
         assert "Balance(cents=9750)" in printed
         assert "(Pdb) Transfer(request=Request(key='gift'" in printed and "(Pdb) 'cy'" in printed
-        assert re.search(
-            r"service ledger .*KeyError: 'cy'.*\n.*sequencer service skip ledger \d+",
-            cluster.event("halted")["text"],
-        )
+        assert re.search(r"Ledger\.transfer.*KeyError", printed)
         failed = subprocess.run([sys.executable, "-m", "pytest"], capture_output=True, text=True, check=False)
-        assert "2 failed, 2 passed" in failed.stdout
+        assert "1 failed, 3 passed" in failed.stdout
         assert "4 passed" in guide.run("Repair it", project)
         assert cluster.event("serving")["version"] == 4
         assert cluster.ask("query", "ledger", "ledger:GetBalance", '{"account": "cy"}')["answer"] == {

@@ -31,7 +31,13 @@ class Nested(Struct, frozen=True):
 class Search(Struct, frozen=True):
     words: tuple[str, ...]
 
-class Fees(StateMachine, atomic=True, on_error="refuse"):
+class Audit(StateMachine):
+    @handles(Touch)
+    def touch(self, touch, ctx): ...
+
+class Strict(Audit, atomic=True, on_error="halt"): ...
+
+class Fees(StateMachine, atomic=True):
     @handles(Booked)
     def booked(self, booked, ctx): ...
     @handles(Nested)
@@ -112,12 +118,16 @@ def test_an_unsafe_or_wrong_route_is_refused(name, fields):
         load(FEES + GATEWAY.replace('["shop"]', '["shop", "fees"]') + ROUTES + f'"{name}" = {{ {fields} }}\n')
 
 
-def test_the_consent_names_each_service_that_a_command_can_halt():
+@pytest.mark.parametrize("machine", ["Audit", "Strict"])
+def test_only_a_service_that_an_exception_at_the_command_would_halt_needs_consent(machine):
+    audit = f'[tool.sequencer.services.audit]\nentrypoints = ["more:{machine}"]\n'
+    without = GATEWAY.replace('may_halt = ["shop"]', "")
+    assert load(FEES + without + ROUTES)
     with pytest.raises(ConfigError) as caught:
-        load(FEES + GATEWAY + ROUTES)
+        load(audit + without + ROUTES)
     advice = re.search(r"may_halt = \[.*?\]", str(caught.value))[0]
-    assert advice == 'may_halt = ["fees", "shop"]'
-    assert load(FEES + GATEWAY.replace('may_halt = ["shop"]', advice) + ROUTES)
+    assert advice == 'may_halt = ["audit"]'
+    assert load(audit + GATEWAY.replace('may_halt = ["shop"]', advice) + ROUTES)
 
 
 def test_a_gateway_that_could_not_check_its_callers_does_not_start():

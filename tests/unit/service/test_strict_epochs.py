@@ -14,6 +14,7 @@ import msgspec
 import pytest
 from sequencer import _native
 from sequencer._problems import problem_of
+from sequencer._records._rules import Rules
 from sequencer._records._switch_records import Converted
 from sequencer.cli.times import parse_within
 from sequencer.errors import FailedError, RefusedError
@@ -114,7 +115,7 @@ def test_a_snapshot_that_has_lost_the_rules_is_not_used(make_bank, monkeypatch):
     wait_for_answers(bank, 1)
     body, _ = unpack(host.kernel.snapshot())
     # As release 0.3.0 saves it.
-    epochs = [msgspec.structs.replace(one, is_strict=False) for one in body.epochs]
+    epochs = [one.with_rules(Rules.LENIENT) for one in body.epochs]
     monkeypatch.setattr(
         host.kernel, "_snapshot_pieces", lambda: pack(msgspec.structs.replace(body, epochs=epochs))
     )

@@ -1,4 +1,4 @@
-"""Atomic services: `Reject` in a handler, and `on_error="refuse"`."""
+"""Atomic services: `Reject` in a handler, and exceptions that cost one request."""
 
 import time
 from datetime import timedelta
@@ -110,6 +110,10 @@ class SecondRefuses(Second, name="Second", on_error="refuse"):
     pass
 
 
+class SecondHalts(Second, name="Second", on_error="halt"):
+    pass
+
+
 def started(*machines):
     log = MemoryLog()
     service = log.start(*machines)
@@ -159,7 +163,7 @@ def test_a_rejected_message_gives_its_ids_back():
     ],
 )
 def test_a_bug_costs_one_request(key, end, method, error, caplog):
-    log, service = started(FirstRefuses, SecondRefuses)
+    log, service = started(First, Second)
     before = whole_state(service)
     with pytest.raises(NotHandledError, match=f"{method}.*{error}") as raised:
         log.call(service, Work(key, end), Done)
@@ -229,11 +233,15 @@ def test_an_output_of_another_service_is_never_dropped_for_a_bug():
         log.publish(Done("bug"))
 
 
-def test_by_default_a_bug_halts_and_only_an_atomic_handler_may_reject():
+def test_a_class_may_choose_to_halt_and_only_an_atomic_handler_may_reject():
     class Plain(Second, atomic=False):
         pass
 
-    for machine, end, said in ((Second, "bug", "KeyError"), (Plain, "reject", "`atomic=True`")):
+    for machine, end, said in (
+        (SecondHalts, "bug", "KeyError"),
+        (Plain, "bug", "KeyError"),
+        (Plain, "reject", "`atomic=True`"),
+    ):
         log = MemoryLog()
         log.start(machine)
         with pytest.raises(PoisonError, match=said):
@@ -258,9 +266,9 @@ def test_state_that_cannot_be_undone_is_refused_at_the_start(members):
 
 
 def test_the_classes_of_a_service_must_agree():
-    for other in (books(int), SecondRefuses):
+    for other in (books(int), SecondHalts):
         with expect_error(MisuseError):
-            Kernel([First, other], service=1, version=1)
+            Kernel([FirstRefuses, other], service=1, version=1)
     for on_error in ("refuse", "skip"):
         with expect_error(MisuseError):
             type("Wrong", (StateMachine,), {}, on_error=on_error)

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 from msgspec.msgpack import Decoder, encode
 from sequencer._native import encode_body
-from sequencer._records._starts import STRICT_EPOCH
+from sequencer._records._rules import Rules
 from sequencer.state_machine import Kernel, _routes, _row_codec, _running_context
 from sequencer.types import FrameKind
 from support.python_calls import PythonCalls
@@ -32,7 +32,7 @@ def test_a_transfer_needs_four_python_calls_and_no_decoder(monkeypatch):
 
     kernel, log, kind = Kernel([Counted], service=1, version=1), Log(), FrameKind.SERVICE_REGISTRATION
     body = encode_body(kind, version=1, hold_bytes_max=0, tick_ns=0, agree=1, name="bank")
-    kernel.apply_frames(*log.write([(kind, body, {"source_id": 1, "schema_version": STRICT_EPOCH})]))
+    kernel.apply_frames(*log.write([(kind, body, {"source_id": 1, "schema_version": Rules.EXACT})]))
     kernel.apply_frames(*frames(OPEN, [Open(0, 2)]))
     transfers = frames(TRANSFER, (Transfer(str(key), name_of(0), name_of(1), 1) for key in range(1000)))
     with PythonCalls() as calls:

@@ -24,7 +24,7 @@ class Grants(StateMachine):
         ctx.emit(Granted(datetime.fromisoformat(grant.until)))
 
 
-def test_the_advice_names_the_range_of_a_datetime():
+def test_a_datetime_beyond_its_range_gets_no_advice_on_ints():
     log = MemoryLog()
     log.start(Grants)
     with expect_error(PoisonError, numbers=True):

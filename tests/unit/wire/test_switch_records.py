@@ -11,6 +11,7 @@ import msgspec
 import pytest
 from sequencer import _native
 from sequencer._records._bodies import OwnerKind, read_record, schema_body, service_body
+from sequencer._records._rules import Rules
 from sequencer._records._switch_records import (
     PART_BYTES_MAX,
     REPORT_BYTES_MAX,
@@ -86,8 +87,8 @@ def test_every_record_of_switches_has_a_value_with_the_same_fields():
     for case in VECTORS:
         if "type" in case and case["since"] == SWITCH_CLUSTER_VERSION:
             record = read_frame(frame_of(bytes.fromhex(case["hex"])))
-            # The header of the frame has `is_strict`.
-            assert set(record.__struct_fields__) - {"is_strict"} == set(case["decoded"]), case["name"]
+            # The header of the frame has `rules`.
+            assert set(record.__struct_fields__) - {"rules"} == set(case["decoded"]), case["name"]
             assert read_frame(frame_of(encode(record))) == record
 
 
@@ -116,7 +117,7 @@ def test_a_transfer_is_in_the_log_in_the_view_and_in_the_answer_to_find_base(clu
     assert [it["outcome"] for it in answers] == ["admitted", "admitted", "voted", "admitted"]
 
     found = read_records(cluster.log.data, 0, service=BANK)
-    strict = msgspec.structs.replace(converted, is_strict=True)
+    strict = msgspec.structs.replace(converted, rules=Rules.EXACT)
     assert [record for _, _, record in found] == [switch, part, exported, strict]
     frames = cluster.log.frames(at, FrameKind.CLUSTER_VERSION)
     assert [(start, end) for start, end, _ in found] == [(frame.at, frame.end) for frame in frames]

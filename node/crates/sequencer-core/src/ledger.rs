@@ -299,12 +299,13 @@ impl Ledger {
             Body::ClusterVersion(_) if epoch == 0 => self.apply_record(at, end, fields, body),
             Body::NewTerm(_) | Body::Tick | Body::ClusterVersion(_) => {}
         }
-        // Each frame with this mark has begun the newest epoch of its service, which is in the journal by now.
-        if fields.schema_version == sequencer_wire::STRICT_EPOCH
-            && self.version >= ClusterVersion::STRICT
+        // Each frame with such a number has begun the newest epoch of its service, which is in the journal by now.
+        let rules = sequencer_wire::Rules::read(fields.schema_version);
+        if rules.is_strict()
+            && rules <= sequencer_wire::Rules::newest_of(self.version)
             && let Some(state) = self.services.get_mut(&source)
         {
-            state.note_strict(state.newest_epoch);
+            state.note_rules(state.newest_epoch, rules);
         }
         Ok(())
     }

@@ -161,8 +161,8 @@ pub(crate) fn find_records<'py>(
             && let Some(record) = Record::of(&Body::ClusterVersion(head.payload()), head.epoch(), 0)
         {
             let values = to_dict(py, record.values())?;
-            if head.schema_version() == sequencer_wire::STRICT_EPOCH {
-                values.set_item("is_strict", true)?;
+            if let Record::Converted(_) = record {
+                values.set_item("rules", sequencer_wire::Rules::read(head.schema_version()).number())?;
             }
             found.push((at.0, end.0, record.variant().name, values));
         }

@@ -3,6 +3,7 @@
 
 mod atomic;
 mod context;
+pub(crate) mod decimals;
 mod flat;
 mod keys;
 mod machines;
@@ -19,7 +20,7 @@ use sequencer_service::python::{
     settings, told,
 };
 use sequencer_service::{Divergence, Epoch, Halt, Head, Outbox, Place, Schema, Stop, Trouble, Unfit};
-use sequencer_wire::{Diverged, FrameKind};
+use sequencer_wire::{Diverged, FrameKind, Rules};
 
 pub(crate) use context::{MachineContext, ServiceClock, locked};
 pub(crate) use flat::FlatCodec;
@@ -31,8 +32,8 @@ use machines::{Machines, Routes};
 /// Schema id, schema version, cause and payload of an output.
 type Record = (u16, u16, u64, Vec<u8>);
 /// Number, version, start, number of outputs before the records, records, end, sequence of the last output in the log, whether the log contains the end,
-/// whether it is strict.
-type SavedEpoch = (u32, u64, u64, u64, Vec<Record>, Option<u64>, u64, bool, bool);
+/// and its rules.
+type SavedEpoch = (u32, u64, u64, u64, Vec<Record>, Option<u64>, u64, bool, u16);
 /// Position, schema id, schema version, whether a timer ran, the reason, and the exception or the detail.
 type PyStop<'py> = (u64, u16, u16, bool, &'static str, Option<Bound<'py, PyAny>>);
 
@@ -204,9 +205,9 @@ impl Engine {
         Ok(sequencer_service::python::skips(&*self.engine()?))
     }
 
-    /// Say that an epoch is strict; return False if the state has a part of it by other rules.
-    fn expect_strict(&self, epoch: u32) -> PyResult<bool> {
-        Ok(self.engine()?.expect_strict(epoch))
+    /// Name the rules of an epoch; return False if the state has a part of it by earlier ones.
+    fn expect_rules(&self, epoch: u32, rules: u16) -> PyResult<bool> {
+        Ok(self.engine()?.expect_rules(epoch, Rules::read(rules)))
     }
 
     fn skipping(&self) -> PyResult<Skipping> {
@@ -344,7 +345,7 @@ impl Engine {
                 it.end_at,
                 it.admitted,
                 it.is_closed,
-                it.is_strict,
+                it.rules.number(),
             ))?;
         }
         let reported = place.reported.iter().map(differs).collect();
@@ -365,28 +366,29 @@ impl Engine {
         reported: Vec<Differs>,
         next_id: u64,
     ) -> PyResult<Option<u32>> {
-        let epoch = |(number, version, start, dropped, records, end_at, admitted, is_closed, is_strict): SavedEpoch| {
-            let mut outbox = Outbox::default();
-            for (id, version, cause, payload) in records {
-                outbox.push(Schema { id, version }, cause, &payload);
-            }
-            let (is_own, head, sent, is_end_sent) = (false, 0, 0, false);
-            Epoch {
-                number,
-                version,
-                start,
-                is_own,
-                is_strict,
-                records: outbox,
-                dropped,
-                head,
-                sent,
-                end_at,
-                admitted,
-                is_closed,
-                is_end_sent,
-            }
-        };
+        let epoch =
+            |(number, version, start, dropped, records, end_at, admitted, is_closed, rules): SavedEpoch| {
+                let mut outbox = Outbox::default();
+                for (id, version, cause, payload) in records {
+                    outbox.push(Schema { id, version }, cause, &payload);
+                }
+                let (is_own, head, sent, is_end_sent) = (false, 0, 0, false);
+                Epoch {
+                    number,
+                    version,
+                    start,
+                    is_own,
+                    rules: Rules::read(rules),
+                    records: outbox,
+                    dropped,
+                    head,
+                    sent,
+                    end_at,
+                    admitted,
+                    is_closed,
+                    is_end_sent,
+                }
+            };
         let report = |(epoch, k, cause, replica, what, expected, actual): Differs| {
             let what = Diverged::try_from(what).unwrap_or(Diverged::Digest);
             Divergence { epoch, k, cause, replica, what, expected, actual }

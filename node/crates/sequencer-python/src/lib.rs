@@ -71,6 +71,8 @@ mod _native {
     use super::type_walk::TypeWalk;
 
     #[pymodule_export]
+    use super::kernel::decimals::{may_be_too_long, set_exact};
+    #[pymodule_export]
     use super::table::{Rows, TableCore, TableMapping, forbid_writes};
 
     #[pymodule_export]
@@ -98,6 +100,10 @@ mod _native {
     const HEADER_BYTES: usize = sequencer_wire::HEADER_BYTES;
     #[pymodule_export]
     const FRAME_BYTES_MAX: usize = sequencer_wire::FRAME_BYTES_MAX;
+    #[pymodule_export]
+    const DECIMAL_DIGITS_MAX: usize = super::kernel::decimals::DIGITS_MAX;
+    #[pymodule_export]
+    const DECIMAL_PRECISION: u32 = super::kernel::decimals::PRECISION;
     #[pymodule_export]
     const PAYLOAD_BYTES_MAX: usize = sequencer_wire::PAYLOAD_BYTES_MAX;
     #[pymodule_export]

@@ -140,6 +140,9 @@ impl TableCore {
                 Err(refusal(slf, "_size_error", (ROW_BYTES_MAX,)))
             }
             Ok((true, _, encoded)) => {
+                if crate::kernel::decimals::may_be_too_long(encoded.as_bytes()) {
+                    slf.call_method1("_check_decimals", (value,))?;
+                }
                 row.extend_from_slice(encoded.as_bytes());
                 Ok(encoded_key)
             }

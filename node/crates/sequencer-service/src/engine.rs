@@ -12,7 +12,7 @@ mod versions;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use sequencer_wire::ServiceStart;
+use sequencer_wire::{Rules, ServiceStart};
 
 use crate::epochs::{Awaited, Epoch, Epochs, NOWHERE, runner_of};
 use crate::failure::{BadInput, BadInputPolicy, BadInputReason};
@@ -185,8 +185,8 @@ pub struct Engine<P: Program> {
     meter: Option<Meter>,
     /// Start of a service that was announced; it matters only until epoch 1 has begun.
     start: Option<ServiceStart>,
-    /// Whether that epoch is strict.
-    is_first_strict: bool,
+    /// Rules of that epoch.
+    first_rules: Rules,
     /// Longest period that has begun since the last regular digest; see [`Copying::wants`].
     period_s: u64,
     /// Position of the snapshot or export from which the engine has started; 0 for none.
@@ -226,7 +226,7 @@ impl<P: Program> Engine<P> {
             failed_ahead: BTreeSet::new(),
             meter: None,
             start: None,
-            is_first_strict: false,
+            first_rules: Rules::Lenient,
             period_s: 0,
             began_at: 0,
             looked_to: 0,

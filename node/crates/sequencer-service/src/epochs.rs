@@ -8,7 +8,7 @@
 //! 5. A `converted` record begins an epoch whose state comes from an export. The replicas of its version start new engines there. For every other engine,
 //!    all known epochs are closed, and the new one belongs to no version that the engine can run.
 
-use sequencer_wire::LogVersion;
+use sequencer_wire::{LogVersion, Rules};
 
 use crate::outbox::Outbox;
 
@@ -37,8 +37,8 @@ pub struct Epoch {
     pub start: u64,
     /// Whether it belongs to the version of this replica, also after a return to the code of a previous one.
     pub is_own: bool,
-    /// Whether it is strict: see `engine::skips`.
-    pub is_strict: bool,
+    /// Rules by which it is computed.
+    pub rules: Rules,
     /// Outputs that are still needed.
     pub records: Outbox,
     /// Number of outputs before `records`.
@@ -245,9 +245,9 @@ impl Epochs {
     }
 
     /// Adds an epoch that the log announces.
-    pub(crate) fn begin(&mut self, number: u32, version: u64, start: u64, is_strict: bool) {
+    pub(crate) fn begin(&mut self, number: u32, version: u64, start: u64, rules: Rules) {
         let is_own = runner_of(version) == runner_of(self.version);
-        self.known.push(Epoch { number, version, start, is_own, is_strict, ..Epoch::default() });
+        self.known.push(Epoch { number, version, start, is_own, rules, ..Epoch::default() });
     }
 
     /// Returns whether an epoch is newer than all known ones. An engine that continues an export may meet the announcements of others behind its start.
@@ -256,9 +256,9 @@ impl Epochs {
     }
 
     /// Closes all epochs without sending their outputs, and begins one of no version at a `converted` record.
-    pub(crate) fn pass_to(&mut self, number: u32, start: u64, is_strict: bool) {
+    pub(crate) fn pass_to(&mut self, number: u32, start: u64, rules: Rules) {
         self.known.truncate(self.index + 1);
-        self.begin(number, NOBODY, start, is_strict);
+        self.begin(number, NOBODY, start, rules);
         self.end_current();
         for epoch in &mut self.known[..self.index] {
             (epoch.head, epoch.sent, epoch.is_closed) = (epoch.records.len(), epoch.records.len(), true);
@@ -312,8 +312,8 @@ mod tests {
     #[test]
     fn an_epoch_of_another_version_is_awaited_until_its_end_is_read_and_its_outputs_are_kept_on_request() {
         let mut epochs = Epochs::new(2);
-        epochs.begin(1, 1, 0, false);
-        epochs.begin(2, 2, 100, false);
+        epochs.begin(1, 1, 0, Rules::Lenient);
+        epochs.begin(2, 2, 100, Rules::Lenient);
         let schema = crate::machine::Schema { id: 3, version: 1 };
         epochs.known[0].records.push(schema, 8, b"forgotten");
         epochs.compact();
@@ -338,11 +338,11 @@ mod tests {
     #[test]
     fn an_epoch_called_off_leaves_the_one_to_return_to() {
         let mut epochs = Epochs::new(1);
-        epochs.begin(1, 1, 0, false);
-        epochs.begin(2, 2, 100, false);
+        epochs.begin(1, 1, 0, Rules::Lenient);
+        epochs.begin(2, 2, 100, Rules::Lenient);
         epochs.end_current();
         epochs.known[0].is_closed = true;
-        epochs.begin(3, 3, 900, false);
+        epochs.begin(3, 3, 900, Rules::Lenient);
         epochs.prune();
         epochs.cancel(3, 200);
         assert_eq!(epochs.version_before(), Some(1));
@@ -351,9 +351,9 @@ mod tests {
     #[test]
     fn a_version_that_is_promoted_again_and_again_remembers_only_the_one_that_it_continues() {
         let mut epochs = Epochs::new(3);
-        epochs.begin(1, 1, 0, false);
+        epochs.begin(1, 1, 0, Rules::Lenient);
         for number in 2..50 {
-            epochs.begin(number, u64::from(number.min(3)), u64::from(number) * 100, false);
+            epochs.begin(number, u64::from(number.min(3)), u64::from(number) * 100, Rules::Lenient);
             epochs.known[epochs.index].is_closed = true;
             epochs.end_current();
             epochs.prune();

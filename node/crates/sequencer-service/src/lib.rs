@@ -44,6 +44,6 @@ pub use outbox::{Outbox, OutputBatch};
 pub use program::{Program, Stop, Trouble};
 pub use random::Random;
 pub use replica_state::{DifferingOutputs, Divergence, Progress};
-pub use sequencer_wire::ServiceStart;
+pub use sequencer_wire::{Rules, ServiceStart};
 pub use snapshot::SnapshotError;
 pub use timers::{NEVER_NS, Timer, Timers};

@@ -1,5 +1,7 @@
 //! Interface between the engine and the state machines of a service, in any language.
 
+use sequencer_wire::Rules;
+
 use crate::epochs::Epoch;
 use crate::failure::BadInputReason;
 use crate::frame_header::Head;
@@ -57,8 +59,8 @@ pub trait Program {
     /// Replaces the source of ids.
     fn set_ids(&mut self, ids: Ids);
 
-    /// Says before each call of a state machine whether the epoch is strict.
-    fn set_strict(&mut self, _is_strict: bool) {}
+    /// Names the rules of the epoch before each call of a state machine.
+    fn set_rules(&mut self, _rules: Rules) {}
 
     /// Returns whether the handlers of a schema want a notice, instead of a stop, for an output of a service that they cannot decode.
     fn wants_notice(&self, _schema: u16) -> bool {

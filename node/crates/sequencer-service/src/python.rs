@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use pyo3::exceptions::{PyRuntimeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict};
-use sequencer_wire::{Position, ServiceStart};
+use sequencer_wire::{Position, Rules, ServiceStart};
 
 use crate::{
     ApplyError, BadInputPolicy, BadInputReason, Copying, Divergence, Engine, Handled, Kernel, KernelSettings,
@@ -52,8 +52,8 @@ pub type Exported<'py> = (Bound<'py, PyBytes>, Facts, bool);
 
 /// Known skips. Each has the position of its input in the lower 64 bits, and above them the number of a timer, or 0.
 pub type Skips = BTreeSet<u128>;
-/// [`Engine::is_strict`], [`Engine::skips_obeyed_to`], [`Engine::overtaken_at`] and [`Engine::stopped_timer`].
-pub type Skipping = (bool, u64, Option<u64>, u64);
+/// [`Engine::rules`], [`Engine::skips_obeyed_to`], [`Engine::overtaken_at`] and [`Engine::stopped_timer`].
+pub type Skipping = (u16, u64, Option<u64>, u64);
 
 /// Fields of [`ServiceStart`].
 pub type Start = (u64, u64, u64);
@@ -159,9 +159,9 @@ impl<M: StateMachine> Hosted<M> {
         skips(&self.kernel)
     }
 
-    /// Tells the kernel that an epoch is strict; see [`Engine::expect_strict`].
-    pub fn expect_strict(&mut self, epoch: u32) -> bool {
-        self.kernel.expect_strict(epoch)
+    /// Tells the kernel the rules of an epoch; see [`Engine::expect_rules`].
+    pub fn expect_rules(&mut self, epoch: u32, rules: u16) -> bool {
+        self.kernel.expect_rules(epoch, Rules::read(rules))
     }
 
     /// Returns where the kernel stands with skips.
@@ -390,7 +390,7 @@ pub fn skips<P: Program>(engine: &Engine<P>) -> Skips {
 
 /// Returns where an engine stands with skips.
 pub fn skipping<P: Program>(engine: &Engine<P>) -> Skipping {
-    (engine.is_strict(), engine.skips_obeyed_to(), engine.overtaken_at(), engine.stopped_timer())
+    (engine.rules().number(), engine.skips_obeyed_to(), engine.overtaken_at(), engine.stopped_timer())
 }
 
 /// Tells an engine where its service starts; see [`Engine::begin_at`].

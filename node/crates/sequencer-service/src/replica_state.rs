@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use blake2b_simd::Params;
 use sequencer_protocol::Record;
-use sequencer_wire::{Body, Diverged, FrameKind, Position, STRICT_EPOCH};
+use sequencer_wire::{Body, Diverged, FrameKind, Position, Rules};
 
 use crate::epochs::Epochs;
 use crate::frame_header::Head;
@@ -139,7 +139,7 @@ impl ReplicaState {
         let Ok(body) = Body::decode_known(head.kind, head.payload) else { return false };
         match sequencer_wire::Record::of(&body, head.epoch, head.sequence) {
             Some(sequencer_wire::Record::Converted(it)) if self.epochs.is_news(it.epoch) => {
-                self.epochs.pass_to(it.epoch, head.at, head.schema.version == STRICT_EPOCH);
+                self.epochs.pass_to(it.epoch, head.at, Rules::read(head.schema.version));
                 true
             }
             _ => false,
@@ -150,7 +150,7 @@ impl ReplicaState {
     pub(crate) fn note(&mut self, head: &Head<'_>) {
         if let Some(Switch { version, start }) = self.announced(head) {
             let number = if head.kind == FrameKind::ServiceRegistration { 1 } else { head.epoch };
-            self.epochs.begin(number, version, start, head.schema.version == STRICT_EPOCH);
+            self.epochs.begin(number, version, start, Rules::read(head.schema.version));
             return;
         }
         let Ok(body) = Body::decode_known(head.kind, head.payload) else { return };

@@ -7,11 +7,11 @@
 //!    u64 count and text of its records; reports
 //!  timers: u64 next number, u64 count, and for each: u64 number, u64 due in ns, u32 kind, text payload
 //!  reports, which format 1 does not have: u64 count, and for each: u32 epoch, u64 k, u64 cause, u32 replica, u8 what, u64 expected, u64 actual
-//!  behind them in format 3: u64 next id, and for each epoch: u8 strict
+//!  behind them in format 3: u64 next id, and for each epoch: u8 rules
 //! ```
 //! Only a state with a strict epoch or a carried id has format 3, so earlier releases read all others.
 
-use sequencer_wire::Diverged;
+use sequencer_wire::{Diverged, Rules};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::engine::Place;
@@ -125,10 +125,10 @@ impl Saved {
             body.push(report.what as u8);
             body.extend([report.expected, report.actual].map(u64::to_le_bytes).as_flattened());
         }
-        let needs_newest = next_id > 0 || epochs.iter().any(|epoch| epoch.is_strict);
+        let needs_newest = next_id > 0 || epochs.iter().any(|epoch| epoch.rules.is_strict());
         if needs_newest {
             body.extend(next_id.to_le_bytes());
-            body.extend(epochs.iter().map(|epoch| u8::from(epoch.is_strict)));
+            body.extend(epochs.iter().map(|epoch| epoch.rules as u8));
         }
         let mut whole = Vec::with_capacity(HEAD_BYTES + body.len());
         whole.extend_from_slice(MAGIC);
@@ -160,7 +160,7 @@ impl Saved {
             saved.place.reported = reader.reports().ok_or(damaged("its end is missing"))?;
         }
         if found > FORMAT_WITHOUT_STRICT {
-            reader.strictness(&mut saved.place).ok_or(damaged("its end is missing"))?;
+            reader.rules(&mut saved.place).ok_or(damaged("its end is missing"))?;
         }
         if reader.0.is_empty() { Ok(saved) } else { Err(damaged("it has extra bytes at its end")) }
     }
@@ -227,9 +227,12 @@ impl<'a> Reader<'a> {
         Some(Saved { service, place, name, random, state, timers })
     }
 
-    fn strictness(&mut self, place: &mut Place) -> Option<()> {
+    fn rules(&mut self, place: &mut Place) -> Option<()> {
         place.next_id = self.u64()?;
-        place.epochs.iter_mut().try_for_each(|epoch| self.take(1).map(|flag| epoch.is_strict = flag != [0]))
+        place
+            .epochs
+            .iter_mut()
+            .try_for_each(|epoch| self.take(1).map(|byte| epoch.rules = Rules::read(byte[0].into())))
     }
 
     fn reports(&mut self) -> Option<Vec<Divergence>> {

@@ -2,11 +2,6 @@
 
 use std::fmt;
 
-/// Schema version in the header of a frame that begins a strict epoch: the first registration, `promote`, `rollback` or `converted`.
-///
-/// Earlier releases ignore that field. `docs/internals/strict-epochs.md` has the rules of such an epoch.
-pub const STRICT_EPOCH: u16 = 1;
-
 /// Version of the formats and rules that the members of a cluster share. `docs/internals/compatibility.md` lists the versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 pub struct ClusterVersion(pub u8);
@@ -18,7 +13,7 @@ impl ClusterVersion {
     pub const SWITCHES: Self = Self(3);
     /// First version with a hold for each store, and with the record of a restore.
     pub const STORES: Self = Self(4);
-    /// First version with strict epochs; see [`STRICT_EPOCH`].
+    /// First version with strict epochs; see [`Rules`](crate::Rules).
     pub const STRICT: Self = Self(5);
     /// First version with the fence of a site that has stood still, and with numbered rules for each epoch.
     pub const FENCE: Self = Self(6);

@@ -23,6 +23,7 @@ pub mod peer;
 mod position;
 mod record;
 mod reserved;
+mod rules;
 mod term_starts;
 mod term_table;
 
@@ -33,7 +34,7 @@ pub use body::{
     Retention, RoleGranted, Rollback, Schema, SchemaOwner, Service, SessionClose, SessionOpen,
     SnapshotMarker, SnapshotStep, Subject, TrimFloor, VOTERS_MAX,
 };
-pub use cluster_version::{ClusterVersion, STRICT_EPOCH};
+pub use cluster_version::ClusterVersion;
 pub use error::WireError;
 pub use frame::{
     ALIGNMENT, FRAME_BYTES_MAX, FRAME_VERSION, Frame, FrameFields, HEADER_BYTES, PAYLOAD_BYTES_MAX,
@@ -65,5 +66,6 @@ pub use record::{
 pub use reserved::{
     Agreement, EndSequence, LogVersion, OutputSender, PinId, Reporter, ServiceHold, TickInterval,
 };
+pub use rules::Rules;
 pub use term_starts::{TERM_STARTS_MAX, TermStarts};
 pub use term_table::{TermStart, TermTable};

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from sequencer._native import decode_body, encode_record
 from sequencer._records._reader_records import OrderKind, encode_order, reader_group
+from sequencer._records._rules import Rules
 from sequencer.errors import ConfigError
 from sequencer.types import FrameKind, Position, service_id
 
@@ -16,8 +17,6 @@ STRICT_CLUSTER_VERSION: Final = 5
 """First cluster version with strict epochs."""
 FENCE_CLUSTER_VERSION: Final = 6
 """First cluster version with the fence, and with numbered rules for each epoch."""
-STRICT_EPOCH: Final = 1
-"""Schema version in the header of a frame that begins a strict epoch."""
 _NAME_BYTES_MAX: Final = 64
 _NAMES_BYTES_MAX: Final = 1024
 
@@ -29,13 +28,13 @@ class ServiceStart(NamedTuple):
         first: Position of the first frame that its state depends on: the announcement, or 0 with history.
         at: End of the announcement. Earlier frames cause no outputs.
         version: Version of its first epoch.
-        is_strict: Whether that epoch is strict; False in the answer of a leader, which lists such epochs apart.
+        rules: Rules of that epoch; lenient in the answer of a leader, which lists the rules apart.
     """
 
     first: Position
     at: Position
     version: int
-    is_strict: bool = False
+    rules: Rules = Rules.LENIENT
 
     @classmethod
     def of(cls, body: bytes, *, sequence: int, cause: int, schema_version: int) -> "ServiceStart | None":
@@ -43,7 +42,7 @@ class ServiceStart(NamedTuple):
         fields = decode_body(FrameKind.SERVICE_REGISTRATION, body) if cause else None
         if fields is None:
             return None
-        return cls(Position(sequence), Position(cause), fields["version"], schema_version == STRICT_EPOCH)
+        return cls(Position(sequence), Position(cause), fields["version"], Rules.read(schema_version))
 
     @property
     def has_history(self) -> bool:

@@ -17,7 +17,8 @@ import msgspec
 from msgspec import Struct
 
 from sequencer import _native
-from sequencer._records._starts import STRICT_EPOCH, ServiceStart
+from sequencer._records._rules import Rules
+from sequencer._records._starts import ServiceStart
 from sequencer.types import FrameKind, Position
 
 SWITCH_CLUSTER_VERSION: Final = 3
@@ -209,7 +210,7 @@ class Converted(Struct, frozen=True, kw_only=True):
         version: As in the `SwitchRecord`.
         start: First position of the new epoch: the position in `Exported`.
         digest: Digest of the converted state.
-        is_strict: Whether the new epoch is strict. The leader decides that, and says so in the header of the frame.
+        rules: Rules of the new epoch. The leader decides them, and names them in the header of the frame.
     """
 
     request: int
@@ -217,7 +218,7 @@ class Converted(Struct, frozen=True, kw_only=True):
     version: int
     start: int
     digest: int
-    is_strict: bool = False
+    rules: Rules = Rules.LENIENT
 
 
 class Void(Struct, frozen=True, kw_only=True):
@@ -295,7 +296,7 @@ def encode(record: Record) -> bytes:
         ValueError: A value does not fit into its field.
     """
     values = msgspec.structs.asdict(record)
-    values.pop("is_strict", None)
+    values.pop("rules", None)
     for name in values.keys() & {"text", "problem"}:
         values[name] = fitting_text(values[name])
     if isinstance(record, SwitchRecord):
@@ -336,7 +337,7 @@ def read_frame(frame: _native.Frame) -> Record | None:
     found = _native.decode_record(frame.kind, frame.payload, epoch=frame.epoch, sequence=0)
     if found is None or found[0] not in _TYPES:
         return None
-    return _decode(found[0], found[1] | {"is_strict": frame.schema_version == STRICT_EPOCH})
+    return _decode(found[0], found[1] | {"rules": Rules.read(frame.schema_version)})
 
 
 class Base(NamedTuple):
@@ -392,7 +393,8 @@ class Whereabouts(Struct, frozen=True, kw_only=True):
         epochs: The epoch whose outputs are admitted, and those that `promote` and `rollback` frames have announced.
         pending: Position of the `switch` record that waits for its decision; 0 for none.
         schemas: All schemas of the cluster.
-        strict: Numbers of the strict epochs among the first one and `epochs`.
+        rules: Number and rules of the first epoch and of `epochs`, except for lenient ones.
+        strict: The same from a leader of release 0.4.0: numbers of the strict epochs.
         skips: Position and timer of the newest skips in strict epochs.
         builds: The last builds that have begun in the first of `epochs`, oldest first.
         code: Digest of the code that was approved for that epoch; empty for none.
@@ -407,11 +409,17 @@ class Whereabouts(Struct, frozen=True, kw_only=True):
     pending: Position
     schemas: tuple[SchemaRow, ...]
     start: ServiceStart | None = None
+    rules: tuple[tuple[int, Rules], ...] = ()
     strict: tuple[int, ...] = ()
     skips: tuple[tuple[Position, int], ...] = ()
     builds: tuple[NamedBuild, ...] = ()
     code: str = ""
     last_cause: Position = Position(0)
+
+    @property
+    def rules_by_epoch(self) -> dict[int, Rules]:
+        """Rules of the first epoch and of `epochs`; lenient ones are missing."""
+        return dict.fromkeys(self.strict, Rules.STRICT) | dict(self.rules)
 
 
 def find_base_request() -> bytes:

@@ -346,11 +346,12 @@ def _remedies_for_halt(service: ServiceStatus, halted: ConnectedReplica, *, is_u
         return [_run(service, "Restart it with the code of the others", runner_of(service), halted.replica)]
     if not halted.needs_other_code:
         timer = halted_timer(service, position)
-        case = "To drop this firing of the timer" if timer else "If the message is wrong"
+        case = "To drop this firing of the timer for good" if timer else "To drop the message for good"
         remedies = [
             step(service, case, f"skip NAME {position} --timer {timer}" if timer else f"skip NAME {position}")
         ]
-        return remedies if is_up else remedies + _other_versions(service)
+        # Other code loses nothing, so it comes first.
+        return remedies if is_up else _other_versions(service) + remedies
     if halted.hangs_in_handler and not is_up and (switches := _other_versions(service)):
         return switches
     version = (service.next_run_by if service.is_taken_over else None) or runner_of(service)

@@ -3,12 +3,12 @@
 Invariants:
 1. Each route says who may use it, and no caller can write a `Request` or the field of the owner.
 2. A command has a key and a handler with `once`, unless its route says that repeats are harmless.
-3. `may_halt` names each service that an exception would halt at a command, or at a message that follows from it.
+3. `may_halt` names each service that handles a command, and that an exception would halt there.
 """
 
 import re
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Literal
 
@@ -16,7 +16,7 @@ from msgspec import Struct, inspect
 
 from sequencer._project import HttpEntry, Project, read_types
 from sequencer.catalogue.declaring import edge_part, service_part
-from sequencer.catalogue.values import WRITES, Part, Use
+from sequencer.catalogue.values import Part, Use
 from sequencer.hosting.loading import load_class, load_module
 from sequencer.http_gateway.settings import HttpSettings, RouteSettings
 from sequencer.http_gateway.values import Inputs, UnfitError, plain
@@ -100,9 +100,9 @@ def _check_consent(halting: Sequence[str], consent: Sequence[str]) -> None:
     if missing := [one for one in halting if one not in consent]:
         names = ", ".join(f'"{one}"' for one in sorted({*halting, *consent}))
         raise UnfitError(
-            f"outsiders choose its values, and an exception would halt {' and '.join(missing)}. Test the command "
-            f"with `MemoryLog.publish_extremes`, and add may_halt = [{names}] to this table. A service needs no such "
-            'consent for the commands themselves if it has `atomic=True, on_error="refuse"`'
+            f"outsiders choose its values, and an exception would halt {' and '.join(missing)}. With `atomic=True`, "
+            "a service refuses such a command and goes on. Otherwise test the command with "
+            f"`MemoryLog.publish_extremes`, and add may_halt = [{names}] to this table"
         )
 
 
@@ -232,23 +232,11 @@ class _Code:
         return found[0]
 
     def halting(self, command: type[Struct]) -> list[str]:
-        """Return the services that an exception would halt at a command, or at any message that may follow from it."""
-        first = schema_of(command, "").schema_id
-        following: set[int] = set()
-        while (
-            more := {one for part in self._handling({first, *following}) for one in _sent(part)} - following
-        ):
-            following |= more
-        halting = {one.name for one in self._handling(following)}
-        for part in self._handling({first}):
-            machines = self._machines.get(part.name, ())
-            if not all(one._spec.refuses and not one._spec.timers for one in machines):
-                halting.add(part.name)
-        return sorted(halting & self._machines.keys())
-
-    def _handling(self, schemas: set[int]) -> Iterator[Part]:
-        return (it for it in self._parts if any(one.schema in schemas for one in it.current(Use.HANDLES)))
-
-
-def _sent(part: Part) -> list[int]:
-    return [one.schema for one in part.current(WRITES) if one.uses & WRITES != Use.REPLIES]
+        """Return the services that handle a command, and that an exception would halt there."""
+        schema = schema_of(command, "").schema_id
+        return sorted(
+            part.name
+            for part in self._parts
+            if any(one.schema == schema for one in part.current(Use.HANDLES))
+            and not all(one._spec.refuses() for one in self._machines.get(part.name, ()))
+        )

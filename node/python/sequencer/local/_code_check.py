@@ -16,7 +16,7 @@ import msgspec
 
 from sequencer._text._printable import printable
 from sequencer.canary.decoding import Decoding
-from sequencer.canary.differences import Answer
+from sequencer.canary.differences import Answer, What
 from sequencer.catalogue.decoding import CatalogueTypes
 from sequencer.errors import FailedError, SequencerError
 from sequencer.hosting.imports import is_own, loaded_files
@@ -77,6 +77,9 @@ def check(
     if kernels and kernels[0].stopped is not None:
         raise FailedError(f"In a replay, {kernels[0].stopped}.")
     if shadow is not None and shadow.differences:
+        # An atomic service refuses a message at which it fails, and goes on.
+        if failed := [one for one in shadow.differences if one.what is What.STOP]:
+            raise FailedError(f"In a replay, at position {failed[0].cause}: {failed[0].detail.rstrip('.')}.")
         # The code may run even if the names cannot be read.
         with contextlib.suppress(SequencerError):
             types = CatalogueTypes(catalogue_on_disk(data))

@@ -235,6 +235,12 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
             description="Whether the current epoch is strict, so that no input is dropped without a notice."
         ),
     ] = False
+    rules: Annotated[
+        int | None,
+        Meta(
+            description="Rules of the current epoch: 0 lenient, 1 strict, 2 exact; null up to release 0.4.0."
+        ),
+    ] = None
     switch: Annotated[
         PendingSwitch | None, Meta(description="Null if none is pending; a `promote` frame sets `until`.")
     ] = None

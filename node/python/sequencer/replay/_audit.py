@@ -223,8 +223,7 @@ class Audit:
             return None
         detail = f"This code converts the state for epoch {epoch.number} in another way than the service did."
         self._compare(continued.digest, epoch.converted.digest, replace(found, detail=detail))
-        if epoch.converted.is_strict:
-            continued.kernel.expect_strict(epoch.number)
+        continued.kernel.expect_rules(epoch.number, epoch.converted.rules)
         return continued.kernel.snapshot()
 
     def _from_base(self, chain: Chain, base: LoggedRecord) -> _Start:

@@ -42,7 +42,7 @@ class HandlerCheck:
         """
         self._lacking, is_first = {}, fields["epoch"] not in self._declared
         self._declared.add(fields["epoch"])
-        if found is None or fields["epoch"] not in found.strict:
+        if found is None or fields["epoch"] not in found.rules_by_epoch:
             return
         if (epoch := next((one for one in found.epochs if one.number == fields["epoch"]), None)) is None:
             return

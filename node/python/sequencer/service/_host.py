@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 
 from sequencer import _native
 from sequencer._records._log_piece import LogPiece
-from sequencer._records._starts import STRICT_CLUSTER_VERSION
+from sequencer._records._rules import Rules
 from sequencer._records._switch_records import read_records
 from sequencer.backup import ArchivedLog, LogArchive
 from sequencer.backup._store_race import silent_last
@@ -262,15 +262,11 @@ class Host(ReplicaView):
         """Open the stream for outputs, and ask the leader where to begin; `turn` does the rest."""
         settings = self.settings
         # fault: unhandled-input-is-dropped-silently
-        if not self.kernel.knows_strict:
-            self._native.announce(STRICT_CLUSTER_VERSION - 1)
+        if self.kernel.newest_rules < Rules.EXACT:
+            self._native.announce(self.kernel.newest_rules.cluster_version)
         self._native.open_outputs(
             settings.service, replica=settings.replica, window_bytes=settings.window_bytes
         )
-        if settings.replicas == 0:
-            _LOG.warning(
-                "the number of replicas is not set, so no replica halts when another one diverges: set --replicas"
-            )
         self._follower.way.begin(self._clock())
 
     def turn(self) -> None:

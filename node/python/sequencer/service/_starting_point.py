@@ -105,7 +105,7 @@ class StartingPoint:
         epoch = found.epochs[0]
         if (
             not found.builds
-            and epoch.number in found.strict
+            and epoch.number in found.rules_by_epoch
             and found.code
             and not found.code.endswith(own.code)
         ):

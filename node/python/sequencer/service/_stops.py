@@ -18,6 +18,7 @@ import logging
 from sequencer import _native
 from sequencer._problems import Step, problem_of
 from sequencer._records._bodies import is_take_over, read_promotion
+from sequencer._records._rules import Rules
 from sequencer._wordings import NO_SKIP, STILL_RUN
 from sequencer.hosting.service_frames import frames_of_service
 from sequencer.node.service_status import HaltCode
@@ -147,7 +148,7 @@ class StopResolver:
             text = "stopped at an input that other replicas have handled: run the same code as they did"
             why = f"{NO_SKIP}, because other replicas have handled the input: {cause}"
             code = HaltCode.HANDLED_ELSEWHERE
-        elif is_timeout(error) and not kernel.skipping.is_strict:
+        elif is_timeout(error) and kernel.rules is Rules.LENIENT:
             text = "stopped at a handler that does not return: roll back, or promote corrected code"
             why = f"{STILL_RUN}: {cause}"
             code = HaltCode.HANDLER_HANGS

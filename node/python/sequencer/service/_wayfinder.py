@@ -184,12 +184,12 @@ class Wayfinder:
         _LOG.info("following the log", extra={"facts": {"position": self._reader.position}})
 
     def _follow_rules(self, found: Whereabouts) -> bool:
-        """Take the strict epochs and their skips from the leader; return False if the kernel has missed one."""
+        """Take the rules of the epochs and their skips from the leader; return False if the kernel has missed one."""
         kernel = self._follower.kernel
-        skips = {skip_key(*one) for one in found.skips if kernel.knows_strict} - kernel.skips
+        skips = {skip_key(*one) for one in found.skips if kernel.newest_rules} - kernel.skips
         self._follower.add_skips(skips)
         is_ahead = any(skipped_position(one) >= kernel.position for one in skips)
-        return self._snapshots.expect_strict(found.strict) and not is_ahead
+        return self._snapshots.expect_rules(found.rules_by_epoch) and not is_ahead
 
     def _follow_start(self, start: ServiceStart | None) -> bool:
         """Take the start of the service from the log; return False if the kernel has missed it."""

@@ -158,7 +158,7 @@ class ServiceCollector(Collector):
         yield bad
         failed = CounterMetricFamily(
             "sequencer_service_failed_messages",
-            'Messages that `on_error="refuse"` has undone because of an exception, by method.',
+            "Messages that an atomic service has undone because of an exception, by method.",
             labels=[*_LABELS, "method"],
         )
         for method, count in failed_messages(self._host.kernel).items():

@@ -7,13 +7,18 @@ Invariant: the state depends only on the log and on the classes. Neither the div
 position of a restore changes it.
 """
 
+import sys
+import traceback
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
+from pathlib import Path
 from typing import Any, NoReturn, TypeVar
 
 import msgspec
 
 from sequencer import _native
+from sequencer._decimals import limited_decimals
+from sequencer._records._rules import Rules
 from sequencer._system._interruptions import is_interruption
 from sequencer.state_machine import _guard
 from sequencer.state_machine._collector import collector_paused
@@ -163,6 +168,7 @@ class Applying(EngineView):
             return work(self._native)
         finally:
             _guard.unwatch()
+            _native.set_exact(False)
 
     def finish_frames(self, frames: bytes, at: int, stop: Any) -> list[bytes]:  # noqa: ANN401  # of the engine
         """Complete `apply_frames` for the last part that the engine has got, given the result of its `apply`."""
@@ -186,14 +192,23 @@ class Applying(EngineView):
         if self.stopped is not None:
             raise self.stopped
         query = (schema_id, version, payload)
-        return answer_query(
-            self._machines,
-            query,
-            position=self.position,
-            time_ns=self.time_ns,
-            has_guard=self._has_guard,
-            is_undone=not self._runner.looks_for_changes,
-        )
+        was_exact = _native.set_exact(self._is_exact)
+        try:
+            return answer_query(
+                self._machines,
+                query,
+                position=self.position,
+                time_ns=self.time_ns,
+                has_guard=self._has_guard,
+                is_undone=not self._runner.looks_for_changes,
+            )
+        finally:
+            _native.set_exact(was_exact)
+
+    @property
+    def _is_exact(self) -> bool:
+        """Whether the current epoch has exact decimals."""
+        return bool(self._native.skipping()[0] >= Rules.EXACT)
 
     @property
     def planned(self) -> dict[int, int]:
@@ -285,7 +300,7 @@ class Applying(EngineView):
             )
         self._runner.watch()
         try:
-            with collector_paused():
+            with collector_paused(), limited_decimals(self._is_exact):
                 hand_over(self._machines, machines, old=acting.version, new=after.version)
         except MisuseError as error:
             which = (
@@ -354,20 +369,18 @@ class Applying(EngineView):
             )
             raise self.stopped from None
         failure = f"{handler} failed with " if handler else ""
+        line = f" ({line})" if (line := _line_of(error)) else ""
         what = "a timer" if is_timer else f"schema {schema_id} version {schema_version}"
         hint = ""
         if isinstance(error, Reject):
             hint = (
                 "; raise Reject only in a method marked with @validates, or in a handler with `atomic=True`"
             )
-        elif isinstance(error, OverflowError):
-            hint = (
-                "; an int in a message is limited to 64 bits, so declare a larger number as Decimal or str"
-                "; a datetime must lie within the years 1 to 9999 in UTC, so compare it with a limit in a validator"
-            )
+        elif isinstance(error, OverflowError) and _is_encoder_overflow(error):
+            hint = "; an int in a message is limited to 64 bits, so declare a larger number as Decimal or str"
         self.stopped = PoisonError(
             f"service {self.name} has stopped at position {at} ({what}): "
-            f"{failure}{type(error).__name__}: {error}{hint}",
+            f"{failure}{type(error).__name__}: {error}{line}{hint}",
             position=position,
             service=self.service,
             schema_id=schema_id,
@@ -378,6 +391,30 @@ class Applying(EngineView):
             # Ctrl-C, for instance: not caused by the input, but the state is equally uncertain.
             raise error
         raise self.stopped from error
+
+
+def _is_encoder_overflow(error: OverflowError) -> bool:
+    """Return whether this is the error of the encoder at an int beyond 64 bits."""
+    try:
+        msgspec.msgpack.encode(2**64)
+    except OverflowError as expected:
+        return error.args == expected.args
+    return False
+
+
+def _line_of(error: BaseException) -> str:
+    """Return the last line of the application that an error has passed, as `ledger.py, line 7`; empty for none.
+
+    Lines of this package and of the standard library do not count. A line of another package than that of the handler
+    follows the handler's own.
+    """
+    lines: list[tuple[str, str]] = []
+    for frame, number in traceback.walk_tb(error.__traceback__):
+        package = str(frame.f_globals.get("__name__", "")).partition(".")[0]
+        if package != "sequencer" and package not in sys.stdlib_module_names:
+            lines.append((package, f"{Path(frame.f_code.co_filename).name}, line {number}"))
+    own = [line for package, line in lines if package == lines[0][0]]
+    return ", and then ".join(dict.fromkeys([*own[-1:], *(line for _, line in lines[-1:])]))
 
 
 def _handler_of(error: BaseException) -> str:

@@ -24,10 +24,11 @@ def check_atomic(codecs: Sequence[StateCodec]) -> None:
     Raises:
         MisuseError: They disagree, or one is atomic and has state that cannot be undone.
     """
-    first = codecs[0].cls
+    first = next((one.cls for one in codecs if one.cls._spec.on_error), codecs[0].cls)
+    stated = first._spec.on_error
     for codec in codecs:
         spec, path = codec.cls._spec, codec.cls.__qualname__
-        if (spec.is_atomic, spec.refuses) != (first._spec.is_atomic, first._spec.refuses):
+        if spec.is_atomic != first._spec.is_atomic or spec.on_error not in (None, stated):
             raise MisuseError(
                 f"a message is undone in all state machines of a service or in none, so give it the same `atomic` and "
                 f"`on_error` as {first.__qualname__}",

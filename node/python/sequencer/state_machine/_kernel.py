@@ -10,6 +10,7 @@ from typing import Self, TypeVar
 
 import msgspec
 
+from sequencer._decimals import exact_decimals
 from sequencer.errors import RejectedError
 from sequencer.state_machine._codec._pieces import Piece, joined, map_of
 from sequencer.state_machine._collector import collector_paused
@@ -122,7 +123,8 @@ class Kernel(Switching):
         Raises:
             MisuseError: One of the two is not the case.
         """
-        self._machines.check()
+        with exact_decimals(self._is_exact):
+            self._machines.check()
 
     @property
     def has_invariants(self) -> bool:
@@ -140,7 +142,8 @@ class Kernel(Switching):
         """
         if self.stopped is not None:
             raise self.stopped
-        return find_violations(self._machines, self.position, self.time_ns, has_guard=self._has_guard)
+        with exact_decimals(self._is_exact):
+            return find_violations(self._machines, self.position, self.time_ns, has_guard=self._has_guard)
 
     def look_for_changes(self) -> None:
         """Detect sequenced queries that change the state, by comparing it before and after each of them.
@@ -148,6 +151,10 @@ class Kernel(Switching):
         For tests, since it is slow. From now on, changes made by a query are not undone.
         """
         self._runner.looks_for_changes = True
+
+    def stop_at_errors(self) -> None:
+        """Stop at a message that fails, even in an atomic service. For a debugger, which needs the traceback."""
+        self._runner.may_refuse = False
 
     @property
     def changing_answer(self) -> str:
@@ -299,8 +306,9 @@ class Kernel(Switching):
     def _snapshot_pieces(self) -> Iterator[Piece]:
         if self.stopped is not None:
             raise self.stopped
-        check_loadable(self._machines)
-        running, kept = self._machines, self._machines.keep()
+        with exact_decimals(self._is_exact):
+            check_loadable(self._machines)
+            running, kept = self._machines, self._machines.keep()
         body = self._body(kept, running.message_versions, running.routes.messages)
         return pack(body, table_entries(kept), is_continued=self.is_observer)
 
@@ -385,7 +393,7 @@ class Kernel(Switching):
             body.time_ns,
             body.mark,
             body.epoch_index,
-            [msgspec.structs.astuple(epoch) for epoch in body.epochs],
+            [epoch.values for epoch in body.epochs],
             body.reported,
             body.next_id,
         )
@@ -395,7 +403,7 @@ class Kernel(Switching):
                 f"of {saved} lacks pending outputs of that epoch: use an older snapshot, or one of "
                 f"version {self.version}"
             )
-        with collector_paused():
+        with collector_paused(), exact_decimals(body.is_exact):
             load_state(self._machines, body, version=self.acting.version)
         self._native.reload()
         self._start()

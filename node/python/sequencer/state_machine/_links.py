@@ -15,6 +15,7 @@ from typing import NamedTuple, TypeAlias
 
 from msgspec.structs import asdict, replace
 
+from sequencer._decimals import limited_decimals
 from sequencer._native import Rows
 from sequencer.state_machine import _guard
 from sequencer.state_machine._codec._outline import Place
@@ -184,7 +185,11 @@ class LoadedExport(Export, frozen=True, kw_only=True):
             key = self.body.machines[one.machine].name, one.name
             if one.is_running and key in targets:
                 # The rehearsal names a row that does not fit, unless a migration takes care of it.
-                with suppress(Exception, _guard.LeakError), _guard.watching():
+                with (
+                    suppress(Exception, _guard.LeakError),
+                    _guard.watching(),
+                    limited_decimals(self.body.is_exact),
+                ):
                     reading = read_ahead(one.table, targets[key], before.get(key), functions.get(key))
                     tables[index] = one._replace(table=one.table._replace(reading=reading))
         return replace(self, tables=tables)

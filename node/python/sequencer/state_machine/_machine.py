@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Literal, NamedTuple, TypeVar, o
 
 import msgspec
 
+from sequencer._records._rules import Rules
 from sequencer.state_machine._class_checks import (
     check_invariant,
     check_method,
@@ -77,8 +78,12 @@ class MachineSpec(NamedTuple):
     """Messages whose handler wants a notice, and no halt, for an output that cannot be decoded."""
     once: dict[type[msgspec.Struct], Once]
     is_atomic: bool = False
-    refuses: bool = False
-    """Whether an error in a handler refuses a client's message, instead of halting the service."""
+    on_error: Literal["halt", "refuse"] | None = None
+
+    def refuses(self, rules: Rules = Rules.EXACT) -> bool:
+        """Return whether an error in a handler refuses a client's message, instead of halting the service."""
+        by_default = self.is_atomic and rules >= Rules.EXACT
+        return by_default if self.on_error is None else self.on_error == "refuse"
 
 
 class StateMachine:
@@ -93,9 +98,9 @@ class StateMachine:
     `class Book(StateMachine, name="matching")`. This name must stay the same when you rename the class.
 
     With `class Ledger(StateMachine, atomic=True)`, a handler may raise `Reject`, which undoes all that the message has
-    done. Such a class has only tables and immutable attributes. With `on_error="refuse"` as well, any other exception
-    on a client's message is undone too, and the client gets an error. All classes of a service must agree on both, and
-    a subclass inherits them.
+    done. Such a class has only tables and immutable attributes. Any other exception on a client's message is undone
+    too, and the client gets an error; with `on_error="halt"`, it halts the service instead. All classes of a service
+    must agree on both, and a subclass inherits them.
     """
 
     _spec: ClassVar[MachineSpec]
@@ -123,12 +128,12 @@ class StateMachine:
         check_snapshot_hooks(cls)
         base = getattr(cls, "_spec", None)
         is_atomic = getattr(base, "is_atomic", False) if atomic is None else atomic
-        refuses = getattr(base, "refuses", False) if on_error is None else on_error == "refuse"
+        on_error = getattr(base, "on_error", None) if on_error is None else on_error
         if on_error not in (None, "halt", "refuse"):
             raise MisuseError(f'on_error must be "halt" or "refuse", not {on_error!r}', path=path)
-        if refuses and not is_atomic:
+        if on_error == "refuse" and not is_atomic:
             raise MisuseError('on_error="refuse" must undo the message, so it needs `atomic=True`', path=path)
-        spec = MachineSpec(name or cls.__name__, {}, {}, {}, {}, {}, {}, [], set(), {}, is_atomic, refuses)
+        spec = MachineSpec(name or cls.__name__, {}, {}, {}, {}, {}, {}, [], set(), {}, is_atomic, on_error)
         for attribute, mark in marks_of(cls, path):
             _note(spec, attribute, mark, f"{path}.{attribute}")
         for attribute in spec.invariants:

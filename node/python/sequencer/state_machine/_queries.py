@@ -13,7 +13,8 @@ from typing import Protocol, TypeVar
 
 import msgspec
 
-from sequencer._native import forbid_writes
+from sequencer._decimals import check_decimals
+from sequencer._native import forbid_writes, may_be_too_long
 from sequencer._system._interruptions import is_interruption
 from sequencer.errors import RejectedError
 from sequencer.state_machine import _guard
@@ -110,7 +111,9 @@ def answer_query(
         except Reject as rejected:
             found = rejected.event
         schema = schema_of(type(found), name)
-        return schema.schema_id, schema.version, position, encode(found)
+        if may_be_too_long(answer := encode(found)):
+            check_decimals(found, type(found).__qualname__)
+        return schema.schema_id, schema.version, position, answer
     except _guard.LeakError as error:
         raise RejectedError(
             f"{name} used {error.name}, which differs between replicas: a query may only read the state",

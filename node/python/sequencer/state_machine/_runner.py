@@ -12,7 +12,9 @@ from typing import TypeAlias
 
 import msgspec
 
+from sequencer._decimals import describe_long_decimal
 from sequencer._native import FlatCodec
+from sequencer._records._rules import Rules
 from sequencer._system._interruptions import is_interruption
 from sequencer.state_machine import _guard
 from sequencer.state_machine._atomic import HALTING
@@ -50,6 +52,7 @@ class Runner:
     Attributes:
         looks_for_changes: Whether to compare the state before and after each sequenced query, which takes as long as
             encoding it twice.
+        may_refuse: Whether an atomic service refuses a message that fails, as its class and its epoch say.
         changing: Last method marked with `@answers` that changed the state.
         failures: Number of messages that were refused because of an error, by method.
     """
@@ -63,6 +66,7 @@ class Runner:
         These are queries whose method raised an error, and inputs with an operation that the guard now allows.
         """
         self.looks_for_changes = False
+        self.may_refuse = True
         self.changing: str = ""
         self.failures = Counter[str]()
         self._logged: set[tuple[str, type]] = set()
@@ -82,6 +86,10 @@ class Runner:
         route = routes.messages.get(schema_id) or routes.queries[schema_id]
         return route.older.get(version)
 
+    def describe_long_decimal(self, message: msgspec.Struct) -> str:
+        """Name a decimal of too many digits in a client's message; empty if there is none."""
+        return describe_long_decimal(message, type(message).__qualname__)
+
     # fault: unread-output-is-passed/1
     def wants_notice(self, schema_id: int) -> bool:
         """Return whether all handlers of a schema want a notice for an output that they cannot decode."""
@@ -99,21 +107,22 @@ class Runner:
         return [(vars(machine), context.random) for machine, context in pairs if machine._spec.is_atomic]
 
     def refuse(
-        self, error: BaseException, method: Method | None, schema_id: int, version: int, at: int
+        self, error: BaseException, method: Method | None, schema: tuple[int, int], at: int, rules: int
     ) -> bytes | None:
         """Return the notice for a client's message that has failed and is undone; None if the service must halt.
 
         Args:
             method: The validator or handler that has failed; None for an upcaster.
+            schema: Id and version of the message.
+            rules: Number of the rules of its epoch.
         """
-        if not (self._machines.classes[0]._spec.refuses and isinstance(error, Exception)) or isinstance(
-            error, HALTING
-        ):
+        refuses = self.may_refuse and all(cls._spec.refuses(Rules(rules)) for cls in self._machines.classes)
+        if not (refuses and isinstance(error, Exception)) or isinstance(error, HALTING):
             return None
         name = "an upcaster" if method is None else _name_of(method)
         self.failures[name] += 1
         self._log_failure("a message has failed, and is refused; the service continues", name, error, at)
-        return encode(FailureNotice(FAILED, schema_id, version, name, type(error).__qualname__))
+        return encode(FailureNotice(FAILED, *schema, name, type(error).__qualname__))
 
     def watch(self) -> None:
         """Enable the guard on this thread, if the service has one."""

@@ -10,6 +10,7 @@ from typing import Any, NoReturn, Self, TypeVar
 import msgspec
 from msgspec.msgpack import Decoder, Encoder
 
+from sequencer._decimals import describe_long_decimal
 from sequencer._native import PAYLOAD_BYTES_MAX, FlatCodec, MachineContext, ServiceClock
 from sequencer._problems import Problem, Step
 from sequencer.state_machine._context import Source
@@ -35,7 +36,8 @@ encode = Encoder().encode
 class Shared:
     """Data that the contexts of one service share."""
 
-    __slots__ = ("bytes_max", "machines", "schemas")
+    __slots__ = ("bytes_max", "clock", "machines", "schemas")
+    clock: ServiceClock
 
     def __init__(self) -> None:
         self.schemas: dict[type[msgspec.Struct], tuple[int, int]] = {}
@@ -76,13 +78,14 @@ class RunningContext(MachineContext):
         _index: int,
         payloads: Mapping[str, Any],
         shared: Shared,
-        _clock: ServiceClock,
+        clock: ServiceClock,
         random: Random,
     ) -> None:
         self._path = path
         self._payloads = payloads
         self._names = {name: number for number, name in enumerate(payloads)}
         self._shared = shared
+        shared.clock = clock
         self.random = random
 
     @property
@@ -136,6 +139,11 @@ class RunningContext(MachineContext):
             f"{error}",
             path=self._path,
         ) from error
+
+    def _check_decimals(self, message: msgspec.Struct) -> None:
+        """Raise the error for an output with a decimal of too many digits, if it has one."""
+        if why := describe_long_decimal(message, type(message).__qualname__):
+            raise MisuseError(why, path=self._path)
 
     def _refuse_for_leader(self, message: msgspec.Struct, size: int, size_max: int) -> NoReturn:
         """Raise the error for an output that is too large, or else has another owner."""

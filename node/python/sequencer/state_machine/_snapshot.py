@@ -13,7 +13,7 @@
 
 A release that only knows format 2 would misread state in the exact form, so it must reject such a snapshot. One that
 does not know format 4 would apply the rules of the new version too early. These releases ignore `versions`, the
-fields behind it, and the mark of a strict epoch; they must read such an export at a rollback. All other
+fields behind it, and the rules of an epoch; they must read such an export at a rollback. All other
 snapshots are byte for byte as they write them.
 """
 
@@ -21,11 +21,12 @@ import hashlib
 import struct
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import msgspec
 from msgspec.msgpack import Decoder
 
+from sequencer._records._rules import Rules
 from sequencer.errors import UnsupportedError
 from sequencer.state_machine._codec._kept import KeptAttributes
 from sequencer.state_machine._codec._pieces import Array, Encoded, Piece, Pieces, pieces_of
@@ -82,6 +83,28 @@ class SavedEpoch(msgspec.Struct, frozen=True, array_like=True):
     admitted: int
     is_closed: bool
     is_strict: bool = False
+    later_rules: int = 0
+    """Number of its rules if they are later than strict. Release 0.4.0 ignores this field."""
+
+    @classmethod
+    def of(cls, values: Sequence[Any]) -> "SavedEpoch":
+        """Create it from the values of the engine."""
+        return cls(*values[:-1]).with_rules(Rules(values[-1]))
+
+    @property
+    def values(self) -> tuple[object, ...]:
+        """Its values for the engine."""
+        return *msgspec.structs.astuple(self)[:-2], self.rules
+
+    @property
+    def rules(self) -> Rules:
+        """Rules by which it is computed."""
+        return Rules.read(self.later_rules or self.is_strict)
+
+    def with_rules(self, rules: Rules) -> "SavedEpoch":
+        """Return it with other rules."""
+        later = int(rules) if rules > Rules.STRICT else 0
+        return msgspec.structs.replace(self, is_strict=rules >= Rules.STRICT, later_rules=later)
 
 
 class Body(msgspec.Struct, frozen=True, array_like=True):
@@ -100,6 +123,11 @@ class Body(msgspec.Struct, frozen=True, array_like=True):
     """The next regular progress is measured at the first input from this position on."""
     reported: list[Divergence] = msgspec.field(default_factory=list)
     """Divergence reports of the current epoch, so that a halted service stays halted after a restart."""
+
+    @property
+    def is_exact(self) -> bool:
+        """Whether the current epoch has exact decimals."""
+        return any(one.rules >= Rules.EXACT for one in self.epochs[self.epoch_index :][:1])
 
 
 class ExactBody(Body, frozen=True, array_like=True):
@@ -157,7 +185,10 @@ def pack(
         omitted = (
             2 if body.handled else 3 if body.next_id else 4 if body.versions else 5 + (layout == _FORMAT)
         )
-    epochs = [one if one.is_strict else msgspec.structs.astuple(one)[:-1] for one in body.epochs]
+    epochs = [
+        one if one.later_rules else msgspec.structs.astuple(one)[: -1 if one.is_strict else -2]
+        for one in body.epochs
+    ]
     large = {"machines": machines_array(body.machines), "exact": Array(body.exact)}
     saved = list(map(SavedTable.of, tables))
     parts = msgspec.structs.astuple(msgspec.structs.replace(body, epochs=epochs, tables=saved, **large))

@@ -6,6 +6,8 @@ from typing import Any, Self, cast
 
 import msgspec
 
+from sequencer._decimals import exact_decimals
+from sequencer._records._rules import Rules
 from sequencer.state_machine._apply import Applying
 from sequencer.state_machine._attributes import live_attributes
 from sequencer.state_machine._collector import collector_paused
@@ -69,7 +71,7 @@ class Switching(Applying):
         result does not depend on where the replica has started.
         """
         _, _, _, index, epochs, _ = self._native.place()
-        versions = [LogVersion.read(SavedEpoch(*epoch).version).version for epoch in epochs[: index + 1]]
+        versions = [LogVersion.read(SavedEpoch.of(epoch).version).version for epoch in epochs[: index + 1]]
         return next((version for version in reversed(versions) if version != self.version), 0)
 
     def _count_migrations(self) -> int:
@@ -130,6 +132,7 @@ class Switching(Applying):
         It takes and updates earlier results, returns all tables of that version's export, and raises `HandoverError`.
         """
         version, position, tables = self.acting.version, self.position, self._machines.tables()
+        is_exact = self._is_exact
         classes = self._machines.classes if for_version < version else ()
         found = {
             (cls._spec.name, name): it
@@ -138,7 +141,7 @@ class Switching(Applying):
         }
 
         def lower(known: Lowered) -> Tables:
-            with converting(version, for_version, position, has_guard=self._has_guard):
+            with converting(version, for_version, position, has_guard=self._has_guard, is_exact=is_exact):
                 rows = {key: it.lower_rows(tables[key], known)[0].found for key, it in found.items()}
             return tables | {
                 key: it.down.target.keep(cast(BaseTable, rows[key])) for key, it in found.items()
@@ -167,10 +170,12 @@ class Switching(Applying):
         if self.stopped is not None:
             raise self.stopped
         running, version = self._machines, self.acting.version
-        state = live_state(running, version, is_encoded=True)
+        is_exact = self._is_exact
+        with exact_decimals(is_exact):
+            state = live_state(running, version, is_encoded=True)
         if for_version < version:
             with (
-                converting(version, for_version, self.position, has_guard=self._has_guard),
+                converting(version, for_version, self.position, has_guard=self._has_guard, is_exact=is_exact),
                 collector_paused(),
             ):
                 state = lower_state(state, running, for_version, former, known)
@@ -237,7 +242,9 @@ class Switching(Applying):
         loaded = export if isinstance(export, LoadedExport) else load_export(export, {})
         body, state, kernel._outlines = loaded.body, exported_state(loaded), loaded.outlines
         with (
-            converting(export.version, version, export.position, has_guard=kernel._has_guard),
+            converting(
+                export.version, version, export.position, has_guard=kernel._has_guard, is_exact=body.is_exact
+            ),
             collector_paused(),
         ):
             converted, lost = continue_state(state, kernel._machines, version, former)
@@ -266,14 +273,17 @@ class Switching(Applying):
         kernel = type(self)(self._classes, skips=self.skips, **self._options)
         kernel.name = self.name
         old, new = self.acting.version, kernel._run_code_of(number, self.position)
-        with converting(old, new, self.position, has_guard=self._has_guard), collector_paused():
+        with (
+            converting(old, new, self.position, has_guard=self._has_guard, is_exact=self._is_exact),
+            collector_paused(),
+        ):
             state = live_state(self._machines, old, is_encoded=False)
             if new < old:
                 state = lower_state(state, self._machines, new, kernel._machines.classes, {})
             _, lost = continue_state(state, kernel._machines, new, self._machines.classes)
         position, time_ns, mark, index, epochs, _ = self._native.place()
         place = (position, time_ns, mark, index, self._native.next_id())
-        kernel._begin(epoch, place, [SavedEpoch(*it) for it in epochs], self._acting)
+        kernel._begin(epoch, place, list(map(SavedEpoch.of, epochs)), self._acting)
         return Continued(kernel, 0, lost)
 
     def _run_code_of(self, number: int, position: Position) -> int:
@@ -307,6 +317,9 @@ class Switching(Applying):
                 msgspec.structs.replace(it, version=0, dropped=it.dropped + len(it.records), records=[])
                 for it in epochs
             ]
+            if self.acting.version > LogVersion.read(before).version:
+                # A trial shows what the version would do in an epoch of its own, which gets the newest rules.
+                epochs = [it.with_rules(Rules.EXACT) if it.is_strict else it for it in epochs]
             self._native.follow_versions(set(), is_observer=False)
             self._native.change_program(self._runner, self._machines.clock, UNKNOWN_VERSION, False)
         else:
@@ -317,7 +330,7 @@ class Switching(Applying):
                 [ended, SavedEpoch(epoch, self._acting, position, 0, [], None, 0, is_closed=False)],
                 1,
             )
-        rows = [msgspec.structs.astuple(it) for it in epochs]
+        rows = [it.values for it in epochs]
         self._native.start_at(self._acting, position, time_ns, mark, index, rows, [], next_id)
         self._native.reload()
         self._start()
@@ -328,7 +341,7 @@ class Switching(Applying):
         """Return a snapshot at `position` with these state machines; `ExactBody` describes the other arguments."""
         position, time_ns, mark, index, epochs, reported = self._native.place()
         timers, next_timer = self._machines.save_timers()
-        saved_epochs = [SavedEpoch(*epoch) for epoch in epochs]
+        saved_epochs = list(map(SavedEpoch.of, epochs))
         body = ExactBody(
             service=self.service,
             version=self._acting,

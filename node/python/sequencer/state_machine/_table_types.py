@@ -16,7 +16,7 @@ from weakref import WeakKeyDictionary
 
 from msgspec.msgpack import encode
 
-from sequencer._native import Rows
+from sequencer._native import Rows, may_be_too_long
 from sequencer._system._background import give_way
 from sequencer.state_machine._codec._outline import Place, describe
 from sequencer.state_machine._codec._round_trip import (
@@ -187,7 +187,8 @@ class TableType:
                 self.fill(batch[:1])
                 with suppress(Exception):
                     found = list(map(self.rows.encode, values))
-                    encoded = found if list(map(self.rows.decode, found)) == values else []
+                    fits = list(map(self.rows.decode, found)) == values
+                    encoded = found if fits and not any(map(may_be_too_long, found)) else []
                 yield encoded or [data for _, data, _ in self.fill(batch).scan(is_expiring=self.is_expiring)]
                 if number % _BATCHES_IN_SLICE == 0:
                     give_way()

@@ -16,6 +16,7 @@ from typing import NamedTuple, TypeVar
 
 import msgspec
 
+from sequencer._decimals import limited_decimals
 from sequencer.state_machine import _guard
 from sequencer.state_machine._attributes import (
     LiveAttribute,
@@ -260,15 +261,18 @@ def converted_digest(running: RunningMachines, converted: Sequence[Converted]) -
 
 
 @contextmanager
-def converting(old: int, new: int, position: Position, *, has_guard: bool) -> Iterator[None]:
+def converting(old: int, new: int, position: Position, *, has_guard: bool, is_exact: bool) -> Iterator[None]:
     """Run a conversion under the determinism guard.
+
+    Args:
+        is_exact: Whether the epoch of the old state has exact decimals. The next one gets its rules only afterwards.
 
     Raises:
         HandoverError: The conversion has failed.
     """
     what = f"version {new} cannot continue the state of version {old} at position {position}"
     try:
-        with _guard.watching() if has_guard else nullcontext():
+        with _guard.watching() if has_guard else nullcontext(), limited_decimals(is_exact):
             yield
     except MisuseError as error:
         which = f"from_version={old}" if new > old else f"to_version={new}"

@@ -8,6 +8,7 @@ import struct
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from sequencer._records._rules import Rules
 from sequencer.errors import ConfigError
 from sequencer.state_machine.inputs import (
     Awaited,
@@ -151,22 +152,32 @@ class EngineView:
                 "0.2.0 cannot do. Rebuild it with the crate sequencer-service of this release.",
                 path="machines",
             )
-        return bool(self._native.begin_at(start[:3])) and (not start.is_strict or self.expect_strict(1))
+        return bool(self._native.begin_at(start[:3])) and self.expect_rules(1, start.rules)
 
     @property
-    def knows_strict(self) -> bool:
-        """Whether the engine has the rules of strict epochs; a state machine in Rust built before 0.4.0 lacks them."""
-        return hasattr(self._native, "expect_strict")
+    def newest_rules(self) -> Rules:
+        """Newest rules that the engine has. A state machine in Rust has those of the release that it was built with."""
+        if hasattr(self._native, "expect_rules"):
+            return Rules.EXACT
+        return Rules.STRICT if hasattr(self._native, "expect_strict") else Rules.LENIENT
 
-    def expect_strict(self, epoch: int) -> bool:
-        """Say that an epoch is strict; return False if this state has a part of that epoch by other rules."""
-        return not self.knows_strict or bool(self._native.expect_strict(epoch))
+    @property
+    def rules(self) -> Rules:
+        """Rules of the current epoch."""
+        return Rules(self._native.skipping()[0]) if self.newest_rules else Rules.LENIENT
+
+    def expect_rules(self, epoch: int, rules: Rules) -> bool:
+        """Name the rules of an epoch; return False if this state has a part of that epoch by earlier ones."""
+        if self.newest_rules is Rules.EXACT:
+            return bool(self._native.expect_rules(epoch, rules))
+        # The leader refuses the outputs of an engine that lacks the rules.
+        return not (rules is self.newest_rules is Rules.STRICT) or bool(self._native.expect_strict(epoch))
 
     def strictness(self) -> Callable[[Position], bool]:
         """Return a function that says whether the epoch at a recent position is strict."""
         if not hasattr(self._native, "place"):
             # A state machine in Rust tells only of its current epoch.
-            is_strict = self.skipping.is_strict
+            is_strict = self.rules >= Rules.STRICT
             return lambda _: is_strict
         epochs = [(start, any(rest[5:])) for _, _, start, *rest in self._native.place()[4]] or [(0, False)]
         return lambda at: next(
@@ -176,9 +187,8 @@ class EngineView:
     @property
     def skipping(self) -> Skipping:
         """Where the engine stands with the skips of the log."""
-        return (
-            Skipping(*self._native.skipping()) if self.knows_strict else Skipping(False, Position(0), None, 0)
-        )
+        rules, *rest = self._native.skipping() if self.newest_rules else (0, 0, None, 0)
+        return Skipping(rules >= Rules.STRICT, *rest)
 
     def pass_over(self, upto: Position) -> None:
         """Continue at a later position, because the log has no frames before it."""

@@ -14,6 +14,7 @@ from datetime import UTC, datetime, timedelta
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, overload
 
+from sequencer._decimals import describe_long_decimal
 from sequencer._native import TableCore, TableMapping
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine.expiring import END_MAX_NS, Timed, end_after, end_at
@@ -107,6 +108,10 @@ class BaseTable(TableCore):
         why = f"({again})" if isinstance(again, Exception) else f"(it would be read as {reprlib.repr(again)})"
         text = f"the value {reprlib.repr(value)} does not fit the declared type of its rows {why}"
         return MisuseError(text, path=f"{self._declared.path}[{reprlib.repr(key)}]")
+
+    def _check_decimals(self, value: object) -> None:
+        if why := describe_long_decimal(value, "row"):
+            raise MisuseError(why, path=self._declared.path)
 
     def _size_error(self, bytes_max: int) -> MisuseError:
         return MisuseError(f"a row has at most {bytes_max:,} bytes; split it", path=self._declared.path)

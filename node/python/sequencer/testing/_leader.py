@@ -6,7 +6,7 @@ import msgspec
 
 from sequencer._native import encode_body, encode_record
 from sequencer._records._bodies import promote_body
-from sequencer._records._starts import STRICT_EPOCH
+from sequencer._records._rules import Rules
 from sequencer.errors import RejectedError
 from sequencer.state_machine import (
     Input,
@@ -97,7 +97,7 @@ class MemoryLeader:
             promote_body(version=to.number, at=0),
             source=service,
             epoch=self._next_epoch(service),
-            schema=(0, STRICT_EPOCH),
+            schema=(0, Rules.EXACT),
             sequence=encode_record("continuation", version=1, at=0)[1] if continues else 0,
         )
 

@@ -11,7 +11,8 @@ import msgspec
 
 from sequencer._native import encode_body
 from sequencer._records._bodies import service_body
-from sequencer._records._starts import STRICT_EPOCH, ServiceStart, expectation_body
+from sequencer._records._rules import Rules
+from sequencer._records._starts import ServiceStart, expectation_body
 from sequencer.errors import RejectedError
 from sequencer.reader import Reader
 from sequencer.state_machine import (
@@ -199,7 +200,7 @@ class MemoryLog(MemoryLeader):
             self._append(
                 FrameKind.CLUSTER_VERSION, expectation_body({added.kernels[0].name: service}, stored_to=0)
             )
-            self._starts[service] = ServiceStart(Position(0), self.end, version, is_strict=True)
+            self._starts[service] = ServiceStart(Position(0), self.end, version, Rules.EXACT)
         added.begin_at(self._starts.get(service))
         self._services.append(added)
         if service not in self._ids:
@@ -210,7 +211,7 @@ class MemoryLog(MemoryLeader):
                 FrameKind.SERVICE_REGISTRATION,
                 body,
                 source=service,
-                schema=(0, STRICT_EPOCH),
+                schema=(0, Rules.EXACT),
                 cause=added.start.at if added.start else 0,
             )
             if not self._is_deploying and any(START in machine._spec.timers for machine in machines):

@@ -3,6 +3,7 @@
 import warnings
 from collections.abc import Sequence
 
+from sequencer._records._rules import Rules
 from sequencer.state_machine import HandoverError, Input, Kernel, StateMachine
 from sequencer.state_machine._conversion import declares_shapes
 from sequencer.state_machine._post_init import REWRITTEN
@@ -80,6 +81,6 @@ def transfer(
                 position=source.position,
             )
     for one in continued:
-        one.kernel.expect_strict(epoch)
+        one.kernel.expect_rules(epoch, Rules.EXACT)
     new.begin_with([one.kernel for one in continued])
     return new, first.lost

@@ -1,10 +1,10 @@
-"""Problems with inputs that a service does not handle: skips that need consent, dropped messages, and lenient rules."""
+"""Problems with inputs that a service does not handle: skips that need consent, dropped messages, and old rules."""
 
 import shlex
 from collections.abc import Iterable
 
 from sequencer._problems import Problem, Step
-from sequencer._records._starts import STRICT_CLUSTER_VERSION
+from sequencer._records._rules import Rules
 from sequencer.node.service_view import ServiceView
 from sequencer.node.status import ServiceStatus
 from sequencer.verdict._values import ReplicaReport, UnhandledInputs
@@ -76,7 +76,7 @@ def find_warnings(service: ServiceStatus) -> list[Problem]:
     found = [
         _describe(service, (one.dropped for one in (*active, *earlier)), code="inputs_dropped"),
         _describe(service, (one.unhandled for one in active), code="inputs_unhandled"),
-        _describe_lenient(service),
+        _describe_rules(service),
         find_waiting_code(service),
     ]
     return [one for one in found if one is not None]
@@ -141,12 +141,22 @@ def _describe(
     return Problem(code, text, facts, (Step("To see it", "trace", (str(found.position), *within)),))
 
 
-def _describe_lenient(service: ServiceStatus) -> Problem | None:
-    if service.is_strict:
+def _describe_rules(service: ServiceStatus) -> Problem | None:
+    """Return how a service gets newer rules, if it is lenient or the cluster has newer ones."""
+    cluster_version = service.cluster_version if isinstance(service, ServiceView) else 0
+    if not service.is_strict:
+        code = "not_strict"
+        text = f"Service {service.name} is not strict: it drops a message that it cannot decode, and tells no sender."
+    elif service.rules == Rules.STRICT and cluster_version >= Rules.EXACT.cluster_version:
+        code = "old_rules"
+        text = (
+            f"Service {service.name} keeps the rules of release 0.4.0 until its next version: it rounds decimals to "
+            "28 digits, and a violated invariant does not halt it."
+        )
+    else:
         return None
-    text = f"Service {service.name} is not strict: it drops a message that it cannot decode, and tells no sender."
     steps = []
-    if not isinstance(service, ServiceView) or service.cluster_version < STRICT_CLUSTER_VERSION:
+    if cluster_version < Rules.STRICT.cluster_version:
         steps.append(Step("Once all members have release 0.4.0 or later", "finalize"))
     version = next_version(service) if isinstance(service, ServiceView) else runner_of(service) + 1
     options = id_option(service).split()
@@ -155,6 +165,10 @@ def _describe_lenient(service: ServiceStatus) -> Problem | None:
         Step(
             "To start its code as a new version with this release", "service canary start", (*start, *options)
         ),
-        step(service, "To make that version active and strict", f"canary promote NAME --version {version}"),
+        step(
+            service,
+            "To make that version active with the new rules",
+            f"canary promote NAME --version {version}",
+        ),
     ]
-    return Problem("not_strict", text, {"service": service.name}, tuple(steps))
+    return Problem(code, text, {"service": service.name}, tuple(steps))

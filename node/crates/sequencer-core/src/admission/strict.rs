@@ -1,13 +1,13 @@
-//! Admission rules of strict epochs: which epoch becomes one, and what a skip means there. See `docs/internals/strict-epochs.md`.
+//! Admission rules of epochs: which rules one gets, and what a skip means in a strict one. See `docs/internals/strict-epochs.md`.
 //!
-//! 1. An epoch is strict if the cluster has version 5, and the replicas that begin it support that version. The frame that begins it says so.
+//! 1. An epoch gets the newest rules that the cluster's version and all replicas that begin it have. The frame that begins it names them.
 //! 2. In a strict epoch, the leader refuses a skip once an output, a progress frame or the base covers its input.
 //! 3. A replica may have handled the input before the skip was written. So the leader admits outputs with causes in front of the skip's frame only from
 //!    replicas that name it in their basis, and neither progress nor a base from there.
 //!
 //! Invariant: nothing in the log was computed from an input that a strict epoch skips.
 
-use sequencer_wire::{Body, ClusterVersion, FrameKind, LogVersion, Position, STRICT_EPOCH};
+use sequencer_wire::{Body, ClusterVersion, FrameKind, LogVersion, Position, Rules};
 
 use super::conversion::check_not_pending;
 use super::outputs::check_committed;
@@ -35,19 +35,18 @@ impl Core {
         self.leadership.builds = builds;
     }
 
-    /// Returns the header of a frame that begins an epoch of a version, with the mark of a strict epoch if it is one.
+    /// Returns the header of a frame that begins an epoch of a version, with the number of its rules.
     ///
     /// A version without connected replicas keeps the rules of the current epoch.
     pub(super) fn beginning(&self, head: Head, version: u64) -> Head {
         let runs_it = |known: u64| LogVersion::runner_of(known) == LogVersion::runner_of(version);
         let builds = self.leadership.builds.iter();
         let builds = builds.filter(|it| it.service == head.source_id && it.version.is_none_or(runs_it));
-        let is_supported = match builds.map(|it| it.supported).min() {
-            Some(oldest) => oldest >= ClusterVersion::STRICT,
-            None => self.ledger.service(head.source_id).is_some_and(ServiceState::is_strict),
+        let supported = match builds.map(|it| it.supported).min() {
+            Some(oldest) => Rules::newest_of(oldest),
+            None => self.ledger.service(head.source_id).map_or(Rules::Lenient, ServiceState::rules),
         };
-        let is_strict = is_supported && self.ledger.version() >= ClusterVersion::STRICT;
-        if is_strict { Head { schema_version: STRICT_EPOCH, ..head } } else { head }
+        Head { schema_version: supported.min(Rules::newest_of(self.ledger.version())).number(), ..head }
     }
 
     /// Admits the skip of the message at a position, or of one firing of a timer there.

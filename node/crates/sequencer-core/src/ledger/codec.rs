@@ -173,7 +173,7 @@ fn put_ledger(writer: &mut Writer<'_>, ledger: &Ledger) {
             put_versions(writer, service);
         }
         if ledger.version >= ClusterVersion::STRICT {
-            put_strict(writer, service);
+            put_strict(writer, service, ledger.version);
         }
     }
     if ledger.version >= ClusterVersion::STORES {
@@ -233,7 +233,7 @@ fn take_snapshot(reader: &mut Reader<'_>, version: ClusterVersion) -> Option<Sna
             take_versions(reader, &mut service)?;
         }
         if version >= ClusterVersion::STRICT {
-            take_strict(reader, &mut service)?;
+            take_strict(reader, &mut service, version)?;
         }
         ledger.services.insert(id, service);
     }

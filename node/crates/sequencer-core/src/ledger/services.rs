@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use sequencer_wire::mutations::{self, Bug};
-use sequencer_wire::{LogVersion, Position, Reporter, SwitchMethod};
+use sequencer_wire::{LogVersion, Position, Reporter, Rules, SwitchMethod};
 
 use super::versions::{PendingSwitch, SwitchEntry, Versions};
 
@@ -128,15 +128,20 @@ impl ServiceState {
         self.versions.entry(self.current.epoch).is_some_and(|entry| !entry.method.is_frame())
     }
 
-    /// Whether the current epoch is strict.
-    pub fn is_strict(&self) -> bool {
-        self.versions.strict.contains(&self.current.epoch)
+    /// Rules of the current epoch.
+    pub fn rules(&self) -> Rules {
+        self.rules_of(self.current.epoch)
+    }
+
+    /// Rules of the first epoch, or of one that has not ended.
+    pub fn rules_of(&self, epoch: u32) -> Rules {
+        self.versions.rules.iter().find(|it| it.0 == epoch).map_or(Rules::Lenient, |it| it.1)
     }
 
     /// Whether the epoch of the input at a position is strict. Inputs of ended epochs count for the current one.
     pub(crate) fn is_strict_at(&self, position: Position) -> bool {
         let epoch = self.switches.iter().rfind(|it| it.at <= position).unwrap_or(&self.current);
-        self.versions.strict.contains(&epoch.epoch)
+        self.rules_of(epoch.epoch).is_strict()
     }
 
     /// Whether the log has an output, a progress frame or a base that was computed with the input at a position.
@@ -152,15 +157,15 @@ impl ServiceState {
     /// Whether a replica that has read the log up to a position may have handled an input that a strict epoch skips.
     #[inline]
     pub(crate) fn may_lack_skip(&self, read_to: Position) -> bool {
-        read_to <= self.skipped_at && self.skipped_at > Position::START && self.is_strict()
+        read_to <= self.skipped_at && self.skipped_at > Position::START && self.rules().is_strict()
     }
 
-    /// Notes that a frame has announced a strict epoch.
-    pub(super) fn note_strict(&mut self, epoch: u32) {
+    /// Notes that a frame has announced an epoch that is not lenient.
+    pub(super) fn note_rules(&mut self, epoch: u32, rules: Rules) {
         let open: Vec<u32> = self.switches.iter().chain([&self.current]).map(|it| it.epoch).collect();
-        let strict = &mut Arc::make_mut(&mut self.versions).strict;
-        strict.retain(|known| *known == 1 || open.contains(known));
-        strict.push(epoch);
+        let all = &mut Arc::make_mut(&mut self.versions).rules;
+        all.retain(|(known, _)| *known == 1 || open.contains(known));
+        all.push((epoch, rules));
     }
 
     /// Notes a `skip` frame since cluster version 5.

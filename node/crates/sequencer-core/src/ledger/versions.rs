@@ -150,8 +150,8 @@ pub struct Versions {
     pub restored_at: Option<Position>,
     /// `None` if the service begins at its registration.
     pub start: Option<sequencer_wire::ServiceStart>,
-    /// Numbers of the strict epochs among the first one and those that have not ended. Empty before cluster version 5.
-    pub strict: Vec<u32>,
+    /// Number and rules of the first epoch and of those that have not ended, except for lenient ones. Empty before cluster version 5.
+    pub rules: Vec<(u32, sequencer_wire::Rules)>,
     /// Position and timer of the newest skips in strict epochs, oldest first. A replica that starts knows them before it meets their inputs.
     pub final_skips: Vec<(Position, u64)>,
 }

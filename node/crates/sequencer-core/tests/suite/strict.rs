@@ -1,10 +1,10 @@
-//! Strict epochs: which ones the leader marks, and what it admits around a skip.
+//! Rules of epochs: which ones the leader names, and what it admits around a skip.
 //!
 //! In: requests at a single leader. Checked: each result, and that a replay of the log and a snapshot give the leader's ledger.
 
 use crate::kit::desk::{LeaderRequests, output};
 use sequencer_core::{Ledger, Outcome, Progress, Refusal, ReplicaBuild, Request, Snapshot};
-use sequencer_wire::{ClusterVersion, LogEnd, Position, Term};
+use sequencer_wire::{ClusterVersion, LogEnd, Position, Rules, Term};
 
 const BANK: u32 = 7;
 
@@ -35,12 +35,16 @@ fn serving(cluster: u8, builds: &[(u64, u8)]) -> LeaderRequests {
 }
 
 fn strict_epochs(desk: &LeaderRequests) -> Vec<u32> {
+    rules(desk).into_iter().map(|(epoch, _)| epoch).collect()
+}
+
+fn rules(desk: &LeaderRequests) -> Vec<(u32, Rules)> {
     let core = &desk.node.core;
     let mut replayed = Ledger::new();
     replayed.replay(&desk.node.stored, Position(0), Term::NONE).expect("the log is whole");
     let loaded = Snapshot::decode(&core.encode_snapshot().1).expect("it was just encoded").ledger;
     assert_eq!([replayed.service(BANK), loaded.service(BANK)], [core.ledger().service(BANK); 2]);
-    core.ledger().service(BANK).expect("it is registered").versions.strict.clone()
+    core.ledger().service(BANK).expect("it is registered").versions.rules.clone()
 }
 
 #[test]
@@ -54,6 +58,24 @@ fn an_epoch_is_strict_if_the_cluster_and_all_replicas_of_its_version_support_it(
         admitted(desk.get(Request::Promote { service: BANK, version: 2, at: Position(0) }));
         assert_eq!(strict_epochs(&desk), expected, "{builds:?}");
     }
+}
+
+#[test]
+fn an_epoch_gets_the_newest_rules_that_the_cluster_and_its_replicas_have() {
+    use Rules::{Exact, Strict};
+    assert_eq!(rules(&serving(5, &[(1, 6)])), [(1, Strict)]);
+    assert_eq!(rules(&serving(6, &[(1, 6), (1, 5)])), [(1, Strict)]);
+    for (builds, expected) in [(vec![(1, 6), (2, 5)], Strict), (vec![(1, 5), (2, 6)], Exact), (vec![], Exact)]
+    {
+        let mut desk = serving(6, &[(1, 6)]);
+        connect(&mut desk, &builds);
+        admitted(desk.get(Request::Promote { service: BANK, version: 2, at: Position(0) }));
+        assert_eq!(rules(&desk), [(1, Exact), (2, expected)], "{builds:?}");
+    }
+    // A finalization changes no epoch that has begun.
+    let mut desk = serving(5, &[(1, 6)]);
+    admitted(desk.get(Request::Finalize(ClusterVersion(6))));
+    assert_eq!(rules(&desk), [(1, Strict)]);
 }
 
 #[test]

@@ -1,16 +1,17 @@
 //! Native part of a handler's context, for the operations of every message: position and time, outputs, ids and timers.
 
 use std::collections::HashSet;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU16, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBytes, PyType};
-use sequencer_service::{Head, Ids, NEVER_NS, Outbox, Schema, Source, Timer, Timers};
+use sequencer_service::{Head, Ids, NEVER_NS, Outbox, Rules, Schema, Source, Timer, Timers};
 
 use super::FlatCodec;
+use super::decimals::may_be_too_long;
 use super::keys::Running;
 use crate::table::TableCore;
 use crate::table::requests::RequestRows;
@@ -28,8 +29,8 @@ pub(crate) struct ServiceClock {
     /// Due time of the first timer.
     due_ns: AtomicU64,
     ids: Mutex<Ids>,
-    /// Whether the epoch of the current input is strict.
-    is_strict: AtomicBool,
+    /// Rules of the epoch of the current input.
+    rules: AtomicU16,
     /// Largest payload that the leader admits.
     output_bytes_max: AtomicUsize,
     /// One bit for each schema, which is set if somebody else owns it.
@@ -56,13 +57,13 @@ impl ServiceClock {
     }
 
     #[inline]
-    pub(crate) fn is_strict(&self) -> bool {
-        self.is_strict.load(Ordering::Relaxed)
+    pub(crate) fn rules(&self) -> Rules {
+        Rules::read(self.rules.load(Ordering::Relaxed))
     }
 
     #[inline]
-    pub(crate) fn set_strict(&self, is_strict: bool) {
-        self.is_strict.store(is_strict, Ordering::Relaxed);
+    pub(crate) fn set_rules(&self, rules: Rules) {
+        self.rules.store(rules.number(), Ordering::Relaxed);
     }
 
     /// Returns whether the leader admits an output, as far as its size and the owner of its schema decide.
@@ -89,7 +90,7 @@ impl ServiceClock {
             timers: Mutex::new(Timers::new(Vec::new(), 1)),
             due_ns: AtomicU64::new(NEVER_NS),
             ids: Mutex::default(),
-            is_strict: AtomicBool::new(false),
+            rules: AtomicU16::new(0),
             output_bytes_max: AtomicUsize::new(sequencer_wire::PAYLOAD_BYTES_MAX),
             foreign: Box::new([const { AtomicU64::new(0) }; 1024]),
             request: Running::default(),
@@ -218,11 +219,15 @@ impl MachineContext {
         let (payload, this) = (encoded.as_bytes(), slf.borrow());
         let (clock, Emitted { schema, decode, .. }) = (this.clock.get(), &this.schemas[index]);
         let (schema, bytes_max) = (*schema, clock.output_bytes_max.load(Ordering::Relaxed));
-        let checks = clock.is_strict().then(|| (decode.bind(py).clone(), clock.admits(schema, payload)));
+        let checks =
+            clock.rules().is_strict().then(|| (decode.bind(py).clone(), clock.admits(schema, payload)));
         drop(this);
         if let Some((decode, is_admitted)) = checks {
             if let Err(error) = decode.call1((&encoded,)) {
                 slf.call_method1("_refuse", (message, error.into_value(py)))?;
+            }
+            if may_be_too_long(payload) {
+                slf.call_method1("_check_decimals", (message,))?;
             }
             if !is_admitted {
                 slf.call_method1("_refuse_for_leader", (message, payload.len(), bytes_max))?;
@@ -274,7 +279,12 @@ impl MachineContext {
 
     #[getter]
     fn _is_strict(&self) -> bool {
-        self.clock.get().is_strict()
+        self.clock.get().rules().is_strict()
+    }
+
+    #[getter]
+    fn _rules(&self) -> u16 {
+        self.clock.get().rules().number()
     }
 
     /// Return kind, id, epoch, sequence and cause of the input.

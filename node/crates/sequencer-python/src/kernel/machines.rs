@@ -7,10 +7,13 @@ use pyo3::exceptions::{PyException, PyRuntimeError, PyUnicodeDecodeError};
 use pyo3::ffi;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyType};
-use sequencer_service::{BadInputReason, Epoch, Head, Ids, Outbox, Program, Schema, Timer, Timers, Trouble};
+use sequencer_service::{
+    BadInputReason, Epoch, Head, Ids, Outbox, Program, Rules, Schema, Timer, Timers, Trouble,
+};
 use sequencer_wire::FrameKind;
 
 use super::atomic::{Before, Undoable};
+use super::decimals::{may_be_too_long, set_exact};
 use super::keys::{Keys, NO_SCHEMA, last_output};
 use super::nesting::{DEPTH_MAX, is_too_deep};
 use super::{FlatCodec, MachineContext, ServiceClock, records};
@@ -137,6 +140,12 @@ fn call<'py>(
 }
 
 impl Machines {
+    /// Gives this thread the precision of the epoch. `Applying.with_engine` restores its own.
+    #[inline]
+    fn set_precision(&self, py: Python<'_>) -> PyResult<()> {
+        set_exact(py, self.clock.get().rules() >= Rules::Exact).map(|_| ())
+    }
+
     /// Decodes a payload of any version.
     fn decode<'py>(
         &self,
@@ -163,11 +172,11 @@ impl Machines {
             }
             &older
         };
-        if is_too_deep(payload) && self.clock.get().is_strict() {
+        if is_too_deep(payload) && self.clock.get().rules().is_strict() {
             let detail = format!("it has more than {DEPTH_MAX} levels");
             return Err(Trouble::BadInput(BadInputReason::Undecodable, detail));
         }
-        decode.call1((PyBytes::new(py, payload),)).map_err(|error| {
+        let message = decode.call1((PyBytes::new(py, payload),)).map_err(|error| {
             // msgspec reports text that is not UTF-8 with the interpreter's own exception.
             if error.is_instance(py, self.undecodable.bind(py))
                 || error.is_instance_of::<PyUnicodeDecodeError>(py)
@@ -176,7 +185,16 @@ impl Machines {
             } else {
                 Trouble::Failed(error)
             }
-        })
+        })?;
+        // No handler could store or emit such a decimal, so a client could halt the service with it. Nobody would repeat an output or a result.
+        if may_be_too_long(payload) && head.kind != FrameKind::Output && head.cause == 0 {
+            let found = self.runner.bind(py).call_method1("describe_long_decimal", (&message,));
+            let detail: String = found.and_then(|it| it.extract()).map_err(Trouble::Failed)?;
+            if !detail.is_empty() {
+                return Err(Trouble::BadInput(BadInputReason::Undecodable, detail));
+            }
+        }
+        Ok(message)
     }
 
     /// Runs the validators and the handlers of a message. `running` is set to the method that runs.
@@ -232,6 +250,7 @@ impl Machines {
 
     fn handle(&self, head: &Head<'_>, place: u16, outbox: &mut Outbox) -> Result<(), Trouble<PyErr>> {
         Python::attach(|py| {
+            self.set_precision(py).map_err(Trouble::Failed)?;
             let route = &self.routes.messages[usize::from(place)];
             let handled = if self.routes.atomic.is_empty() {
                 self.run(py, (head, route), outbox, &mut None)?
@@ -286,8 +305,8 @@ impl Machines {
             return Err(error);
         }
         let method = running.map(|call| &call.method);
-        let facts =
-            (error.clone_ref(py).into_value(py), method, head.schema.id, head.schema.version, head.at);
+        let (schema, rules) = ((head.schema.id, head.schema.version), self.clock.get().rules().number());
+        let facts = (error.clone_ref(py).into_value(py), method, schema, head.at, rules);
         let notice: Option<Vec<u8>> = self.runner.bind(py).call_method1("refuse", facts)?.extract()?;
         outbox.push(NO_SCHEMA, head.at, &notice.ok_or(error)?);
         Ok(())
@@ -305,6 +324,7 @@ impl Machines {
             return Err(Trouble::BadInput(BadInputReason::NoAnswer, detail));
         };
         Python::attach(|py| {
+            self.set_precision(py).map_err(Trouble::Failed)?;
             let query = self.decode(py, head, route, request)?;
             let Call { context, method } = &route.handlers[0];
             let context = context.bind(py);
@@ -353,8 +373,8 @@ impl Program for Machines {
     }
 
     #[inline]
-    fn set_strict(&mut self, is_strict: bool) {
-        self.clock.get().set_strict(is_strict);
+    fn set_rules(&mut self, rules: Rules) {
+        self.clock.get().set_rules(rules);
     }
 
     fn wants_notice(&self, schema: u16) -> bool {
@@ -367,6 +387,7 @@ impl Program for Machines {
             let Some((Call { context, method }, decode)) = self.routes.timers.get(&timer.kind) else {
                 return Err(PyRuntimeError::new_err(format!("no method is marked for the timer {timer:?}")));
             };
+            self.set_precision(py)?;
             let payload = decode.bind(py).call1((PyBytes::new(py, &timer.payload),))?;
             let context = context.bind(py);
             context.borrow_mut().enter_timer(at, time_ns, outbox);
@@ -384,6 +405,7 @@ impl Program for Machines {
     fn on_skipped(&mut self, head: &Head<'_>, place: u16, outbox: &mut Outbox) -> PyResult<()> {
         let route = &self.routes.messages[usize::from(place)];
         let Some(keys) = &route.keys else { return Ok(()) };
+        Python::attach(|py| self.set_precision(py))?;
         Python::attach(|py| match self.decode(py, head, route, head.payload) {
             Ok(message) => keys.skip(&self.clock.get().request, &message, head, outbox),
             Err(Trouble::Failed(error)) if !self.is_of_input(py, &error) => Err(error),
@@ -427,12 +449,16 @@ impl Program for Machines {
 
     fn digest(&mut self, epoch: u32, last_output: u64, epochs: &[Epoch]) -> PyResult<u64> {
         Python::attach(|py| {
+            // The method `snapshot` of a state machine may compute.
+            set_exact(py, epochs.iter().any(|it| it.number == epoch && it.rules >= Rules::Exact))?;
             let waiting = PyList::empty(py);
             for it in epochs.iter().filter(|epoch| epoch.waiting() > 0) {
                 let records = records(py, &it.records, it.head)?;
                 waiting.append((it.number, it.dropped + it.head as u64, records, it.end_at))?;
             }
-            self.runner.bind(py).call_method1("digest", (epoch, last_output, waiting))?.extract()
+            let digest = self.runner.bind(py).call_method1("digest", (epoch, last_output, waiting));
+            set_exact(py, false)?;
+            digest?.extract()
         })
     }
 

@@ -103,12 +103,12 @@ impl Offer {
     }
 
     /// Whether the replica runs the active version of the service. An outdated replica has not noticed a `converted` record, so it would answer from the
-    /// state of an earlier epoch of its version. It also lacks the inputs that an announced service has had before its registration. In a
-    /// strict epoch, the state of a replica before 0.4.0 may have inputs that the others have left out.
+    /// state of an earlier epoch of its version. It also lacks the inputs that an announced service has had before its registration. A replica
+    /// that lacks the rules of the epoch may have another state than the others.
     fn has_active_version(&self, service: &ServiceState) -> bool {
         let needs_records = service.is_converted() || service.versions.start.is_some();
         let is_too_old = (self.is_outdated() && needs_records)
-            || (self.supported < ClusterVersion::STRICT && service.is_strict());
+            || service.rules() > sequencer_wire::Rules::newest_of(self.supported);
         self.serve.version == service.current.version && !is_too_old
     }
 }

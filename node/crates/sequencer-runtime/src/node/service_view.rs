@@ -74,7 +74,8 @@ pub(crate) fn status(
         "replicas": replicas,
         "diverged": state.diverged().collect::<Value>(),
         "is_deleted": state.is_deleted(),
-        "is_strict": state.is_strict(),
+        "is_strict": state.rules().is_strict(),
+        "rules": state.rules().number(),
         "switch": switch,
         "base": state.versions.base,
         "image": state.versions.image,
@@ -172,6 +173,7 @@ pub(crate) fn whereabouts(core: &Core, id: u32) -> Option<Value> {
     let base = state.versions.base.map(|base| json!([base.position, base.epoch, base.version, base.request]));
     let builds =
         core.ledger().builds(PartKind::Service, id).iter().filter(|it| it.epoch == state.current.epoch);
+    let rules = state.versions.rules.iter();
     Some(json!({
         "outcome": "whereabouts",
         "end": core.status().end.position,
@@ -183,7 +185,9 @@ pub(crate) fn whereabouts(core: &Core, id: u32) -> Option<Value> {
         "last_cause": state.last_cause,
         "start": state.versions.start.map(|it| json!([it.from, it.at, it.version])),
         "epochs": std::iter::once(&state.current).chain(&state.switches).map(epoch).collect::<Value>(),
-        "strict": state.versions.strict,
+        // Replicas of release 0.4.0 read only this list.
+        "strict": rules.clone().filter(|it| it.1 == sequencer_wire::Rules::Strict).map(|it| it.0).collect::<Value>(),
+        "rules": rules.map(|it| json!([it.0, it.1.number()])).collect::<Value>(),
         "skips": state.versions.final_skips,
         "pending": state.pending.map_or(0, |pending| pending.at.0),
         "schemas": core.ledger().schemas().map(schema).collect::<Value>(),

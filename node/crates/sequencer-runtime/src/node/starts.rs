@@ -3,13 +3,13 @@
 
 use sequencer_core::{Ledger, Refusal};
 use sequencer_protocol::{Ask, BatchKind, Command};
-use sequencer_wire::{Body, ClusterVersion, EndSequence, FrameKind, NamedRequest, Record};
+use sequencer_wire::{Body, ClusterVersion, EndSequence, FrameKind, NamedRequest, Record, Rules};
 use serde_json::{Value, json};
 
-/// Refuses all that a replica of an earlier release writes for an announced service or in a strict epoch. It would compute another state.
+/// Refuses all that a replica of an earlier release writes for an announced service or in an epoch whose rules it lacks. It would compute another state.
 #[inline]
 pub(crate) fn check_start(ask: &Ask<'_>, supported: ClusterVersion, ledger: &Ledger) -> Result<(), Refusal> {
-    if supported >= ClusterVersion::STRICT {
+    if supported >= ClusterVersion::FENCE {
         return Ok(());
     }
     let (service, name, epoch) = match ask {
@@ -22,7 +22,7 @@ pub(crate) fn check_start(ask: &Ask<'_>, supported: ClusterVersion, ledger: &Led
         _ => return Ok(()),
     };
     // By the epoch that the replica names: it may still repeat outputs of the one before, and register as a standby.
-    if ledger.service(service).is_some_and(|known| known.versions.strict.contains(&epoch)) {
+    if ledger.service(service).is_some_and(|known| known.rules_of(epoch) > Rules::newest_of(supported)) {
         return Err(Refusal::StrictUnsupported { service });
     }
     if supported >= ClusterVersion::STORES {

@@ -178,7 +178,7 @@ impl<P: Program> Engine<P> {
         let at = head.at;
         if let Some(start) = self.start_due(at) {
             // As at a registration, no timer runs at this frame.
-            self.state.epochs.begin(1, start.version, start.at.0, self.is_first_strict);
+            self.state.epochs.begin(1, start.version, start.at.0, self.first_rules);
             self.mark = self.mark_after(at);
             self.set_alarm(at + 1);
             return Ok(());
@@ -334,7 +334,7 @@ impl<P: Program> Engine<P> {
         (at, time_ns): (u64, u64),
         run: impl FnOnce(&mut P, &mut Outbox) -> T,
     ) -> T {
-        self.program.set_strict(self.is_strict());
+        self.program.set_rules(self.rules());
         let Self { program, state, meter, .. } = self;
         let call = meter.as_mut().map(|meter| meter.begin(work, at, time_ns));
         let outcome = run(program, state.outbox());

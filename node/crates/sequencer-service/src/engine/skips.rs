@@ -12,7 +12,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use sequencer_wire::{FrameKind, WireError};
+use sequencer_wire::{FrameKind, Rules, WireError};
 
 use super::{BAD_INPUTS_KEPT, Engine, HANDLED};
 use crate::epochs::NOBODY;
@@ -23,21 +23,29 @@ use crate::notice::{self, NO_SCHEMA};
 use crate::program::{Program, Trouble};
 
 impl<P: Program> Engine<P> {
-    /// Tells the engine that an epoch is strict, if it has not read the frame that says so. Returns false if it has applied a part of that epoch by other
+    /// Tells the engine the rules of an epoch, if it has not read the frame that names them. Returns false if it has applied a part of that epoch by earlier
     /// rules, so that its state is useless.
     #[must_use]
-    pub fn expect_strict(&mut self, number: u32) -> bool {
-        self.is_first_strict |= number == 1;
+    pub fn expect_rules(&mut self, number: u32, rules: Rules) -> bool {
+        if number == 1 {
+            self.first_rules = self.first_rules.max(rules);
+        }
         let position = self.position;
         let Some(epoch) = self.state.epochs.find(number) else { return true };
-        epoch.is_strict |= number > 1 && position <= epoch.start;
-        epoch.is_strict
+        if number > 1 && position <= epoch.start {
+            epoch.rules = epoch.rules.max(rules);
+        }
+        epoch.rules >= rules
     }
 
-    /// Returns whether the epoch at `position` is strict.
+    /// Returns the rules of the epoch at `position`.
     #[must_use]
-    pub fn is_strict(&self) -> bool {
-        self.state.epochs.current().is_some_and(|epoch| epoch.is_strict)
+    pub fn rules(&self) -> Rules {
+        self.state.epochs.current().map_or(Rules::Lenient, |epoch| epoch.rules)
+    }
+
+    pub(super) fn is_strict(&self) -> bool {
+        self.rules().is_strict()
     }
 
     /// Returns the position before which the state obeys all skips in the log.
@@ -98,7 +106,7 @@ impl<P: Program> Engine<P> {
 
     /// Returns whether a skip of the input at a position is final.
     fn is_final(&self, at: u64) -> bool {
-        self.state.epochs.epoch_at(at).is_some_and(|epoch| epoch.is_strict)
+        self.state.epochs.epoch_at(at).is_some_and(|epoch| epoch.rules.is_strict())
     }
 
     /// Learns a skip in a strict epoch, and notes if the engine has run its input, as it has all others before `ran_to`.
@@ -168,6 +176,7 @@ impl<P: Program> Engine<P> {
                 let place = self.schemas[usize::from(head.schema.id)].checked_sub(HANDLED);
                 if let Some(place) = place {
                     self.acting = super::Acting::frame(head.at, head.schema);
+                    self.program.set_rules(self.rules());
                     self.program.on_skipped(head, place, self.state.outbox()).map_err(Trouble::Failed)?;
                 }
                 place.is_some()

@@ -167,7 +167,7 @@ impl<M: StateMachine> Kernel<M> {
         let mut place = Place { version: self.version, ..self.engine.place() };
         if is_lowered {
             // The lower version may be a build of an earlier release, which must read the format. Its epoch gets rules of its own.
-            place.epochs.iter_mut().for_each(|epoch| epoch.is_strict = false);
+            place.epochs.iter_mut().for_each(|epoch| epoch.rules = crate::Rules::Lenient);
         }
         let service = self.engine.settings().service;
         let bytes = Saved { service, place, name: M::NAME.to_owned(), random, state, timers }.pack();

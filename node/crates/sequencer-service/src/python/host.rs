@@ -56,8 +56,8 @@ macro_rules! host {
                 self.0.skips()
             }
 
-            fn expect_strict(&mut self, epoch: u32) -> bool {
-                self.0.expect_strict(epoch)
+            fn expect_rules(&mut self, epoch: u32, rules: u16) -> bool {
+                self.0.expect_rules(epoch, rules)
             }
 
             fn skipping(&self) -> $crate::python::Skipping {

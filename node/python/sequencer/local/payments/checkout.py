@@ -50,7 +50,7 @@ class Operation(Struct, frozen=True):
     is_looked_up: bool = False
 
 
-class Checkouts(StateMachine, name="checkout", atomic=True, on_error="refuse"):
+class Checkouts(StateMachine, name="checkout", atomic=True):
     """Only a `Result` closes an operation. A timeout never does, because the provider may have acted."""
 
     requests: Requests[Charged | Refunded | NotDone]

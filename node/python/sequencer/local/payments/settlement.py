@@ -9,7 +9,7 @@ DELAY = timedelta(seconds=2)
 FEE_PERCENT = 1
 
 
-class Settlement(StateMachine, name="settlement"):
+class Settlement(StateMachine, name="settlement", atomic=True):
     """Its timers are its whole state. They survive restarts, and each fires once, unless a restore loses that."""
 
     @handles(Authorized)

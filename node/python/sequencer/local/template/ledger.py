@@ -78,8 +78,10 @@ class Ledger(StateMachine, name="ledger", atomic=True):
 
     @handles(Transfer, once=timedelta(days=7))
     def transfer(self, transfer: Transfer, ctx: Context) -> None:
-        """Move the money. `Reject` answers instead, and undoes all changes. A repeat only gets the first answer."""
+        """Move the money. `Reject` or any other exception undoes all changes. A repeat only gets the first answer."""
         key, source, target, cents = transfer.request.key, transfer.source, transfer.target, transfer.cents
+        if not target.strip():
+            raise Reject(Refused(key, "no target account"))
         if not 0 < cents <= self.balances.get(source, 0):
             raise Reject(Refused(key, "invalid amount"))
         self.spent_today[source] = self.spent_today.get(source, 0) + cents

@@ -14,6 +14,7 @@ from typing import NamedTuple, TypedDict
 
 from sequencer._records._anchors import Anchor
 from sequencer._records._bodies import OwnerKind, SchemaOwner
+from sequencer._records._rules import Rules
 from sequencer._records._starts import ServiceStart
 from sequencer._records._switch_records import Base
 from sequencer.errors import CorruptionError, RejectedError, UnavailableError, UnsupportedError
@@ -71,7 +72,7 @@ class SnapshotLoader:
 
     Attributes:
         start: Start of the service, once it is known to lie before the registration.
-        strict: Numbers of the epochs that are known to be strict.
+        rules: Known rules, by epoch.
     """
 
     def __init__(
@@ -82,7 +83,7 @@ class SnapshotLoader:
         self._previous = previous
         self._saved = saved
         self.start: ServiceStart | None = None
-        self.strict: set[int] = set()
+        self.rules: dict[int, Rules] = {}
         self._checked_to: Position | None = None
         """Position of the newest snapshot, if the first start used an older one to check the code."""
 
@@ -271,11 +272,11 @@ class SnapshotLoader:
 
         Raises:
             RejectedError: The snapshot lacks the inputs that the service has had before its registration, or a
-                release without strict epochs has written it in such an epoch.
+                release has written it that lacks the rules of its epoch.
         """
         kernel = self._create(snapshot, skips)
-        if not all(map(kernel.expect_strict, self.strict)):
-            text = "A release before 0.4.0 has computed its state in a strict epoch, so it may lack messages."
+        if not all(kernel.expect_rules(*one) for one in self.rules.items()):
+            text = "An earlier release has computed its state without the rules of its epoch."
             raise RejectedError(text, kind="strict_unsupported")
         if self.start is not None and not kernel.begin_at(self.start):
             text = f"Its state lacks the log from {self.start.first} on, where the service starts."

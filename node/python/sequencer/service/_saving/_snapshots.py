@@ -9,7 +9,7 @@ markers, and passes the snapshots there on to the stores.
 import contextlib
 import logging
 from collections import deque
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Final
 
@@ -17,6 +17,7 @@ import msgspec
 
 from sequencer._records._anchors import Anchor, anchor_before
 from sequencer._records._bodies import SchemaOwner
+from sequencer._records._rules import Rules
 from sequencer._records._starts import ServiceStart
 from sequencer._records._switch_records import Base
 from sequencer.environment import SYSTEM, Environment
@@ -301,10 +302,10 @@ class ReplicaSnapshots:
         self.loader.start = start
         return self._kernel.begin_at(start)
 
-    def expect_strict(self, epochs: Collection[int]) -> bool:
-        """Let all kernels know strict epochs; return False if the present one has applied one by other rules."""
-        self.loader.strict.update(epochs)
-        return all(map(self._kernel.expect_strict, epochs))
+    def expect_rules(self, rules: Mapping[int, Rules]) -> bool:
+        """Let all kernels know the rules of epochs; return False if the present one has applied one by earlier ones."""
+        self.loader.rules.update(rules)
+        return all(self._kernel.expect_rules(*one) for one in rules.items())
 
     def follow(self, kernel: Kernel | NativeKernel) -> None:
         """Continue with a kernel from an export or a conversion. Snapshots that are being written are not awaited."""

@@ -324,8 +324,7 @@ class Switches:
                 raise
             follower.way.fall_back(str(error))
             return
-        if converted.is_strict:
-            continued.kernel.expect_strict(converted.epoch)
+        continued.kernel.expect_rules(converted.epoch, converted.rules)
         origin = Base(Position(converted.start), converted.epoch, converted.version, pending.at)
         frames = pending.between(continued.kernel.position, at)
         follower.adopt(continued.kernel, origin if pending.is_transfer else None, frames=frames)

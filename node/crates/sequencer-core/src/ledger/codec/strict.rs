@@ -1,17 +1,24 @@
 //! The part of the core's snapshot that follows each service since cluster version 5: its strict epochs, its skips in them, and the digest of its last output.
+//!
+//! Since version 6, the number of its rules follows each epoch.
 
 use std::sync::Arc;
 
-use sequencer_wire::Position;
+use sequencer_wire::{ClusterVersion, Position, Rules};
 
 use crate::bytes::{Reader, Writer};
 use crate::ledger::ServiceState;
 use crate::ledger::services::FINAL_SKIPS_MAX;
 
-pub(super) fn put_strict(writer: &mut Writer<'_>, service: &ServiceState) {
+pub(super) fn put_strict(writer: &mut Writer<'_>, service: &ServiceState, version: ClusterVersion) {
     let versions = &service.versions;
-    writer.varint(versions.strict.len() as u64);
-    versions.strict.iter().for_each(|epoch| writer.u32(*epoch));
+    writer.varint(versions.rules.len() as u64);
+    for (epoch, rules) in &versions.rules {
+        writer.u32(*epoch);
+        if version >= ClusterVersion::FENCE {
+            writer.u16(rules.number());
+        }
+    }
     writer.u64(service.skipped_at.0);
     writer.u64(service.last_digest);
     writer.varint(versions.final_skips.len() as u64);
@@ -21,9 +28,17 @@ pub(super) fn put_strict(writer: &mut Writer<'_>, service: &ServiceState) {
     }
 }
 
-pub(super) fn take_strict(reader: &mut Reader<'_>, service: &mut ServiceState) -> Option<()> {
+pub(super) fn take_strict(
+    reader: &mut Reader<'_>,
+    service: &mut ServiceState,
+    version: ClusterVersion,
+) -> Option<()> {
     let versions = Arc::make_mut(&mut service.versions);
-    versions.strict = (0..reader.count(4)?).map(|_| reader.u32()).collect::<Option<_>>()?;
+    for _ in 0..reader.count(4)? {
+        let epoch = reader.u32()?;
+        let rules = if version >= ClusterVersion::FENCE { Rules::read(reader.u16()?) } else { Rules::Strict };
+        versions.rules.push((epoch, rules.is_strict().then_some(rules)?));
+    }
     service.skipped_at = Position(reader.u64()?);
     service.last_digest = reader.u64()?;
     let count = reader.count(16).filter(|count| *count <= FINAL_SKIPS_MAX)?;
