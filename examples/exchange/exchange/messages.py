@@ -15,7 +15,8 @@ Orders of FIX counterparties have no number, and a negative id.
 
 A command may have a *key*: a number that increases with each command of its account. Of all commands of an account with
 the same key, exactly one is decided, regardless of the sender, the gateway and the number of copies. `Repeated` answers
-the others.
+the others. Two clients of an account may choose the same key, so a command also names its client: a decision is a
+client's own only if both match.
 """
 
 from enum import IntEnum
@@ -158,6 +159,8 @@ class NewOrder(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Worst price at which the order may trade; 0 for a market order."""
     key: int = 0
     """Key of the command; 0 for none. Keys increase with each command of the account, and each is decided once."""
+    client: int = 0
+    """Tells apart two clients that have used the same key; 0 for none."""
 
 
 @message(schema=2004)
@@ -168,6 +171,8 @@ class CancelOrder(msgspec.Struct, frozen=True, array_like=True, gc=False):
     number: int
     key: int = 0
     """Key of the command; 0 for none. Keys increase with each command of the account, and each is decided once."""
+    client: int = 0
+    """Tells apart two clients that have used the same key; 0 for none."""
 
 
 @message(schema=2005)
@@ -185,6 +190,8 @@ class ReplaceOrder(msgspec.Struct, frozen=True, array_like=True, gc=False):
     price: int
     key: int = 0
     """Key of the command; 0 for none. Keys increase with each command of the account, and each is decided once."""
+    client: int = 0
+    """Tells apart two clients that have used the same key; 0 for none."""
 
 
 # Queries, and the answers to them.

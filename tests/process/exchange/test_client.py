@@ -7,8 +7,9 @@ tests/process/exchange/test_gateway.py.
 import asyncio
 
 import pytest
+from exchange.messages import Kind, NewOrder, Side
 from exchange.ws import client as module
-from exchange.ws.client import WsClient
+from exchange.ws.client import NotTakenError, WsClient
 from exchange.ws.crowd import gather
 from sequencer.gateway import DemoteReason
 from support.exchange.memory_gateway import WAIT_S, door
@@ -25,6 +26,22 @@ def test_it_remembers_the_newest_commands_and_no_more() -> None:
                 assert key in client.decisions
                 assert len(client.decisions) <= 8
             assert set(range(27, 31)) <= client.decisions.keys()
+
+    asyncio.run(story())
+
+
+def test_the_decision_on_the_same_number_of_another_client_is_not_its_own() -> None:
+    async def story() -> None:
+        async with door() as one, WsClient([one.url], "token-1") as client:
+            one.link.is_held = True
+            order = asyncio.create_task(client.new(1, "buy", 1, 50))
+            await until(lambda: bool(one.link.published), "a command on its way")
+            one.link.log.publish(NewOrder(1, 1, 1, Side.BUY, Kind.LIMIT, 1, 50, 1))
+            one.link.is_held = False
+            one.link.release()
+            with pytest.raises(NotTakenError):
+                await order
+            assert (await client.new(1, "buy", 1, 50)).order == 2
 
     asyncio.run(story())
 

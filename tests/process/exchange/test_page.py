@@ -7,14 +7,16 @@ Screenshots are saved in the directory PAGE_SCREENSHOTS.
 
 import re
 from collections.abc import Iterator
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, nullcontext
+from unittest.mock import patch
 
 import pytest
-from exchange.messages import CASH, CancelOrder, Deposit, Kind, NewOrder, Side
-from playwright.async_api import expect
+from exchange.messages import CASH, CancelOrder, Deposit, Kind, NewOrder, Side, TooLate
+from playwright.async_api import Page, expect
 from support import expected
 from support.exchange.browser import Chromium, chromium_running, log_in, shot, wait_for_answer
 from support.exchange.memory_gateway import Door, door
+from support.exchange.processes import until
 
 
 @pytest.fixture(scope="module")
@@ -28,6 +30,23 @@ def rest(one: Door, key: int, side: Side, quantity: int, price: int, account: in
     """Add another client's order to the book."""
     one.link.log.publish(NewOrder(account, key, 1, side, Kind.LIMIT, quantity, price, key))
     one.link.read()
+
+
+async def enter(page: Page, quantity: int, price: int | None, kind: str = "limit") -> None:
+    """Send an order to buy."""
+    await page.locator("#kind").select_option(kind)
+    if price is not None:
+        await page.locator("#price").fill(str(price))
+    await page.locator("#quantity").fill(str(quantity))
+    await page.locator("#quantity").press("Enter")
+
+
+async def expect_orders(page: Page, *rows: tuple[str, str]) -> None:
+    """Wait until the own orders, the newest first, have these filled lots and these states."""
+    await expect(page.locator("#orders tbody .lots")).to_have_text([lots for lots, _ in rows])
+    await expect(page.locator("#orders tbody .state")).to_have_text(
+        [re.compile(f"^{word}") for _, word in rows]
+    )
 
 
 def test_orders_by_keyboard_show_in_the_book_and_among_ones_own(chromium: Chromium) -> None:
@@ -52,7 +71,8 @@ def test_orders_by_keyboard_show_in_the_book_and_among_ones_own(chromium: Chromi
             await expect(page.locator("#bids tbody tr")).to_have_text(["5102"])
             await shot(page, "desk")
             await own.get_by_role("button", name="Cancel order 1").press("Enter")
-            await expect(own).to_contain_text("cancelled")
+            await expect(own).to_contain_text("10 / 15cancelled")
+            await wait_for_answer(page, "done", "cancel", 1)
             await expect(page.locator("#bids tbody tr")).to_have_count(0)
 
     chromium.run(story())
@@ -141,7 +161,8 @@ def test_when_its_gateway_is_gone_it_goes_on_at_the_other_with_nothing_lost_or_t
             east.link.is_lapsed = True
             await page.locator("#quantity").press("Enter")
             await wait_for_answer(page, "sent", "buy", 1, 100)
-            west.link.log.publish(NewOrder(1, 1, 1, Side.BUY, Kind.LIMIT, 1, 100, 1))
+            (connection,) = east.gateway._connections
+            west.link.log.publish(NewOrder(1, 1, 1, Side.BUY, Kind.LIMIT, 1, 100, 1, connection.client))
             await page.locator("#quantity").press("Enter")
             # The gateway address in the log is outdated.
             west.link.active_address = east.url
@@ -151,7 +172,7 @@ def test_when_its_gateway_is_gone_it_goes_on_at_the_other_with_nothing_lost_or_t
             west.link.promote()
             await expect(page.locator("#gateway")).to_contain_text(re.compile(r"epoch 2\b"))
             await expect(page.locator("#asks tbody tr")).to_have_text(["10110", "1037"])
-            await expect(page.locator("#orders tbody tr")).to_have_count(2)
+            await expect(page.locator("#orders tbody .state")).to_have_text(["open", "open"])
             assert [order.key for order in west.link.published if isinstance(order, NewOrder)] == [2]
 
     chromium.run(story())
@@ -173,5 +194,101 @@ def test_after_more_than_a_gateway_keeps_it_shows_the_orders_that_are_open(chrom
             await expect(page.locator("#orders tbody tr").first).to_contain_text("21buy71")
             await page.locator("#quantity").press("Enter")
             await wait_for_answer(page, "accepted", "buy", 1, 100)
+
+    chromium.run(story())
+
+
+def test_filled_counts_only_trades_and_a_double_click_sends_one_order(chromium: Chromium) -> None:
+    async def story() -> None:
+        async with door() as one, chromium.page(one.port) as page:
+            await log_in(page, "token-1")
+            await page.locator("#quantity").fill("5")
+            await page.locator("#send").dblclick()
+            await page.get_by_role("button", name="Cancel order 1").dblclick()
+            await wait_for_answer(page, "done", "cancel", 1)
+            await enter(page, 4, 100, "immediate")
+            await wait_for_answer(page, "accepted", "buy", 4)
+            rest(one, 1, Side.SELL, 2, 101)
+            await enter(page, 3, None, "market")
+            await expect_orders(page, ("2 / 3", "cancelled"), ("0 / 4", "cancelled"), ("0 / 5", "cancelled"))
+            assert [type(it) for it in one.link.published] == [NewOrder, CancelOrder, NewOrder, NewOrder]
+
+    chromium.run(story())
+
+
+@pytest.mark.parametrize("passes_risk", [False, True])
+def test_the_cancel_of_an_order_that_fills_first_is_too_late(chromium: Chromium, passes_risk: bool) -> None:
+    async def story() -> None:
+        async with door() as one, chromium.page(one.port) as page:
+            await log_in(page, "token-1")
+            await enter(page, 5, 100)
+            await expect_orders(page, ("0 / 5", "open"))
+            one.link.is_held = True
+            await page.get_by_role("button", name="Cancel order 1").click()
+            await until(lambda: len(one.link.published) == 2, "the cancel")
+            sell = NewOrder(2, 1, 1, Side.SELL, Kind.LIMIT, 5, 100, 1)
+            # If both commands are in the log before any output, risk does not know of the trade yet.
+            with patch.object(one.link.log, "_settle") if passes_risk else nullcontext():
+                one.link.log.publish(sell)
+            one.link.release()
+            await wait_for_answer(page, "too late", "cancel", 1)
+            await expect_orders(page, ("5 / 5", "filled"))
+            assert any(isinstance(it.message, TooLate) for it in one.link.log.frames) == passes_risk
+
+    chromium.run(story())
+
+
+def test_each_order_that_waits_for_a_connection_has_its_row_and_keeps_the_page_open(
+    chromium: Chromium,
+) -> None:
+    async def story() -> None:
+        async with door() as one, chromium.page(one.port, width=360) as page:
+            await log_in(page, "token-1")
+            await expect(page.locator("#connection")).to_have_attribute("data-state", "active")
+            one.link.demote()
+            await expect(page.locator("#connection")).to_have_attribute("data-state", "standby")
+            await enter(page, 20_000_000, 100)
+            await enter(page, 2, 100)
+            await expect_orders(page, ("0 / 2", "waiting"), ("0 / 20000000", "waiting"))
+            async with page.expect_event("dialog") as asked:
+                await page.evaluate("setTimeout(() => location.reload())")
+            await (await asked.value).dismiss()
+            one.link.promote()
+            await expect_orders(page, ("0 / 2", "open"), ("0 / 20000000", "rejected: too little money"))
+            assert await page.evaluate("document.documentElement.scrollWidth") <= 360
+            await shot(page, "rejected-narrow")
+
+    chromium.run(story())
+
+
+def test_an_order_whose_number_another_browser_has_used_is_not_placed(chromium: Chromium) -> None:
+    async def story() -> None:
+        async with door() as one, chromium.page(one.port) as first, chromium.page(one.port) as second:
+            is_cut = False
+
+            def relay(browser) -> None:
+                if not is_cut:
+                    gateway = browser.connect_to_server()
+                    browser.on_message(lambda text: is_cut or gateway.send(text))
+                    gateway.on_message(lambda text: is_cut or browser.send(text))
+                    gateway.on_close(lambda *_: None)
+
+            await first.route_web_socket("**/ws", relay)
+            await first.reload()
+            await log_in(first, "token-1")
+            await expect(first.locator("#connection")).to_have_attribute("data-state", "active")
+            is_cut = True
+            # Both orders are equal, so only their clients tell them apart.
+            await enter(first, 1, 100)
+            await log_in(second, "token-1")
+            await enter(second, 1, 100)
+            await expect_orders(second, ("0 / 1", "open"))
+            is_cut = False
+            await expect_orders(first, ("0 / 1", "open"), ("0 / 1", "not placed"))
+            await wait_for_answer(first, "not placed", "buy", 1, 100)
+            await shot(first, "not-placed")
+            await enter(first, 1, 100)
+            await expect_orders(first, ("0 / 1", "open"), ("0 / 1", "open"), ("0 / 1", "not placed"))
+            assert [it.key for it in one.link.published] == [1, 2]
 
     chromium.run(story())

@@ -11,7 +11,7 @@ def test_an_old_refusal_demands_no_forgotten_decision_and_is_still_checked():
     client.refused[1] = SimpleNamespace()
     logged = {(7, key): ("accepted", key * 64) for key in range(2, 10)}
     for (_, key), (event, position) in logged.items():
-        client._decide(key, SimpleNamespace(event=event, position=position), is_repeat=False)
+        client._decide(key, SimpleNamespace(event=event, position=position, client=0), is_repeat=False)
 
     assert 2 not in client.decisions
     assert _compare(7, client, logged) == []

@@ -92,8 +92,8 @@ class Accounts(msgspec.Struct):
 
     kept: int
     accounts: dict[int, Account] = {}
-    commands: dict[int, tuple[int, int, Request]] = {}
-    """Account, key and request of undecided commands, by position."""
+    commands: dict[int, tuple[int, int, Request, int]] = {}
+    """Account, key, request and client of undecided commands, by position."""
     repeated: int = 0
 
     def find(self, account: int) -> Account:
@@ -123,7 +123,7 @@ class Accounts(msgspec.Struct):
 
     def command(self, position: int, it: Command) -> None:
         """Process a command in the log."""
-        self.commands[position] = it.account, it.key, _REQUESTS[type(it)]
+        self.commands[position] = it.account, it.key, _REQUESTS[type(it)], it.client
         account = self._of(it.account)
         account.last_key = max(account.last_key, it.key)
         if it.key:
@@ -141,7 +141,7 @@ class Accounts(msgspec.Struct):
         found = self.commands.pop(cause, None)
         if found is None:
             return
-        number, key, request = found
+        number, key, request, client = found
         account = self._of(number)
         account.seq += 1
         shared = {
@@ -152,6 +152,7 @@ class Accounts(msgspec.Struct):
             else it.order & _NUMBER_MASK,
             "position": position,
             "cl_ord_id": key,
+            "client": client,
             "request": _WORDS[request],
         }
         match it:

@@ -4,13 +4,15 @@
    waits for `welcome`. It leaves an inactive gateway for the active one as soon as the address is known. Gateways learn
    about each other from the log, which lags behind. So the client returns to a gateway only after a delay.
 2. Each command is kept until it is decided, or refused by the gateway. After a reconnection, the client sends the kept
-   commands again, in order and with the same numbers.
+   commands again, in order and with the same numbers. If another client of the account has used such a number
+   meanwhile, the command is not taken.
 3. Executions and increments must have consecutive numbers. The client raises an error if a gateway violates this.
 4. If a gateway sends nothing for `silence_s`, the client considers it dead and switches to the next one.
 """
 
 import asyncio
 import contextlib
+import secrets
 from collections.abc import Callable, Sequence
 from typing import Final, Self, TypeVar
 
@@ -20,6 +22,7 @@ from websockets.asyncio.client import ClientConnection, connect
 from websockets.exceptions import ConnectionClosed, InvalidHandshake
 
 from exchange.ws.protocol import (
+    CLIENT_MAX,
     Balance,
     Cancel,
     CloseCode,
@@ -58,7 +61,7 @@ class ProtocolFaultError(SequencerError):
 class NotTakenError(RejectedError):
     """The gateway has refused a command; `kind` is the code.
 
-    The log will never contain the command. The kind `forgotten` is an exception: the gateway no longer knows
+    The command will never have an effect. The kind `forgotten` is an exception: the gateway no longer knows
     the outcome, which only the log contains.
     """
 
@@ -133,6 +136,7 @@ class WsClient:
     ) -> None:
         self._urls = list(urls)
         self._token = token
+        self._client = 1 + secrets.randbelow(CLIENT_MAX)
         self._on_message = on_message
         self._silence_s = silence_s
         self._kept = kept
@@ -253,9 +257,8 @@ class WsClient:
                 proxy=None,
             ) as socket:
                 self._socket = socket
-                await socket.send(
-                    encode(Login(token=self._token, last_execution=self.last_execution)).decode()
-                )
+                login = Login(token=self._token, last_execution=self.last_execution, client=self._client)
+                await socket.send(encode(login).decode())
                 try:
                     return await self._listen(socket, url)
                 except TimeoutError:
@@ -343,11 +346,11 @@ class WsClient:
         self.welcomes += 1
         if self.last_execution is None:
             self.last_execution = welcome.executions_to
-            self._next = max(self._next, welcome.last_cl_ord_id + 1)
         elif welcome.executions_from > self.last_execution + 1:
             raise ProtocolFaultError(
                 f"The gateway lacks execution {self.last_execution + 1}; its oldest one is {welcome.executions_from}."
             )
+        self._next = max(self._next, welcome.last_cl_ord_id + 1)
         self._welcome.set()
         for instrument in self._asked:
             await self._say(Subscribe(instrument=instrument, after=self.markets[instrument].seq))
@@ -366,6 +369,11 @@ class WsClient:
         known = self._keep(self.decisions, key, execution)
         if known != execution or (not is_repeat and known is not execution):
             raise ProtocolFaultError(f"Command {key} was decided twice: {known}, {execution}.")
+        if execution.client != self._client:
+            if (found := self._undecided.pop(key, None)) is not None and not found[1].done():
+                text = f"Another client of the account has used clOrdId {key}. Send the command again."
+                found[1].set_exception(NotTakenError(text, kind="stale"))
+            return
         if key in self.refused:
             raise ProtocolFaultError(
                 f"Command {key} was refused by the gateway, but is decided: {execution}."

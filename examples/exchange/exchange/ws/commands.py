@@ -88,7 +88,7 @@ class Commands:
             connection.refuse(Problem(code="in_flight", message=text, cl_ord_id=key))
             return
         try:
-            future = self._link.publish(_command_of(said, number))
+            future = self._link.publish(_command_of(said, number, connection.client))
         except NotActiveError:
             # All clients are put on hold before the next message.
             return
@@ -117,7 +117,7 @@ class Commands:
             connection.refuse(Problem(code="not_taken", message=str(error), cl_ord_id=key))
 
 
-def _command_of(said: Order, account: int) -> NewOrder | CancelOrder | ReplaceOrder:
+def _command_of(said: Order, account: int, client: int) -> NewOrder | CancelOrder | ReplaceOrder:
     match said:
         case New():
             return NewOrder(
@@ -129,8 +129,11 @@ def _command_of(said: Order, account: int) -> NewOrder | CancelOrder | ReplaceOr
                 said.quantity,
                 said.price,
                 said.cl_ord_id,
+                client,
             )
         case Cancel():
-            return CancelOrder(account, said.orig_cl_ord_id, said.cl_ord_id)
+            return CancelOrder(account, said.orig_cl_ord_id, said.cl_ord_id, client)
         case Replace():
-            return ReplaceOrder(account, said.orig_cl_ord_id, said.quantity, said.price, said.cl_ord_id)
+            return ReplaceOrder(
+                account, said.orig_cl_ord_id, said.quantity, said.price, said.cl_ord_id, client
+            )

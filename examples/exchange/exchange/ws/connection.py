@@ -65,6 +65,7 @@ class Connection:
 
     Attributes:
         account: Account of the client; 0 before its login.
+        client: Number by which the client recognizes the decisions on its own commands.
         is_welcome: The client has received `welcome`, and gets all new messages.
         was_welcome: The client has received `welcome` at least once.
         last_execution: Number of the last execution that the client has seen, from its login, or from the messages sent
@@ -88,6 +89,7 @@ class Connection:
         self._taken = 0
         self._taken_s = self._at_s
         self.account = 0
+        self.client = 0
         self.is_welcome = False
         self.was_welcome = False
         self.last_execution: int | None = None

@@ -48,7 +48,7 @@ class WsGateway(Gateway):
     """See the module's description."""
 
     messages = MESSAGES
-    state_version = 3
+    state_version = 4
     config_type = WsConfig
 
     def __init__(self, config: msgspec.Struct | None = None) -> None:
@@ -273,7 +273,7 @@ class WsGateway(Gateway):
             self._end(connection, CloseCode.BAD_TOKEN, "the token is not known")
             return
         connection.account, connection.last_execution = account, login.last_execution
-        connection.wants_balances = login.balances
+        connection.wants_balances, connection.client = login.balances, login.client
 
     def _end(self, connection: Connection, code: CloseCode, why: str) -> None:
         self.link.spawn(connection.end(code, why))

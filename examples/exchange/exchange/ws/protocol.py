@@ -2,7 +2,8 @@
 
 Each message is a JSON object in a text frame, and `type` contains its name. Unknown fields are refused, so that
 misspelt ones are noticed. `clOrdId` numbers all commands of an account, each higher than the one before. It is the
-*key* of the command in the log, so a duplicate has no effect.
+*key* of the command in the log, so a duplicate has no effect. While a client is disconnected, another one may use the
+same numbers. So each decision names the `client` whose command it has decided.
 """
 
 from enum import IntEnum
@@ -14,6 +15,7 @@ from msgspec import Meta
 from exchange.messages import DEPTH_MAX, NUMBER_MAX, PRICE_MAX, QUANTITY_MAX
 
 VERSION = 1
+CLIENT_MAX = 2**53 - 1
 
 Id = Annotated[
     int,
@@ -46,6 +48,8 @@ class Login(_Base, frozen=True, tag="login", kw_only=True):
     """Last execution that the client has seen. The gateway sends all later ones; by default, only new ones."""
     balances: bool = False
     """Send `balance` after each `welcome`, and after deposits and trades."""
+    client: Annotated[int, Meta(ge=0, le=CLIENT_MAX)] = 0
+    """Random number that the client chooses at its start, and keeps when it reconnects."""
 
 
 class New(_Base, frozen=True, tag="new", kw_only=True):
@@ -180,6 +184,8 @@ class Execution(_Base, frozen=True, tag="execution", kw_only=True, omit_defaults
     """Position of the execution in the log."""
     cl_ord_id: int = 0
     """`clOrdId` of the decided command."""
+    client: int = 0
+    """`client` that has sent that command. Commands of other clients with this `clOrdId` have no effect."""
     request: RequestWord | None = None
     reason: str = ""
     """Reason why a command was rejected; `not_handled` if the exchange has skipped it, or could not read it."""
@@ -299,6 +305,7 @@ _decode_client = msgspec.json.Decoder(FromClient).decode
 _decode_gateway = msgspec.json.Decoder(FromGateway).decode
 
 __all__ = [
+    "CLIENT_MAX",
     "DEPTH_MAX",
     "VERSION",
     "Balance",

@@ -10,12 +10,13 @@ const FINAL = new Map([
 
 export class Connection {
   #tell; #urls; #url = ""; #notBefore = new Map(); #heard = 0; #socket = null; #timer = 0;
-  #token = ""; #isWelcome = false; #last = null; #nextKey = 1; #undecided = new Map(); #markets = new Map();
+  #token = ""; #client = 0; #isWelcome = false; #last = null; #nextKey = 1; #undecided = new Map(); #markets = new Map();
 
   /**
    * @param {string} home URL of the gateway that served this page; each gateway names the others.
-   * @param {(message: object) => void} tell called with each message of the gateways, in order and once, and with two
-   *   messages of this class: `state` after a change of the connection, and `ended` with the reason if it cannot continue.
+   * @param {(message: object) => void} tell called with each message of the gateways, in order and once, and with four
+   *   messages of this class: `state` after a change of the connection, `ended` with the reason if it cannot continue,
+   *   `sent` when a command has left this page, and `decided` with the decision on a command of this page.
    */
   constructor(home, tell) {
     this.#urls = [home];
@@ -28,18 +29,21 @@ export class Connection {
   /** Log in, and discard the state of an earlier login. */
   logIn(token) {
     this.#token = token;
+    this.#client = 1 + Number(crypto.getRandomValues(new BigUint64Array(1))[0] >> 12n);
     this.#nextKey = 1;
     this.#undecided.clear();
     this.#forget();
     this.#connect(this.#url || this.#urls[0]);
   }
 
-  /** Send a command with the next number, and return this number. The command is repeated until it is decided. */
+  /** The number that the next command gets. */
+  get nextKey() { return this.#nextKey; }
+
+  /** Send a command with the next number. The command is repeated until it is decided. */
   command(fields) {
     const made = { ...fields, clOrdId: this.#nextKey++ };
     this.#undecided.set(made.clOrdId, made);
     this.#say(made);
-    return made.clOrdId;
   }
 
   /** Subscribe to one instrument only, and renew the subscription after each reconnection. */
@@ -60,7 +64,7 @@ export class Connection {
     const socket = this.#socket = new WebSocket(url);
     socket.onopen = () => {
       const seen = this.#last === null ? {} : { lastExecution: this.#last };
-      socket.send(JSON.stringify({ type: "login", token: this.#token, balances: true, ...seen }));
+      socket.send(JSON.stringify({ type: "login", token: this.#token, client: this.#client, balances: true, ...seen }));
     };
     socket.onmessage = (event) => {
       if (socket !== this.#socket) return;
@@ -96,7 +100,9 @@ export class Connection {
   }
 
   #say(message) {
-    if (this.#isWelcome && this.#socket.readyState === WebSocket.OPEN) this.#socket.send(JSON.stringify(message));
+    if (!this.#isWelcome || this.#socket.readyState !== WebSocket.OPEN) return;
+    this.#socket.send(JSON.stringify(message));
+    if (message.clOrdId) this.#tell({ type: "sent", clOrdId: message.clOrdId });
   }
 
   // Messages from gateways.
@@ -115,8 +121,15 @@ export class Connection {
       if (it.type !== "snapshot" && it.seq !== before + 1) return this.#beginAnew(`increment ${it.seq} came after ${before}`);
       this.#markets.set(it.instrument, it.seq);
     }
-    if (it.clOrdId) this.#undecided.delete(it.clOrdId);
+    if (this.#undecided.delete(it.clOrdId) && it.type !== "error") this.#decide(it.execution ?? it, it.type === "repeat");
     this.#tell(it);
+  }
+
+  /** Invariant: a decision is this page's only if it names its client. Another page may have used the same number. */
+  #decide(execution, isPast) {
+    const { clOrdId } = execution;
+    if (execution.client === this.#client) this.#tell({ type: "decided", execution, isPast });
+    else this.#tell({ type: "error", clOrdId, code: "stale", message: "another login has used its number" });
   }
 
   #welcome(it) {

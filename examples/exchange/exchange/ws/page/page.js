@@ -4,7 +4,13 @@ import { Connection } from "/connection.js";
 
 const ROWS = 10, TRADES = 20, ENDED_KEPT = 20;
 const $ = (id) => document.getElementById(id);
-const state = { orders: new Map(), sent: new Map(), instrument: null, book: null, trades: [], balance: null, isDirty: false };
+const UNFINISHED = new Set(["waiting", "sent", "open"]);
+const state = {
+  rows: [], // The own orders, oldest first; also those that are not placed.
+  orders: new Map(), // The rows of the placed orders, by number.
+  commands: new Map(), // The commands of this page that have no outcome yet, by clOrdId.
+  instrument: null, book: null, trades: [], balance: null, isDirty: false,
+};
 
 // Messages from gateways.
 
@@ -22,31 +28,54 @@ const handlers = {
     $("connection").textContent = "Not connected";
     $("gateway").textContent = "";
     $("account").textContent = "";
-    $("refusal").textContent = why;
+    const lost = [...state.commands.values()].map(({ what, word }) => `${what}: ${word === "waiting" ? "not sent" : "not known"}.`);
+    state.commands.clear();
+    $("refusal").textContent = [why, ...lost].join(" ");
     showLogin(true);
   },
   welcome(it) {
-    if (it.isAnew) state.orders = new Map(it.openOrders.map((order) => [order.order, { ...order, state: "open" }]));
+    if (it.isAnew) {
+      // Executions are missing, so only the open orders are known.
+      state.rows = state.rows.filter((row) => !row.order);
+      state.orders.clear();
+      for (const order of it.openOrders) place(order);
+      for (const [key, command] of state.commands) if (command.isAccepted) finish(key, "not known");
+    }
     $("account").textContent = `Account ${it.account}`;
     showLogin(false);
     $("instrument").replaceChildren(...it.instruments.map((one) => new Option(one.symbol, one.instrument)));
     choose(state.instrument ?? it.instruments[0]?.instrument ?? null);
   },
-  execution(it) {
-    if (it.clOrdId) decided(it.clOrdId, it);
-    if (it.event === "accepted" && it.request === "new") {
-      state.orders.set(it.order, { order: it.order, side: it.side, price: it.price, quantity: it.quantity, leaves: it.quantity, state: "open" });
-      return;
+  sent({ clOrdId }) { show(state.commands.get(clOrdId), "sent"); },
+  decided({ execution: it, isPast }) {
+    const command = state.commands.get(it.clOrdId);
+    if (it.reason === "unknown_order") return finish(it.clOrdId, "too late");
+    if (it.event === "rejected") return finish(it.clOrdId, "rejected", it.reason.replaceAll("_", " "));
+    if (it.request === "cancel") {
+      // Risk has only passed the cancel on. Matching reports whether the order was still open.
+      command.isAccepted = true;
+      return isPast && finish(it.clOrdId, "not known");
     }
-    const order = state.orders.get(it.order);
-    if (!order || !it.state) return;
-    Object.assign(order, { leaves: it.leaves ?? 0, state: it.state, price: it.price || order.price, quantity: it.quantity || order.quantity });
-    const ended = [...state.orders.values()].filter((one) => one.state !== "open");
-    for (const one of ended.slice(0, Math.max(0, ended.length - ENDED_KEPT))) state.orders.delete(one.order);
+    finish(it.clOrdId, "accepted");
+    if (state.orders.has(it.order)) state.rows = state.rows.filter((row) => row !== command.row);
+    else state.orders.set(it.order, Object.assign(command.row, { order: it.order }, isPast && { state: "ended", filled: "?" }));
+  },
+  execution(it) {
+    if (it.event === "accepted" && it.request === "new") return place(it);
+    const word = { requested: "done", too_late: "too late" }[it.event];
+    for (const [key, command] of word ? state.commands : []) if (command.isAccepted && command.cancels === it.order) finish(key, word);
+    const row = state.orders.get(it.order);
+    if (!row || !it.state) return;
+    Object.assign(row, { state: it.state, price: row.price && (it.price || row.price), quantity: it.quantity || row.quantity });
+    // A cancelled order leaves nothing, however much of it has traded.
+    if (it.state !== "cancelled") row.filled = row.quantity - (it.leaves ?? 0);
+    dropOldRows();
   },
   balance(it) { state.balance = { cash: it.cash, positions: new Map(it.positions) }; },
-  repeat(it) { decided(it.clOrdId, it.execution); },
-  error(it) { answer(it.clOrdId, it.code === "forgotten" ? "not known" : "not accepted", it.message); },
+  error(it) {
+    if (it.clOrdId) finish(it.clOrdId, it.code === "forgotten" ? "not known" : "not placed", it.message);
+    else show({ what: "The last message" }, "not accepted", it.message);
+  },
   snapshot(it) { state.book = { buy: new Map(it.bids), sell: new Map(it.asks) }; },
   level(it) {
     if (it.quantity) state.book[it.side].set(it.price, it.quantity); else state.book[it.side].delete(it.price);
@@ -57,17 +86,35 @@ const handlers = {
   },
 };
 
-function decided(key, it) {
-  answer(key, it.event, it.event === "rejected" ? it.reason.replaceAll("_", " ") : "");
+/** Show an order as open. One of this page has its row already. */
+function place({ order, side, price, quantity, leaves }) {
+  if (!state.orders.has(order)) {
+    state.orders.set(order, { order, side, price });
+    state.rows.push(state.orders.get(order));
+  }
+  Object.assign(state.orders.get(order), { quantity, filled: quantity - leaves, state: "open" });
 }
 
-/** Show the outcome of a command. */
-function answer(key, word, why) {
-  const what = state.sent.get(key);
-  if (key && !what) return;
-  state.sent.delete(key);
+function dropOldRows() {
+  const old = new Set(state.rows.filter((row) => !UNFINISHED.has(row.state)).slice(0, -ENDED_KEPT));
+  state.rows = state.rows.filter((row) => !old.has(row));
+  for (const row of old) state.orders.delete(row.order);
+}
+
+/** Show the outcome of a command of this page. */
+function finish(key, word, why) {
+  if (!state.commands.has(key)) return;
+  dropOldRows();
+  show(state.commands.get(key), word, why);
+  state.commands.delete(key);
+}
+
+/** Show how far a command has come: below the form, and in the row of its order. */
+function show(command, word, why) {
+  command.word = word;
+  if (command.row) Object.assign(command.row, { state: word, why }, word === "not known" && { filled: "?" });
   $("answer").dataset.word = word;
-  $("answer").textContent = `${what ?? "The last message"}: ${word}${why && `, ${why}`}`;
+  $("answer").textContent = `${command.what}: ${word === "waiting" ? "waiting for a connection" : word}${why ? `, ${why}` : ""}`;
 }
 
 function choose(instrument) {
@@ -86,11 +133,16 @@ function showLogin(isShown) {
 
 // Drawing.
 
+function drawSoon() {
+  if (!state.isDirty) requestAnimationFrame(draw);
+  state.isDirty = true;
+}
+
 function draw() {
   state.isDirty = false;
   const bids = levels("buy", -1), asks = levels("sell", 1), most = Math.max(1, ...[...bids, ...asks].map(([, lots]) => lots));
   for (const [id, found] of [["bids", bids], ["asks", asks]]) {
-    show(id, found, ([price]) => price, (row, [price, lots]) => {
+    showRows(id, found, ([price]) => price, (row, [price, lots]) => {
       say(row, "lots", lots).style.setProperty("--part", lots / most);
       say(row, "take", price).value = price;
     });
@@ -101,18 +153,18 @@ function draw() {
   $("spread").textContent = spread === null ? "" : `spread ${spread}`;
   $("cash").textContent = state.balance?.cash.toLocaleString("en") ?? "–";
   $("position").textContent = state.balance ? (state.balance.positions.get(state.instrument) ?? 0).toLocaleString("en") : "–";
-  show("trades", state.trades, (it) => it.seq, (row, it) => {
+  showRows("trades", state.trades, (it) => it.seq, (row, it) => {
     say(row, "price", it.price).dataset.side = it.aggressor;
     say(row, "lots", it.quantity);
     say(row, "side", it.aggressor === "buy" ? "bought" : "sold");
   });
-  show("orders", [...state.orders.values()].reverse(), (it) => it.order, (row, it) => {
+  showRows("orders", state.rows.toReversed(), (it) => it, (row, it) => {
     row.dataset.state = it.state;
-    say(row, "order", it.order);
+    say(row, "order", it.order ?? "–");
     say(row, "side", it.side).dataset.side = it.side;
     say(row, "price", it.price || "market");
-    say(row, "lots", `${it.quantity - it.leaves} / ${it.quantity}`);
-    say(row, "state", it.state);
+    say(row, "lots", `${it.filled} / ${it.quantity}`);
+    say(row, "state", it.why ? `${it.state}: ${it.why}` : it.state);
     const button = row.querySelector("button");
     button.hidden = it.state !== "open";
     button.value = it.order;
@@ -125,7 +177,7 @@ function levels(side, direction) {
 }
 
 /** Show a row for each item. A row keeps its element while its key exists, so that no click is lost, nor the focus. */
-function show(id, items, keyOf, fill) {
+function showRows(id, items, keyOf, fill) {
   const body = $(id).tBodies[0], rows = body.shown ?? new Map();
   body.shown = new Map(items.map((item) => [keyOf(item), rows.get(keyOf(item)) ?? $(`${id}-row`).content.firstElementChild.cloneNode(true)]));
   for (const [key, row] of rows) if (!body.shown.has(key)) row.remove();
@@ -155,32 +207,39 @@ function nameButton() {
   $("send").textContent = `${side() === "buy" ? "Buy" : "Sell"} ${$("quantity").value} ${isMarket ? "at market" : `at ${$("price").value}`}`;
 }
 
-function send(fields, what) {
-  const key = connection.command(fields);
-  state.sent.set(key, what);
-  $("answer").dataset.word = "sent";
-  $("answer").textContent = `${what}: sent`;
+function send(fields, command) {
+  state.commands.set(connection.nextKey, command);
+  show(command, "waiting");
+  connection.command(fields);
+  drawSoon();
 }
 
 $("login").addEventListener("submit", (event) => {
   event.preventDefault();
   $("refusal").textContent = "";
-  state.sent.clear();
-  state.balance = null;
+  $("answer").textContent = "";
+  Object.assign(state, { rows: [], balance: null });
   connection.logIn($("token").value);
 });
 $("entry").addEventListener("input", nameButton);
 $("entry").addEventListener("submit", (event) => {
   event.preventDefault();
   const kind = $("kind").value;
-  send({
-    type: "new", instrument: state.instrument, side: side(), kind,
-    quantity: $("quantity").valueAsNumber, price: kind === "market" ? 0 : $("price").valueAsNumber,
-  }, $("send").textContent);
+  const order = { side: side(), quantity: $("quantity").valueAsNumber, price: kind === "market" ? 0 : $("price").valueAsNumber };
+  const row = { ...order, filled: 0 };
+  state.rows.push(row);
+  send({ type: "new", instrument: state.instrument, kind, ...order }, { what: $("send").textContent, row });
 });
-$("orders").addEventListener("click", ({ target }) => {
-  if (target.value) send({ type: "cancel", origClOrdId: Number(target.value) }, `Cancel ${target.value}`);
+// A double click, or a key that is held down, sends one order.
+$("send").addEventListener("click", (event) => event.detail > 1 && event.preventDefault());
+$("entry").addEventListener("keydown", (event) => event.key === "Enter" && event.repeat && event.preventDefault());
+$("orders").addEventListener("click", ({ target, detail }) => {
+  const cancels = Number(target.value);
+  if (!cancels || detail > 1 || [...state.commands.values()].some((one) => one.cancels === cancels)) return;
+  send({ type: "cancel", origClOrdId: cancels }, { what: `Cancel ${cancels}`, cancels });
 });
+// Only this page repeats its commands, so the browser asks before it leaves.
+addEventListener("beforeunload", (event) => state.commands.size && event.preventDefault());
 for (const id of ["bids", "asks"]) $(id).addEventListener("click", ({ target }) => {
   if (!target.value) return;
   $("price").value = target.value;
@@ -198,8 +257,7 @@ document.addEventListener("keydown", (event) => {
 const home = `${location.protocol === "https:" ? "wss" : "ws"}://${location.host}/ws`;
 const connection = new Connection(home, (message) => {
   handlers[message.type]?.(message);
-  if (!state.isDirty) requestAnimationFrame(draw);
-  state.isDirty = true;
+  drawSoon();
 });
 nameButton();
 $("token").focus();
