@@ -12,6 +12,7 @@ import re
 import signal
 import sys
 import threading
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from urllib.parse import urlencode
 
@@ -213,6 +214,24 @@ def test_the_keyboard_reaches_a_message_that_arrives_live(dev, console, chromium
     chromium.run(story())
 
 
+def test_a_search_says_which_moment_a_time_of_day_means(console, chromium):
+    async def story():
+        async with chromium.page(console.at("/messages?class=Balance")) as page:
+            # This is the local time of a user who is an hour ahead of UTC.
+            now = datetime.now(UTC).replace(second=0, microsecond=0)
+            local = now + timedelta(hours=1)
+            for text, taken in ((f"{local:%H:%M}", local - timedelta(days=1)), (f"{local:%H:%M}+01:00", now)):
+                await page.get_by_label("Since").fill(text)
+                await page.keyboard.press("Enter")
+                await expect(page.locator("#moment time")).to_have_text(f"{taken:%Y-%m-%d %H:%M:%S}")
+                is_warned = taken != now and taken.date() < datetime.now(UTC).date()
+                await expect(page.locator("#moment.warning")).to_have_count(int(is_warned))
+                if is_warned:
+                    await check_page(page, "yesterday")
+
+    chromium.run(story())
+
+
 def test_a_search_finds_what_subscribe_prints_within_its_budget(dev, console, monkeypatch):
     def whole(console, query):
         found, further = console.search(query)
@@ -387,7 +406,9 @@ def test_an_empty_cluster_says_so_and_a_stopped_one_too(tmp_path, chromium):
         chromium.run(story())
 
 
-def test_a_canary_shows_its_differences_and_a_halt_its_remedies(dev, console, chromium, tmp_path):
+def test_a_canary_shows_its_differences_and_a_halt_its_remedies(
+    dev, console, chromium, tmp_path, monkeypatch
+):
     async def canary():
         async with chromium.page(console.at("/releases")) as page:
             heading = page.get_by_role("heading", level=3).first
@@ -423,9 +444,19 @@ def test_a_canary_shows_its_differences_and_a_halt_its_remedies(dev, console, ch
             await expect_text(page.get_by_role("alert").first)
             await page.goto(console.at(f"/state?service=wallets&at={at}"))
             await expect_text(page.locator(".notice.failed strong"))
-            await asyncio.to_thread(skip, at)
-            await asyncio.to_thread(skip, second)
-            await asyncio.to_thread(pay, dev, Pay(669, "ann", 0))
+            await fixed_code_runs(at)
+            async with chromium.page(console.url) as overview:
+                command = overview.locator("code", has_text=f"sequencer service skip wallets {at}")
+                await command.select_text()
+                await asyncio.to_thread(skip, at)
+                await asyncio.to_thread(skip, second)
+                await asyncio.to_thread(pay, dev, Pay(669, "ann", 0))
+                await expect(overview.locator("#paused")).to_be_visible()
+                await expect(overview.locator(".paused").locator(command)).to_be_visible()
+                await check_page(overview, "paused")
+                await overview.locator("#paused button").click()
+                await expect(command).to_have_count(0)
+                await expect(overview.locator("#paused")).to_be_hidden()
             await page.reload()
             await expect_text(page.locator(".notice.warning strong"))
         changes = console.html(f"/parts/changes?service=wallets&at={waiting}")
@@ -435,6 +466,22 @@ def test_a_canary_shows_its_differences_and_a_halt_its_remedies(dev, console, ch
         code = {"wallets": ServiceEntry(name="wallets", entrypoints=(f"{CODE}:Lenient",))}
         with serving(Connection.from_directory(dev.directory), code) as other:
             expected.expect(other.text(f"/parts/changes?service=wallets&at={second}"))
+
+    async def fixed_code_runs(position):
+        file, target = tmp_path / "edited.py", f"/state?service=wallets&at={position}"
+        file.write_text(
+            f"import {CODE}\nclass Wallets({CODE}.Wallets, name='wallets'):\n    least_cents = 0\n"
+        )
+        monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+        code = {"wallets": ServiceEntry(name="wallets", entrypoints=("edited:Wallets",))}
+        with serving(Connection.from_directory(dev.directory), code) as other:
+            async with chromium.page(other.at(target)) as page:
+                await expect(page.get_by_text("has a negative amount")).to_be_visible()
+                await expect(page.locator(".loading")).to_have_count(0)
+            file.write_text(file.read_text().replace("= 0", "= -100"))
+            async with chromium.page(other.at(target)) as page:
+                change = page.get_by_role("row").filter(has_text="balances /")
+                await expect(change.get_by_role("cell")).to_have_text(["5", "4"])
 
     def skip(position):
         wait_for(

@@ -4,14 +4,16 @@ A search is a chain of short requests. Each answer has its rows, the range that 
 next request. So the first results come at once, and a search ends when its page is closed.
 """
 
+import re
 import time
 from collections import deque
-from contextlib import closing
+from contextlib import closing, suppress
 from enum import Enum, EnumType
 from functools import lru_cache
 from typing import Final, NamedTuple, get_args
 
 import msgspec
+import typer
 
 from sequencer._native import Frame
 from sequencer._records._bodies import read_record
@@ -34,6 +36,8 @@ SEARCH_S: Final = 30.0
 _REQUEST_S: Final = 1.0
 _FIRST_RESULTS_S: Final = 0.1
 _NEVER_NS: Final = 2**63 - 1
+_DAY_NS: Final = 86_400 * 10**9
+_TIME_WITHOUT_ZONE: Final = re.compile(r"\d\d?:[\d:.]+")
 _RECENT_BYTES: Final = 1 << 20
 _USUAL_KINDS: Final = (Kind("message"), Kind("output"), Kind("sequenced_query"))
 
@@ -119,9 +123,18 @@ def page(source: Source, address: Address) -> str:
         arguments += ["--since", since, "--no-follow"]
     else:
         arguments += ["--from-end"] if begin is None else ["--from", str(begin), "--no-follow"]
+    since_ns, now_ns = None, time.time_ns()
+    # The search names the mistake, below the form.
+    with suppress(typer.BadParameter):
+        since_ns = min(parse_since(since), _NEVER_NS)
     return render(
         "messages",
         address=address,
+        since_ns=since_ns,
+        now_ns=now_ns,
+        is_yesterday=since_ns is not None
+        and _TIME_WITHOUT_ZONE.fullmatch(since) is not None
+        and since_ns // _DAY_NS < now_ns // _DAY_NS,
         is_live=not since and begin is None,
         classes=sorted({one.__name__ for one in types.classes.values()}),
         services=sorted(set(types.services.values())),

@@ -1,5 +1,6 @@
 """Keeps the one child process that has a past state, so that the code of a service cannot harm the console."""
 
+import os
 import subprocess
 import sys
 import threading
@@ -27,8 +28,16 @@ class Moment(NamedTuple):
     """Prints the same state."""
 
 
+def changed_ns(path: str) -> int:
+    """Return the time of the last change of a file; 0 if it does not exist."""
+    try:
+        return os.stat(path).st_mtime_ns  # noqa: PTH116  # for each module, at each request
+    except OSError:
+        return 0
+
+
 class PastState:
-    """Starts the process of `replaying` for a moment, and ends the one for any other moment at once."""
+    """Starts the process of `replaying` for a moment, and ends the one for another moment or older code at once."""
 
     def __init__(self) -> None:
         self._lock = threading.RLock()
@@ -41,7 +50,7 @@ class PastState:
             FailedError: The replay or the method has failed, or the process has exceeded a limit.
         """
         with self._lock:
-            if self._child is None or self._child.moment != moment or self._child.has_ended:
+            if self._child is None or self._child.moment != moment or self._child.is_outdated():
                 self.close()
                 self._child = _Child(moment)
             child = self._child
@@ -59,6 +68,7 @@ class PastState:
 class _Child:
     def __init__(self, moment: Moment) -> None:
         self.moment, self._lock, self._why_ended = moment, threading.Lock(), ""
+        self._imported: dict[str, int | None] = {}
         self._channel, other = Pipe()
         with other:
             self._process = subprocess.Popen(  # noqa: S603  # this package
@@ -70,9 +80,11 @@ class _Child:
                 process_group=0,
             )
 
-    @property
-    def has_ended(self) -> bool:
-        return self._process.poll() is not None
+    def is_outdated(self) -> bool:
+        """Return whether the process has ended, or a file that it has imported has changed."""
+        return self._process.poll() is not None or any(
+            changed_ns(path) != time_ns for path, time_ns in self._imported.items()
+        )
 
     def end(self, why: str) -> str:
         """End the process, and return the first reason for that."""
@@ -88,7 +100,7 @@ class _Child:
                 channel.send((self.moment, method, arguments))
                 if not channel.poll(ANSWER_S):
                     raise FailedError(self.end(f"The replay has taken more than {ANSWER_S} s. {_ADVICE}"))
-                error, result, has_state = channel.recv()
+                error, result, has_state, self._imported = channel.recv()
                 if not has_state:
                     # Requests that wait get the same error, and a later one imports the code again.
                     raise FailedError(self.end(f"{error} In a shell: `{self.moment.command}`."))

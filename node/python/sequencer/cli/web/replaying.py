@@ -4,6 +4,7 @@ import json
 import os
 import resource
 import sys
+import time
 from contextlib import suppress
 from multiprocessing.connection import Connection as Channel
 from typing import Final
@@ -16,7 +17,7 @@ from sequencer.cli.json_messages import parse_message
 from sequencer.cli.replay_inspection import ask_state, state_at
 from sequencer.cli.service.options import policy_of
 from sequencer.cli.web import state_views
-from sequencer.cli.web.past_state import ANSWER_S, Moment
+from sequencer.cli.web.past_state import ANSWER_S, Moment, changed_ns
 from sequencer.errors import FailedError, SequencerError
 from sequencer.hosting.garbage_collection import collect_rarely
 from sequencer.replay import replay_service
@@ -52,7 +53,7 @@ class Replayed:
             digests=False,
         )
         self._name, self._report = found.name, found.report
-        self._kernel, self._proof = state_at(found, position, log)
+        self._kernel, self._proof = state_at(found, position)
         self._queries = {
             one.__qualname__: one for machine in self._kernel.machines for one in machine._spec.answers
         }
@@ -139,9 +140,16 @@ def _limit() -> None:
             resource.setrlimit(kind, (limit, limit))
 
 
+def _imported(began_ns: int) -> dict[str, int | None]:
+    """Return the time of the last change of each imported file; None if the import may have been before that change."""
+    paths = (getattr(module, "__file__", None) for module in list(sys.modules.values()))
+    times, now_ns = {path: changed_ns(path) for path in paths if isinstance(path, str)}, time.time_ns()
+    return {path: None if began_ns <= time_ns <= now_ns else time_ns for path, time_ns in times.items()}
+
+
 def _serve(channel: Channel) -> None:
-    """Answer each request with an error, a result, and whether there is a state. End if no more requests come."""
-    replayed = None
+    """Answer each request with an error, a result, whether there is a state, and the imported files. End when idle."""
+    replayed, began_ns = None, time.time_ns()
     while channel.poll(_IDLE_S):
         moment, method, arguments = channel.recv()
         error, result = "", None
@@ -156,7 +164,7 @@ def _serve(channel: Channel) -> None:
             raise
         except Exception as failure:  # noqa: BLE001  # the boundary of the process, and the state is the user's
             error = f"The state cannot be shown: {failure!r}."
-        channel.send((error, result, replayed is not None))
+        channel.send((error, result, replayed is not None, _imported(began_ns)))
 
 
 if __name__ == "__main__":

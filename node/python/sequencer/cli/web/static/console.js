@@ -32,10 +32,11 @@ async function fetchPart(url) {
   }
 }
 
-// Waits while nobody sees an element, or while a change would disturb the user.
+const isSelected = (element) => !getSelection().isCollapsed && getSelection().containsNode(element, true);
+
+// Waits while a change would disturb the user. A selection outlasts the user's attention, so the page then says so.
 async function until(element, isBusy = () => false) {
-  const isSelected = () => !getSelection().isCollapsed && getSelection().containsNode(element, true);
-  while (document.hidden || isSelected() || isBusy()) await sleep(0.25);
+  while (element.classList.toggle("paused", isSelected(element)) || document.hidden || isBusy()) await sleep(0.25);
 }
 
 // Replaces the content of an element, and keeps its focus, its open parts and its sideways scrolling.
@@ -59,6 +60,10 @@ async function load(element, url) {
     element.classList.remove("late");
     // An equal part stays, so that a screen reader does not announce it again.
     if (!shown?.isEqualNode(part)) {
+      if (shown && isSelected(element)) {
+        await until(element);
+        continue;
+      }
       shown = part.cloneNode(true);
       replace(element, part);
       element.querySelectorAll("[data-load]").forEach((inner) => load(inner, inner.dataset.load));
@@ -66,7 +71,7 @@ async function load(element, url) {
     }
     if (!element.dataset.every) return;
     await sleep(Number(element.dataset.every));
-    await until(element);
+    while (document.hidden) await sleep(0.25);
   }
 }
 
@@ -100,6 +105,8 @@ document.addEventListener("submit", (event) => {
   target.replaceChildren();
   load(target, `${form.getAttribute("action")}?${new URLSearchParams(new FormData(form))}`);
 });
+
+document.querySelector("#paused button").addEventListener("click", () => getSelection().removeAllRanges());
 
 document.addEventListener("click", async (event) => {
   const button = event.target.closest("[data-copy]");
