@@ -50,7 +50,7 @@ HOLD_EVERYWHERE = {
     ),
     *("store_gap", "store_lag_unknown", "store_left_behind", "store_not_named", "store_not_restorable"),
     *("store_check_crashed", "store_cold_for_reader", "store_hold_stuck", "store_silent", "store_unreadable"),
-    "trim_held",
+    *("gateway_down", "gateway_unheard", "trim_held"),
 }
 """Findings whose own advice holds on Kubernetes, once its commands are adapted."""
 DOCTOR = [

@@ -141,6 +141,10 @@ def test_the_mouse_finds_an_order_its_trade_and_the_book_before_it(served: Serve
     async def story() -> None:
         await trade()
         async with chromium.page(served.said["console"]) as page:
+            gateways = page.get_by_role("row").filter(
+                has=page.get_by_role("cell", name="gateway", exact=True)
+            )
+            await expect(gateways.locator(".badge")).to_have_text(["up", "up"])
             await page.get_by_role("link", name="NewOrder").first.click()
             await (
                 page.get_by_role("listitem")

@@ -17,6 +17,7 @@ from playwright.async_api import expect
 from sequencer import Request
 from sequencer._native import Client as NativeClient
 from sequencer._records._bodies import replaced_body
+from sequencer.admin import Admin, Connection
 from sequencer.client.blocking import Client
 from sequencer.errors import NoAnswerError
 from sequencer.types import FrameKind
@@ -43,6 +44,12 @@ def gateways(site):
     return [one.ready() for one in (site.gateway(), site.gateway("--drain=600", **tight))]
 
 
+@pytest.fixture(scope="module")
+def chromium():
+    with chromium_running() as one:
+        yield one
+
+
 @pytest.fixture
 def gateway(gateways):
     return gateways[0]
@@ -62,6 +69,11 @@ def repeated(send):
 def obstacle(gateway, word):
     """Wait until a gateway is not ready for a reason that names a word, and return that reason."""
     return wait_for(lambda: word in (text := getattr(gateway.probe(), "text", "")) and text, word)
+
+
+def gateway_findings(site):
+    done = site.cluster.run_here("doctor", "--check", "services", "-o", "json")
+    return [one["code"] for one in json.loads(done.stdout)["findings"] if "gateway" in one["code"]]
 
 
 def keys_in(blocks, count):
@@ -226,14 +238,14 @@ def test_only_listed_sites_may_call(gateway):
     )
 
 
-def test_a_browser_pays_and_shows_the_balance_live(site, gateway):
-    async def story(chromium):
+def test_a_browser_pays_and_shows_the_balance_live(site, gateway, chromium):
+    async def story():
         async with chromium.page(gateway.port, width=420) as page:
             await page.goto(f"{gateway.url}/docs")
             await page.fill("#token", site.issuer.token("m"))
             events, transfer = page.locator("#events"), page.locator("#transfer")
             await events.get_by_text("Follow").click()
-            await expect(events.locator("pre")).to_contain_text("open")
+            await expect(events.get_by_role("status")).to_have_attribute("data-state", "open")
             await transfer.locator("textarea").fill('{"target": "<img src=x>", "cents": 250}')
             await transfer.get_by_text("Send").click()
             await expect(transfer.locator("pre")).to_contain_text("201")
@@ -241,9 +253,55 @@ def test_a_browser_pays_and_shows_the_balance_live(site, gateway):
             await asyncio.to_thread(gateway.pay, "m", "elsewhere", 50)
             await expect(events.locator("pre")).to_contain_text(f'"balance":{OPENING - 300}')
             await shot(page, "http-docs")
+            await page.fill("#token", site.issuer.token("zoë"))
+            await expect(page.locator("form :is(pre, [role=status]):not(:empty)")).to_have_count(0)
+            await events.get_by_text("Follow").click()
+            await expect(events.locator("[data-state=open]")).to_contain_text("zoë")
+            for caller in ("m", "zoë"):
+                await asyncio.to_thread(gateway.pay, caller, "after", 1)
+            await expect(events.locator("pre")).to_have_text(re.compile(r'^Booked {[^}]*"zoë"[^}]*}\s*$'))
 
-    with chromium_running() as chromium:
-        chromium.run(story(chromium))
+    chromium.run(story())
+
+
+def test_its_page_the_console_and_doctor_notice_a_stopped_gateway(site, gateways, chromium):
+    async def story():
+        async with (
+            chromium.page(f"{first.url}/docs") as docs,
+            chromium.page(site.cluster.console) as console,
+        ):
+            await docs.fill("#token", site.issuer.token("s"))
+            await docs.locator("#events").get_by_text("Follow").click()
+            stream = docs.locator("#events").get_by_role("status")
+            state = console.get_by_role("row").filter(has_text="gateway").locator(".badge")
+            await expect(stream).to_have_attribute("data-state", "open")
+            await expect(state).to_have_text("up")
+            for one in gateways:
+                one.process.send_signal(signal.SIGSTOP)
+            try:
+                await expect(stream).to_have_attribute("data-state", "waiting")
+                await expect(state).to_have_text("down")
+                await expect(console.locator(".notice.failed")).to_contain_text("schema forget api")
+                assert await asyncio.to_thread(gateway_findings, site) == ["gateway_down"]
+                await shot(docs, "http-docs-stopped")
+                await shot(console, "gateway-down")
+            finally:
+                for one in gateways:
+                    one.process.send_signal(signal.SIGCONT)
+            await expect(stream).to_have_attribute("data-state", "open")
+            await expect(state).to_have_text("up")
+            assert await asyncio.to_thread(gateway_findings, site) == ["gateways_run"]
+            first.kill()
+            try:
+                await expect(stream).to_have_attribute("data-state", "waiting")
+                await asyncio.to_thread(repeated, lambda: second.pay("s", "meanwhile"))
+            finally:
+                first.start()
+                await asyncio.to_thread(first.ready)
+            await expect(docs.locator("#events pre")).to_contain_text("meanwhile")
+
+    first, second = gateways
+    chromium.run(story())
 
 
 def test_changed_code_waits_until_the_service_reads_its_commands(site, gateway, tmp_path):
@@ -287,6 +345,9 @@ def test_a_stream_is_refused_in_front_of_an_event_that_the_gateway_cannot_read(s
         assert problem(answer) == (410, "cannot_resume")
     other.kill()
     site.cluster.ask_here("schema", "forget", "other")
+    assert [
+        one.name for one in Admin(Connection.from_directory(site.cluster.directory)).leader().gateways
+    ] == ["api"]
 
 
 def test_a_process_that_drains_ends_its_streams_and_still_answers(gateways):

@@ -97,6 +97,13 @@ SILENT_LOGS = tuple(LogProbe(address=f"n{node}:1", problem=Problem.SILENT, error
 BEHIND = {"runs": ((0, 5000),)}
 CASES = {
     "healthy": (observed(), []),
+    "gateway": (observed({"gateways": [{"name": "api", "silent_ns": 10**9}]}), []),
+    "silent gateway": (observed({"gateways": [{"name": "api", "silent_ns": 6 * 10**9}]}), ["gateway_down"]),
+    "gateway before its first report": (observed({"gateways": [{"name": "api"}]}), ["gateway_unheard"]),
+    "gateway in a copy": (
+        observed({"gateways": [{"name": "api"}], "retention": {"are_gateways_off": True}}),
+        [],
+    ),
     "firewall before the log": (observed(logs=SILENT_LOGS), ["log_unreachable"]),
     "cut off": (observed({"members": members(is_alive=False)}), ["member_cut_off"]),
     "learner": (observed({"members": members(role="learner")}), []),

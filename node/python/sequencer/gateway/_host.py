@@ -46,7 +46,7 @@ from sequencer.gateway._services import LeaderServices
 from sequencer.gateway._settings import GatewaySettings, group_id
 from sequencer.gateway._snapshots import GatewaySnapshots, Reference, Start
 from sequencer.gateway._states import GatewayState
-from sequencer.gateway._trouble import keep_reporting
+from sequencer.hosting.gateway_reports import keep_reporting
 from sequencer.hosting.intervals import AFTER_CHANGE_NS
 from sequencer.hosting.uploads import Uploads
 from sequencer.state_machine import Input
@@ -286,7 +286,9 @@ class GatewayHost:
                 self.spawn(self._keep_time()),
                 self.spawn(self._lifeline.keep()),
                 self.spawn(self._snapshots.keep_uploading()),
-                self.spawn(keep_reporting(self._client, self.settings, self._trouble)),
+                self.spawn(
+                    keep_reporting(self._client, self.settings.group, self.settings.name, self._trouble)
+                ),
             ]
             stop = self.spawn(self._await_stop(stopping))
             await self._ended

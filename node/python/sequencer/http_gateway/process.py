@@ -20,6 +20,7 @@ from sequencer._system._platform import HAS_SHORTCUTS
 from sequencer._system._stop_requests import stop_requests
 from sequencer.client import Client
 from sequencer.errors import ConfigError, NotAuthorizedError, StartError
+from sequencer.hosting.gateway_reports import keep_reporting
 from sequencer.http_gateway.app import Gateway
 from sequencer.http_gateway.cluster import Cluster
 from sequencer.http_gateway.routes import Route, commands_of, gateway_part, load_routes
@@ -106,7 +107,9 @@ class HttpProcess:
             helpers.extend(map(group.create_task, (cluster.keep(), gateway.events.follow())))
             while not (tokens.is_ready and gateway.events.is_ready):  # noqa: ASYNC110  # only at the start
                 await asyncio.sleep(0.02)
-            await server.serve([self._listen()])
+            listener = self._listen()
+            helpers.append(group.create_task(keep_reporting(client, name, "http")))
+            await server.serve([listener])
 
         try:
             with stop_requests(lambda _: stopping.set(), stdin=stdin):

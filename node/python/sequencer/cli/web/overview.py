@@ -8,7 +8,7 @@ from sequencer.cli.web.rendering import render
 from sequencer.cli.web.source import Source
 from sequencer.errors import SequencerError
 from sequencer.monitoring import Verdict
-from sequencer.node.gateway_status import GatewayTrouble
+from sequencer.monitoring.doctor._gateways import gateway_state
 
 _CLIENTS = ("client", "clients")
 Program = tuple[str, str]
@@ -36,10 +36,11 @@ def programs(source: Source, _: Address) -> str:
         if not _is_secondary(source):
             raise
         return render("waiting")
-    parts = source.types().catalogue.parts
-    gateways: dict[str, list[GatewayTrouble]] = {one.name: [] for one in parts if one.kind == "gateway"}
-    for trouble in report.troubled_gateways:
-        gateways.setdefault(trouble.group, []).append(trouble)
+    gateways = {one.name: "unknown" for one in source.types().catalogue.parts if one.kind == "gateway"}
+    if (leader := source.status().leader) is not None:
+        gateways |= {one.name: gateway_state(leader, one) for one in leader.gateways or ()}
+    for trouble in sorted(report.troubled_gateways, key=lambda one: bool(one.halt)):
+        gateways[trouble.group] = "halted" if trouble.halt else "cannot save"
     return render(
         "programs",
         report=report,

@@ -20,6 +20,7 @@ from sequencer.monitoring.doctor._clocks import judge_clocks
 from sequencer.monitoring.doctor._connection import judge_connection, judge_secondary
 from sequencer.monitoring.doctor._disks import judge_disks
 from sequencer.monitoring.doctor._findings import Check, Diagnosis, Finding, Verdict
+from sequencer.monitoring.doctor._gateways import judge_gateways
 from sequencer.monitoring.doctor._observations import Observations, Thresholds
 from sequencer.monitoring.doctor._probes import observe
 from sequencer.monitoring.doctor._readers import judge_reader_health
@@ -36,7 +37,7 @@ _JUDGES: Mapping[Check, Callable[[Observations], Iterable[Finding]]] = {
     Check.CLOCKS: judge_clocks,
     Check.DISKS: judge_disks,
     Check.STORES: judge_stores,
-    Check.SERVICES: judge_service_health,
+    Check.SERVICES: lambda seen: (*judge_service_health(seen), *judge_gateways(seen)),
     Check.READERS: judge_reader_health,
 }
 
