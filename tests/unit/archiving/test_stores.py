@@ -433,7 +433,9 @@ def test_the_delay_includes_the_upload(backup, monkeypatch):
     assert 7 < clock.monotonic() - began_s < 9
 
 
-def test_the_state_of_the_core_is_stored_an_hour_after_news_and_daily_without(backup):
+def test_the_state_of_the_core_is_stored_an_hour_after_news_and_daily_without(tmp_path):
+    # In a later version, each jump of the time would put up a fence, which is news.
+    backup = Backup(tmp_path, cluster_version=5)
     cluster = backup.cluster
     body = service_body(name="clock", version=1, hold_bytes=0, tick_ns=10**9, agree=1)
     cluster.requester.command(FrameKind.SERVICE_REGISTRATION, body, source_id=7)

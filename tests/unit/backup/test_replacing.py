@@ -61,6 +61,16 @@ class Old:
         options = {"is_replacement": True, "source": self.cluster.connection.cluster} | options
         return restore_cluster(stores, cluster=cluster, **options)
 
+    def close(self):
+        """Begin a replacement that ends once the stores have the closing frame, and return its UUID."""
+        by = str(uuid4())
+        for url in self.urls:
+            store = ObjectStore(url, environment=self.cluster.environment)
+            replace_cluster(store, self.cluster.connection.cluster, by=by)
+        self.cluster.run_until(lambda: self.is_closed)
+        self.wait_until_stored(self.cluster.status().retention.closed_at)
+        return by
+
     def activate(self, urls=None, skipped=(), **changes):
         connection = dataclasses.replace(self._connection(self.urls if urls is None else urls), **changes)
         return Admin(connection, self.cluster.environment).backup.activate(skipped=skipped)
@@ -132,7 +142,45 @@ def test_only_the_word_of_a_person_and_the_time_limit_together_replace_a_silent_
     expect(describe_losses(origin)[0])
     old.archive()
     old.cluster.run_until(lambda: old.is_closed)
-    assert old.activate().replacement == NEW
+
+
+def files(folder):
+    return {one: one.read_bytes() for one in folder.rglob("*") if one.is_file()}
+
+
+def refused_activation(old):
+    with expect_error(ConfigError) as raised:
+        old.activate()
+    assert old.is_closed
+    problem = problem_of(raised.value)
+    assert (problem.code, problem.facts["replacement"]) == ("replacement_finished", NEW)
+    return problem
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+def test_a_finished_replacement_cannot_be_withdrawn_and_the_way_back_replaces_it(old, tmp_path, is_damaged):
+    at = old.publish()
+    first, _ = old.restore()
+    old.program.kill()
+    for record in tmp_path.rglob("replaced.json") if is_damaged else ():
+        record.write_bytes(b"damaged")
+    before = files(tmp_path)
+    step = refused_activation(old).steps[-1]
+    assert files(tmp_path) == before
+    assert (step.command, step.arguments[:3]) == ("backup restore", ("--cluster", NEW, "--replace"))
+    back, snapshot = old.restore(str(uuid4()), source=NEW, assume_dead=True)
+    assert (back.mode, back.position, first.position > at) == ("replacement", first.start, True)
+    assert not CoreState(snapshot).are_gateways_off
+
+
+def test_a_damaged_record_of_an_unfinished_replacement_is_withdrawn(old, tmp_path):
+    unfinished(old)
+    for record in tmp_path.rglob("replaced.json"):
+        record.write_bytes(b"damaged")
+    old.activate()
+    old.publish()
+    with pytest.raises(ConfigError):
+        old.restore(assume_dead=True)
 
 
 def test_a_replacement_that_fails_after_the_closing_says_so_and_the_cluster_opens_again(old):
@@ -169,7 +217,7 @@ def test_a_replacement_that_fails_after_the_closing_says_so_and_the_cluster_open
 
 def test_a_withdrawn_replacement_never_begins_and_closes_nothing(old):
     unfinished(old)
-    assert old.activate().replacement is None
+    old.activate()
     old.archive()
     with expect_error(ConfigError):
         old.restore(assume_dead=True)
@@ -184,7 +232,7 @@ def test_a_withdrawal_ends_a_replacement_that_waits(old):
 
 
 def test_a_closing_frame_from_before_a_reopening_proves_nothing(old):
-    old.restore()
+    old.close()
     old.program.kill()
     old.activate()
     at, second = old.publish(), str(uuid4())
@@ -204,6 +252,12 @@ def test_a_store_that_the_log_names_is_left_out_only_on_request(old, tmp_path):
     old.restore(str(uuid4()), urls=[one], is_replacement=False, is_drill=True)
     origin, _ = old.restore(urls=[one], skipped=[store_name(two)])
     assert (origin.is_ancestor_closed, origin.skipped) == (True, (store_name(two),))
+
+
+def test_an_activation_leaves_a_store_out_only_on_request(old, tmp_path):
+    one, two = old.urls
+    old.cluster.run_until(lambda: len(old.cluster.status().retention.stores) == 2)
+    old.close()
     for urls in ([], [one], [one, two, str(tmp_path / "typo")]):
         with pytest.raises(ConfigError, match="--store"):
             old.activate(urls)
@@ -279,12 +333,12 @@ def test_an_interrupted_activation_has_noted_a_closing_frame_that_came_after_its
         old.restore(str(uuid4()), wait_s=1)
 
 
-def test_an_activation_names_a_replacement_that_has_finished_since_its_check(old, monkeypatch):
+def test_an_activation_refuses_a_replacement_that_has_finished_since_its_check(old, monkeypatch):
     close_for_a_deletion(old)
     store_the_closing_frame(old)
     prepare = StoredActivation.prepare
     monkeypatch.setattr(StoredActivation, "prepare", lambda self: (prepare(self), old.restore())[0])
-    assert old.activate().replacement == NEW
+    refused_activation(old)
 
 
 def test_the_activation_of_an_open_cluster_undoes_no_later_closing_frame(old, monkeypatch):
@@ -297,7 +351,7 @@ def test_the_activation_of_an_open_cluster_undoes_no_later_closing_frame(old, mo
 
 def test_a_skipped_store_that_returns_with_its_record_closes_the_cluster_again(old):
     one, two = old.urls
-    old.restore()
+    old.close()
     with outage(Path(two)):
         old.activate([one], skipped=[two])
         old.cluster.run(10)
@@ -310,7 +364,7 @@ def test_a_skipped_store_that_returns_with_its_record_closes_the_cluster_again(o
 
 def test_a_store_that_only_the_activation_has_skipped_keeps_the_cluster_closed(old):
     one, two = old.urls
-    old.restore()
+    old.close()
     for _ in range(2):
         old.activate([one], skipped=[two])
         old.cluster.run_until(lambda: old.is_closed)
@@ -323,7 +377,7 @@ def refuse(*_):
 
 def test_an_archiver_that_can_store_nothing_closes_the_cluster_after_each_activation(old, monkeypatch):
     one, two = old.urls
-    old.restore()
+    old.close()
     monkeypatch.setattr(LogArchive, "save", refuse)
     for _ in range(3):
         old.activate([one], skipped=[two])
@@ -336,7 +390,7 @@ def test_an_archiver_that_can_store_nothing_closes_the_cluster_after_each_activa
 
 def test_an_opening_at_the_end_of_a_quiet_log_counts_once_a_store_takes_the_log_again(old, monkeypatch):
     one, two = old.urls
-    old.restore()
+    old.close()
     monkeypatch.setattr(LogArchive, "save", refuse)
     old.activate([one], skipped=[two])
     old.cluster.run_until(lambda: old.is_closed)
@@ -354,7 +408,7 @@ def test_doctor_finds_an_open_cluster_that_a_store_calls_replaced_and_both_of_it
         return "replaced_but_open" in old.diagnose(old.urls)
 
     one, two = old.urls
-    old.restore()
+    old.close()
     assert not is_found()
     old.program.kill()
     old.activate([one], skipped=[two])
@@ -391,8 +445,8 @@ def test_a_replacement_says_that_a_skipped_store_may_hide_an_activation(old):
 
 def test_a_record_that_returns_between_two_looks_closes_the_cluster_again(old):
     stores = [ObjectStore(url, environment=old.cluster.environment) for url in old.urls]
-    old.restore()
+    first = old.close()
     old.activate()
     for store in stores:
-        replace_cluster(store, old.cluster.connection.cluster, by=NEW)
+        replace_cluster(store, old.cluster.connection.cluster, by=first)
     old.cluster.run_until(lambda: old.is_closed)

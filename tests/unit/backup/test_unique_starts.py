@@ -13,7 +13,7 @@ from sequencer._native import CoreState
 from sequencer._problems import problem_of
 from sequencer.backup import CoreStates, LogArchive, Origin, StoredActivation, replacement_of, restore_cluster
 from sequencer.backup._origin import create_origin
-from sequencer.errors import ConfigError
+from sequencer.errors import ConfigError, TimedOutError
 from sequencer.object_store import new_key
 from sequencer.types import Position, Term
 from support.environment import ManualClock
@@ -267,10 +267,12 @@ def test_a_store_that_forbids_deletion_lets_a_cluster_be_replaced_and_opened_aga
     stores.memories[0].forbids_deletion = True
     for _ in range(3):
         cluster = stores.name()
-        restore_cluster(stores.both, cluster=cluster, source=OLD, **DEAD)
+        with pytest.raises(TimedOutError):
+            restore_cluster(stores.both, cluster=cluster, source=OLD, is_replacement=True, wait_s=0)
         assert [replacement_of(store, OLD) for store in stores.both] == [cluster] * 2
-        with pytest.raises(ConfigError) as raised:
-            stores.restore(**DEAD)
-        assert problem_of(raised.value).code == "not_replaceable"
-        assert StoredActivation(stores.both, OLD, stores.log.end).prepare() == cluster
+        StoredActivation(stores.both, OLD, stores.log.end).prepare()
         assert [replacement_of(store, OLD) for store in stores.both] == [None] * 2
+    stores.restore(**DEAD)
+    with pytest.raises(ConfigError) as raised:
+        stores.restore(**DEAD)
+    assert problem_of(raised.value).code == "not_replaceable"

@@ -195,7 +195,6 @@ def test_a_replacement_that_failed_at_its_last_step_is_repeated(backup, stored, 
         assert restore(backup, "new", *REPLACE)[0] == ExitCode.FAILED
     code, said = restore(backup, "other", *REPLACE, "-o", "json")
     assert (code, problem_in(said)["code"]) == (ExitCode.CONFIGURATION, "not_replaceable")
-    assert problem_in(said)["steps"][-1]["command"] == "backup activate"
     code, said = restore(backup, "new", *REPLACE, "-o", "json")
     assert code == ExitCode.OK
     assert json.loads(said)["cluster"] in next(stored.directory.rglob("replaced.json")).read_text()

@@ -66,7 +66,8 @@ impl Core {
     /// Handles one request. The frames that it appends leave the node with the next [`crate::Event::Flush`].
     pub fn request(&mut self, request: &Request<'_>, now: Now) -> Answer {
         let is_leading = self.check_leading();
-        let result = is_leading.and_then(|()| self.rule_on(request, now));
+        let result =
+            is_leading.and_then(|()| self.fence_silence(now)).and_then(|()| self.rule_on(request, now));
         // Answers that do not depend on the ledger may be sent at once.
         let after = match &result {
             Ok(Outcome::Repeat { .. }) if mutations::is_active(Bug::AnswerFromOverlay) => Position(0),
@@ -155,13 +156,14 @@ impl Core {
         self.commit > self.term_start
     }
 
-    /// Checks that no other cluster has replaced this one, before an output or a tick. The replacement answers all open inputs itself.
+    /// Checks that no other cluster has replaced this one, or may have, before an output or a tick. The replacement answers all open inputs itself.
     #[inline]
     pub(crate) fn check_open(&self) -> Result<(), Refusal> {
         if self.ledger.retention.is_replaced() && !mutations::is_active(Bug::AnswerWhenReplaced) {
             return Err(Refusal::Closed);
         }
-        Ok(())
+        // An output never waits: its replica may have to report about the stores on the same connection.
+        self.ledger.fence().map_or(Ok(()), |_| Err(Refusal::Fenced))
     }
 
     /// Checks that no other cluster has replaced this one, before an order about versions. The replacement would lack that order.

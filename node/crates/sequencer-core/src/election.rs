@@ -169,9 +169,13 @@ impl Core {
             peer.start_leadership(self.term_start, now.monotonic_ns);
         }
         self.set_role(Role::Leader, effects);
-        self.append_new_term(now);
+        let is_fence_due = self.follows_silence();
+        // Only the fence may end a silence: a crash can leave the first frame without the second.
+        let timestamp_ns = if is_fence_due { self.last_frame_ns } else { self.clock.stamp(now) };
+        self.append_new_term(timestamp_ns);
         self.record_restore(now);
         self.start_leadership();
+        self.wake(is_fence_due, now);
         self.begin_new_cluster(now);
         self.round += 1;
         self.heartbeat_deadline_ns = now.monotonic_ns + self.config.heartbeat_ns;
@@ -182,11 +186,10 @@ impl Core {
         self.write_pending(effects);
     }
 
-    fn append_new_term(&mut self, now: Now) {
+    fn append_new_term(&mut self, timestamp_ns: u64) {
         let previous = self.terms.last_term();
         let at = self.log.end();
         let frame = NewTerm { term: self.term, previous, leader: self.config.id };
-        let timestamp_ns = self.clock.stamp(now);
         let room = self.log.reserve(NEW_TERM_FRAME_BYTES, self.written);
         let bytes =
             encode_new_term(room, at, frame, timestamp_ns).expect("a block has room for a new-term frame");

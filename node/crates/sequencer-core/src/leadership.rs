@@ -5,7 +5,7 @@
 //! 3. A vacant role is granted to the session of the group that has been open longest. If the last holder closed its session or was silent for its whole
 //!    timeout, it is no longer active, and the role is granted at once. Otherwise the role is granted after that timeout, counted both from the vacancy and
 //!    from the start of this leader. A holder that reopens its session gets the role back at once (`admission::sessions`).
-//! 4. While the log is silent, the leader appends `ticks`, unless the cluster is closed.
+//! 4. While the log is silent, the leader appends `ticks`, unless the cluster is closed or fenced.
 //! 5. When a switch is not decided by its deadline, the leader makes it void (`admission::conversion`).
 //!
 //! This state is not in the log, so it must not affect the meaning of a frame. It only decides which frames a leader appends.
@@ -40,7 +40,8 @@ const CLOSES_MAX: usize = 64;
 #[derive(Debug, Default)]
 pub(crate) struct Leadership {
     /// Log time at which this leadership started.
-    started_ns: u64,
+    pub(crate) started_ns: u64,
+    pub(crate) wakefulness: crate::fence::Wakefulness,
     /// Slot where the next scan for timeouts starts.
     cursor: usize,
     /// Votes on outputs that are not admitted yet, by service, epoch and output sequence.
@@ -147,15 +148,16 @@ impl Leadership {
 impl Core {
     /// Starts a leadership. The timeouts of all sessions restart.
     pub(crate) fn start_leadership(&mut self) {
-        self.leadership.start(self.last_frame_ns);
+        let now_ns = self.clock.last_ns();
+        self.leadership.start(now_ns);
         if !mutations::is_active(Bug::KeepTimeoutsOnElection) {
-            self.ledger.sessions.hear_all(self.last_frame_ns);
+            self.ledger.sessions.hear_all(now_ns);
         }
     }
 
     /// Appends the frames that a leader adds without a request. Runs with each heartbeat, once the leader may append.
     pub(crate) fn keep_house(&mut self, now: Now) {
-        if !self.is_ready() || self.transfer.is_some() {
+        if self.fence_silence(now).is_err() || !self.is_ready() || self.transfer.is_some() {
             return;
         }
         self.record_identities(now);
@@ -167,7 +169,8 @@ impl Core {
 
     fn close_silent_sessions(&mut self, now: Now) {
         let slots = self.ledger.sessions.slots();
-        if slots == 0 {
+        // At a new fence, keep-alives wait behind the messages of their sessions.
+        if slots == 0 || self.awaits_stores() {
             return;
         }
         let now_ns = self.clock.stamp(now);
@@ -220,7 +223,8 @@ impl Core {
 
     /// Grants a vacant role to a session. Returns false if there is no room for the frame, or if no gateway may become active.
     pub(crate) fn grant_role(&mut self, group: u32, session: u32, now: Now) -> bool {
-        if self.ledger.retention().are_gateways_off() && !mutations::is_active(Bug::WriteWhenReplaced) {
+        let is_off = self.ledger.retention().are_gateways_off() || self.ledger.fence().is_some();
+        if is_off && !mutations::is_active(Bug::WriteWhenReplaced) {
             return false;
         }
         let Some(slot) = self.ledger.sessions.find(session) else { return true };

@@ -18,6 +18,7 @@ use sequencer_wire::{
 mod builds;
 mod catalogue;
 mod codec;
+mod fence;
 mod groups;
 mod journal;
 mod members;
@@ -38,6 +39,7 @@ pub use self::catalogue::CataloguePage;
 pub(crate) use self::catalogue::{CATALOGUE_BYTES_MAX, NOBODY, PART_BYTES_MAX, PARTS_MAX, part_key};
 pub use self::codec::SnapshotError;
 pub(crate) use self::codec::{decode_snapshot, encode_snapshot};
+pub use self::fence::Fence;
 pub use self::groups::{GROUP_SESSIONS_MAX, Group};
 use self::journal::{Before, Journal};
 pub use self::readers::{READER_SKIPS_MAX, READERS_MAX, ReaderEntry};
@@ -78,6 +80,7 @@ pub struct Ledger {
     /// Increases whenever the list changes, including when a change is undone.
     members_version: u64,
     version: ClusterVersion,
+    fence: Option<Fence>,
     journal: Journal,
     /// Frames that contradict the frames before them, which only a bug in a leader can cause. They were applied as far as possible.
     oddities: u64,
@@ -107,6 +110,7 @@ impl Ledger {
             members_end: Position::START,
             members_version: 0,
             version: ClusterVersion::FIRST,
+            fence: None,
             journal: Journal::default(),
             oddities: 0,
         }
@@ -387,6 +391,7 @@ impl Ledger {
         origin: Option<&RestoreRecord<'_>>,
     ) {
         self.members = None;
+        self.fence = None;
         self.members_end = Position::START;
         let archived = self.retention.archive_end().map(|_| start);
         let mut restores = std::mem::take(&mut self.retention.restores);

@@ -18,6 +18,7 @@ mod core;
 mod effect;
 mod election;
 mod event;
+mod fence;
 mod follower;
 mod leader;
 mod leadership;
@@ -44,13 +45,14 @@ pub use crate::control_frames::{Admitted, Proposal};
 pub use crate::core::Core;
 pub use crate::effect::{Effect, Effects, FrameSource, Outgoing};
 pub use crate::event::{Event, Now};
-pub use crate::ledger::Expected;
+pub use crate::fence::SILENCE_NS;
 pub use crate::ledger::{
     Base, GROUP_SESSIONS_MAX, Group, HISTORY_MAX, Holder, Ledger, ObjectionEntry, PINS_MAX, PendingSwitch,
     Pin, Restore, Retention, SCHEMA_ID_MAX, STORES_MAX, SWITCHES_MAX, ServiceProgress, ServiceState,
     SnapshotError, StoreHold, Switch, SwitchEntry, SwitchOutcome, Versions, WINDOW, Withdrawn,
 };
 pub use crate::ledger::{BuildEntry, CataloguePage, READER_SKIPS_MAX, READERS_MAX, ReaderEntry};
+pub use crate::ledger::{Expected, Fence};
 pub use crate::log_buffer::{LogBuffer, Slices};
 pub use crate::log_clock::{CLOCK_SKEW_NS_MAX, LogClock};
 pub use crate::membership::PeerRefusal;

@@ -30,12 +30,17 @@ pub enum Refusal {
     )]
     LogFull,
 
+    #[error(
+        "this cluster has stood still, and waits until its stores confirm that no other one has replaced it; start its archiver, and see `sequencer status`"
+    )]
+    Fenced,
+    #[error("the report about the stores is older than the fence, or than 10 s; read the stores again")]
+    ReportOutdated,
+
     // Another cluster takes the requests.
     #[error("another cluster was restored from the log of this one, and replaces it; connect to that one")]
     Replaced,
-    #[error(
-        "another cluster replaces this one, which admits no outputs unless `sequencer backup activate` opens it again"
-    )]
+    #[error("another cluster replaces this one, which admits no outputs")]
     Closed,
     #[error("this cluster is a drill, which can never be activated; restore a copy or a replacement instead")]
     Drill,
@@ -203,7 +208,7 @@ pub enum Refusal {
     )]
     TooManyReaders { limit: usize },
     #[error(
-        "this cluster is a restored copy, or was replaced, so no reader is active; `sequencer backup activate` changes that"
+        "this cluster is a restored copy, is fenced, or was replaced, so no reader is active; `sequencer status` has the next step"
     )]
     ReadersOff,
     #[error(
@@ -313,6 +318,8 @@ impl Refusal {
                 | Self::HandingOver { .. }
                 | Self::Backpressure { .. }
                 | Self::LogFull
+                | Self::Fenced
+                | Self::ReportOutdated
                 | Self::Closed
                 | Self::TooManySessions { .. }
                 | Self::NotActive { .. }

@@ -152,6 +152,14 @@ impl<D: Disk> Replica<D> {
         self.core.note_timer(service, applied, due_ns);
     }
 
+    /// See [`Core::check_current`].
+    ///
+    /// # Errors
+    /// [`Refusal`] when the cluster is fenced or closed.
+    pub fn check_current(&mut self, now: Now) -> Result<(), Refusal> {
+        self.core.check_current(now)
+    }
+
     /// See [`Core::tick_for_query`].
     pub fn tick_for_query(&mut self, now: Now) -> Position {
         self.core.tick_for_query(now)

@@ -58,7 +58,7 @@ pub use record::{
     SwitchMethod, SwitchRecord, Variant, Void, VoidReason, Withdrawal,
 };
 pub use record::{Build, Declared, DeclaredEntry, PartKind, SchemaReleased, Undeclared};
-pub use record::{Expectation, ServiceStart};
+pub use record::{Expectation, FenceReport, ServiceStart};
 pub use record::{
     Lookup, OrderKind, READER_DATA_BYTES_MAX, READER_NAME_BYTES_MAX, ReaderCursor, ReaderOrder, ReaderState,
     group_id,

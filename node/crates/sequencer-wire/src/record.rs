@@ -28,7 +28,7 @@ pub use self::readers::{
 };
 pub use self::request::{Continuation, GatewayTrouble, Lookup, NamedRequest, ServiceName};
 pub use self::starts::{Expectation, ServiceStart};
-pub use self::stores::{RestoreMode, RestoreRecord, StoreName, Stored};
+pub use self::stores::{FenceReport, RestoreMode, RestoreRecord, StoreName, Stored};
 pub use self::switches::{
     ActiveImage, Converted, ExportPart, ExportPlace, ExportPurpose, ExportWanted, Exported, Objection,
     SchemaLimit, SwitchKind, SwitchMethod, SwitchRecord, Void, VoidReason, Withdrawal,
@@ -106,6 +106,10 @@ named! {
         ExpectationWithdrawn "expectation_withdrawn" since 4, Carrier::Typed(21);
         /// A build of a service, reader or gateway begins to answer.
         Build(body: Build<'a>) "build" since 5, Carrier::Typed(24);
+        /// The site has stood still, so another one may have replaced it. Only the leader writes this record.
+        Fenced "fenced" since 6, Carrier::Typed(25);
+        /// No store names a replacement, so the cluster acts again.
+        FenceLifted(body: FenceReport<'a>) "fence_lifted" since 6, Carrier::Typed(26);
         /// A typed record that this release cannot decode. Readers skip it.
         Unknown(body: RecordEnvelope<'a>) "unknown_record" since 2,
             Carrier::Reserved(FrameKind::ClusterVersion, "version 0, with an envelope of any other type");

@@ -5,6 +5,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+import msgspec
+
 from sequencer.admin._log import Appended
 from sequencer.errors import ConfigError, FailedError, RejectedError, UnavailableError
 from sequencer.types import FrameKind, Position
@@ -12,6 +14,7 @@ from sequencer.types import FrameKind, Position
 if TYPE_CHECKING:
     from sequencer.admin._admin import Admin
     from sequencer.backup import BackupStores
+    from sequencer.backup._fence import FenceFacts
 
 _LATE_CLOSING_S = 2.0
 """Time in which an archiver that has read the record of a replacement just before its deletion closes the cluster."""
@@ -23,11 +26,9 @@ class Activation:
 
     Attributes:
         frame: The frame that lets the gateways become active.
-        replacement: UUID of a cluster that has replaced this one, and may still act; None without one.
     """
 
     frame: Appended
-    replacement: str | None = None
 
 
 class BackupAdmin:
@@ -75,21 +76,22 @@ class BackupAdmin:
         return self._admin.log.send(FrameKind.CLUSTER_VERSION, store_body("store_released", name))
 
     def activate(self, *, skipped: Collection[str] = ()) -> Activation:
-        """Let the gateways of a restored copy become active, or open a replaced cluster again. It can be repeated.
+        """Let a cluster act: a restored copy, a fenced one, or one whose replacement has not finished. Idempotent.
 
         The connection must name all stores of the cluster. For a copy, they must show no other cluster with its
-        positions. For a replaced cluster, the record of the replacement is deleted there, and a replacement that has
-        not finished can never begin.
+        positions. An unfinished replacement is withdrawn there, and can never begin. If the cluster is fenced, the log
+        records which stores were skipped.
 
         Args:
             skipped: URLs of the stores that a person has given up.
 
         Raises:
             ConfigError: A store is missing, or does not know the cluster; or the cluster is a drill, or shares its
-                positions with another one. Nothing was changed.
+                positions with another one, or its replacement has finished. Nothing was changed.
         """
         from sequencer._records._bodies import activating_bodies
         from sequencer.backup import StoredActivation, without_skipped
+        from sequencer.backup._fence import fence_report
         from sequencer.object_store import ObjectStore
 
         connection, log = self._admin.resolved(), self._admin.log
@@ -102,18 +104,29 @@ class BackupAdmin:
         urls = without_skipped(connection.stores, skipped)
         stores = [ObjectStore(url, environment=self._admin.environment) for url in urls]
         stored = StoredActivation(stores, connection.cluster, log.end(), skipped)
-        replacement, (opening, gateways_on) = stored.prepare(), activating_bodies()
+        if not stored.is_replaced and (fence := self._fence()) is not None:
+            fence_report(fence, stores, connection.cluster, skipped)
+        stored.prepare()
+        opening, gateways_on = activating_bodies()
         end = self._end_if_closed()
         if end is None and stored.is_replaced:
             self._admin.environment.clock.sleep(_LATE_CLOSING_S)
             end = self._end_if_closed()
         if end is not None:
-            replacement = stored.prepare_opening(end) or replacement
+            stored.prepare_opening(end)
             if (opened_at := log.send(FrameKind.RETENTION, opening).position) is not None:
                 # Without the leader's status, or beside a second activation, the closing frame may be a later one.
                 stored.note_reopening(opened_at)
-        frame = log.send(FrameKind.RETENTION, gateways_on)
-        return Activation(frame=frame, replacement=replacement)
+        if (fence := self._fence()) is not None:
+            log.send(FrameKind.CLUSTER_VERSION, fence_report(fence, stores, connection.cluster, skipped))
+        return Activation(frame=log.send(FrameKind.RETENTION, gateways_on))
+
+    def _fence(self) -> "FenceFacts | None":
+        """Return the leader's facts if the cluster is fenced."""
+        from sequencer.backup._fence import FenceFacts
+
+        found = self._admin.log.lookup("fence", "")
+        return None if found is None or found["fence"] is None else msgspec.convert(found, FenceFacts)
 
     def _end_if_closed(self) -> Position | None:
         """Return a position behind the closing frame; None if the leader says that the cluster is open."""

@@ -19,10 +19,12 @@ from sequencer.archiving.monitoring import BackupMonitor, serve_backup
 from sequencer.backup import LogArchive, store_name
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import ConfigError, SequencerError
+from sequencer.hosting.fence import FenceWatch
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 
 _TURN_S: Final = 0.1
+_FENCE_EVERY_S: Final = 1.0
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -76,6 +78,8 @@ class ArchiverProcess:
             report_bytes=settings.report_bytes,
             takes_over=settings.takes_over,
         )
+        self._fence = FenceWatch(self._reports.send, stores, cluster, environment, every_s=_FENCE_EVERY_S)
+        self._fence.wake()
         self.archivers = [
             Archiver(
                 admin.log_client(),
@@ -121,7 +125,7 @@ class ArchiverProcess:
         self.report()
 
     def report(self) -> None:
-        """Keep the status current, start repairs, and tell the cluster how much of its log each store has.
+        """Keep the status current, start repairs, lift a fence, and tell the cluster how much of its log each store has.
 
         Raises:
             NotAuthorizedError, ConfigError: Every store refuses the access.
@@ -139,6 +143,7 @@ class ArchiverProcess:
             mender.turn()
         for returning in self._returning:
             returning.turn()
+        self._fence.turn()
         copies = (archiver.copied for archiver in self.archivers)
         position = min(Position(0) if copied is None else copied.end for copied in copies)
         self._reports.turn(position, _TURN_S, replaced_by=replacement, stores=self._menders)

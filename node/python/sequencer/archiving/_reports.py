@@ -86,6 +86,7 @@ class ArchiveReports:
         self._report_bytes = report_bytes
         self._turns = 0
         self._asked: dict[int, tuple[_Topic, Callable[[_Reply], None]]] = {}
+        self._sent: dict[int, Callable[[_Reply], None]] = {}
         self._has_names = True
         self._holds = defaultdict[str, _Hold](_Hold)
         self._shared = _Hold()
@@ -101,6 +102,10 @@ class ArchiveReports:
         """Return whether a store has its hold, or cannot get one. Without a leader, a follower has log to rescue."""
         hold = self._holds[store] if self._has_names else self._shared
         return hold.is_answered or self._has_warned or self._turns > _LEADERLESS_TURNS
+
+    def send(self, body: bytes, on_reply: Callable[[_Reply], None]) -> None:
+        """Send a `cluster_version` command for another part of the archiver. A later `turn` passes on the reply."""
+        self._sent[self._client.command(FrameKind.CLUSTER_VERSION, body)] = on_reply
 
     def turn(
         self,
@@ -141,6 +146,10 @@ class ArchiveReports:
                     self._note(*self._asked.pop(tag), msgspec.json.decode(answer, type=_Reply))
                 case ("answer_lost", tag) if tag in self._asked:
                     self._asked.pop(tag)[0].is_asked = False
+                case ("answer", tag, answer) if tag in self._sent:
+                    self._sent.pop(tag)(msgspec.json.decode(answer, type=_Reply))
+                case ("answer_lost", tag) if tag in self._sent:
+                    self._sent.pop(tag)({"is_retryable": True})
                 case ("disconnected", _, _, "not_authorized" as kind, message):
                     self._warn(f"{message} ({kind})")
                 case ("disconnected", _, _, "wrong_cluster" | "restored" | "unsupported_version", _):

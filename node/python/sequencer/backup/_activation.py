@@ -7,7 +7,7 @@ from sequencer.backup._replacement import (
     forget_replacement,
     holder_of,
     note_reopening,
-    withdraw_replacement,
+    require_withdrawable,
 )
 from sequencer.backup._restore_steps import existing_origin, last_state
 from sequencer.errors import ConfigError
@@ -28,7 +28,7 @@ class StoredActivation:
 
     Raises:
         ConfigError: A store is missing or does not know the cluster; or the cluster is a drill, or a copy whose
-            positions another cluster has too. `prepare` may raise this, too.
+            positions another cluster has too; or its replacement has finished. The methods may raise this, too.
         UnavailableError, NotAuthorizedError: A store does not answer. All methods may raise these.
     """
 
@@ -40,6 +40,8 @@ class StoredActivation:
         self.is_replaced = any([holder_of(store, cluster) for store in stores])  # noqa: C419  # all must answer
         if not stores:
             return
+        for store in self._stores:
+            require_withdrawable(store, cluster, withdraws=False)
         origin = existing_origin(stores, cluster)
         left_out = () if origin is None else origin.skipped
         for store in stores:
@@ -68,25 +70,27 @@ class StoredActivation:
         if (rival := self._family.rival(cluster, origin.start, end)) is not None:
             raise self._shared(rival)
 
-    def prepare(self) -> str | None:
-        """Change the stores; return the UUID of a cluster that has replaced this one, and may still act."""
+    def prepare(self) -> None:
+        """Change the stores."""
         if self._family is not None and not self._family.confirm(self._cluster, self._start):
             raise self._shared("a restore that has just begun")
-        return self.prepare_opening(self._end) if self.is_replaced else None
+        if self.is_replaced:
+            self.prepare_opening(self._end)
 
-    def prepare_opening(self, end: Position) -> str | None:
-        """Void the closing frames before a position, and end the replacement, if there is one. Return as `prepare`.
+    def prepare_opening(self, end: Position) -> None:
+        """Void the closing frames before a position, and withdraw the replacement, if there is one.
 
         Invariant: a cluster is opened only after this, with a position behind its closing frame. A replacement writes
         its record before it reads the notes, and this method does the reverse. So one of the two sees the other.
         """
         self.note_reopening(end)
         if not any(holder_of(store, self._cluster) for store in self._stores):
-            return None
-        finished = [withdraw_replacement(store, self._cluster) for store in self._stores]
+            return
+        # A restore creates its origin in the first store first. So if it has finished meanwhile, no record is ended.
+        for store in self._stores:
+            require_withdrawable(store, self._cluster, withdraws=True)
         for store in self._stores:
             forget_replacement(store, self._cluster)
-        return next(filter(None, finished), None)
 
     def note_reopening(self, end: Position) -> None:
         """Record that the closing frames before a position no longer count."""

@@ -9,7 +9,8 @@ The restore creates `replaced.json` in the folder of the ancestor. The ancestor'
 *closing frame*, after which the ancestor refuses all messages and grants its gateways no role. The restore waits until
 that frame is stored. So it has every message that the ancestor has acknowledged.
 
-A withdrawal deletes `replaced.json`. If the store forbids that, numbered records follow it, and the last one counts.
+Only an unfinished replacement can be withdrawn. That deletes `replaced.json`. If the store forbids that,
+numbered records follow it, and the last one counts.
 
 Invariants:
 
@@ -17,7 +18,8 @@ Invariants:
    that tried. If its restore is unfinished, the next one supersedes it (see `_origin`), and so does a withdrawal.
 2. A closing frame proves nothing once the cluster was opened again, and the stored log may end between the two. So an
    activation first notes the end of the log in `reopened`, and only closing frames from there on count.
-3. A damaged record admits no further replacement. A withdrawal ends it, like any other.
+3. A damaged record admits no further replacement. A withdrawal ends it, unless an origin shows a finished one.
+4. The record of a finished replacement stays for ever: that cluster may have acted.
 """
 
 import sys
@@ -31,7 +33,7 @@ import msgspec
 from sequencer._native import CoreState
 from sequencer._problems import Problem, Step
 from sequencer.backup._manifests import decode_manifest, encode_manifest
-from sequencer.backup._origin import WITHDRAWN, successor_of, supersede
+from sequencer.backup._origin import WITHDRAWN, readable_origins, successor_of, supersede
 from sequencer.errors import ConfigError, CorruptionError, NotAuthorizedError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
@@ -100,14 +102,8 @@ def _take_over(cluster: str, holder: str, by: str, next_of: Callable[[str], str 
         successor = next_of(holder)
         if successor is None or successor in seen:
             text = f"Cluster {holder} has already replaced cluster {cluster}."
-            steps = (
-                Step("Restore that one."),
-                Step(
-                    "If it has never run, restore a copy instead, and turn on its gateways with {command}.",
-                    "backup activate",
-                ),
-            )
-            raise Problem("not_replaceable", text, {"cluster": cluster}, steps).error(
+            step = Step("Restore that one, also if it has never run.")
+            raise Problem("not_replaceable", text, {"cluster": cluster}, (step,)).error(
                 ConfigError, path="replace"
             )
         holder = successor
@@ -143,10 +139,19 @@ def holder_of(store: ObjectStore, cluster: str) -> str | None:
 # fault: returning-store-misses-the-replacement
 def finished_replacement(store: ObjectStore, cluster: str) -> str | None:
     """As `replacement_of`, but return only a cluster whose restore has finished."""
-    holder, seen = replacement_of(store, cluster), set[str]()
+    return _finished(store, replacement_of(store, cluster))
+
+
+def _finished(store: ObjectStore, holder: str | None, *, withdraws: bool = False) -> str | None:
+    """Follow the unfinished restores from one on, and return the cluster that has finished in their place."""
+    seen = set[str]()
     while holder is not None and holder not in seen:
         seen.add(holder)
-        if (successor := successor_of(store, holder, by=holder)) is None:
+        if withdraws and not holder.endswith(WITHDRAWN):
+            successor = supersede(store, holder, by=holder + WITHDRAWN)
+        else:
+            successor = successor_of(store, holder, by=holder)
+        if successor is None:
             return holder
         holder = successor
     return None
@@ -174,24 +179,39 @@ def note_reopening(store: ObjectStore, cluster: str, end: Position) -> None:
     store.create(f"clusters/{cluster}/reopened/{end:020d}", b"reopened")
 
 
-def withdraw_replacement(store: ObjectStore, cluster: str) -> str | None:
-    """Keep an unfinished replacement from ever beginning; return the UUID of one that has finished.
+# fault: finished-replacement-is-withdrawn
+def require_withdrawable(store: ObjectStore, cluster: str, *, withdraws: bool) -> None:
+    """Check that no replacement has finished. With `withdraws`, also keep an unfinished one from ever beginning.
 
     Raises:
+        ConfigError: A replacement has finished.
         UnavailableError, NotAuthorizedError, ConfigError: The store does not answer, or cannot be written.
     """
-    holder, seen = holder_of(store, cluster), set[str]()
-    if holder == UNKNOWN_HOLDER:
-        return holder
-    while holder is not None and holder not in seen:
-        seen.add(holder)
-        if holder.endswith(WITHDRAWN):
-            holder = successor_of(store, holder, by=holder)
-        elif (successor := supersede(store, holder, by=holder + WITHDRAWN)) is None:
-            return holder
-        else:
-            holder = successor
-    return None
+    holder = holder_of(store, cluster)
+    for first in _candidates(store, cluster) if holder == UNKNOWN_HOLDER else [holder]:
+        if (by := _finished(store, first, withdraws=withdraws)) is not None:
+            text = f"Cluster {by} has replaced cluster {cluster}, and may have acted since. So this one stays closed."
+            steps = (
+                Step("Use that cluster."),
+                Step(
+                    "To return to this site, replace that cluster in turn: run {command} with the same stores.",
+                    "backup restore",
+                    ("--cluster", by, "--replace", "--into", "DIRECTORY"),
+                ),
+            )
+            problem = Problem("replacement_finished", text, {"cluster": cluster, "replacement": by}, steps)
+            raise problem.error(ConfigError, path="cluster")
+
+
+def _candidates(store: ObjectStore, cluster: str) -> list[str]:
+    """Return the clusters that a damaged record may name."""
+    origins = readable_origins(store, cluster)
+    found = {name for name, one in origins if one.cluster == cluster and one.mode == "replacement"}
+    for name in store.folders("clusters"):
+        with suppress(CorruptionError):
+            if store.read(f"clusters/{name}/restoring") == cluster.encode():
+                found.add(name)
+    return sorted(found)
 
 
 # fault: reopened-cluster-closes-again
@@ -221,7 +241,7 @@ def _decode(data: bytes, store: ObjectStore, cluster: str) -> _Replacement:
 def _damaged(error: CorruptionError) -> CorruptionError:
     text = f"{error} So it is unknown which cluster replaces this one, and no other one can."
     step = Step(
-        "If none runs, open this cluster again with {command}, or restore a copy and activate that.",
+        "Run {command} on this cluster: it names a replacement that has finished, or else ends the record.",
         "backup activate",
     )
     return Problem("backup_damaged", text, {}, (step,)).error(CorruptionError, position=Position(0))

@@ -11,11 +11,13 @@ from msgspec.structs import replace
 
 from sequencer._native import CoreState
 from sequencer._problems import Problem, Step, problem_of
+from sequencer._records._starts import FENCE_CLUSTER_VERSION
 from sequencer.backup._branches import may_be_lost
 from sequencer.backup._checkpoint import Checkpoint
 from sequencer.backup._core_log import OnProgress, newest_state
 from sequencer.backup._core_states import CoreStates
 from sequencer.backup._family import Family, in_write_order, require_stores, room_for_released
+from sequencer.backup._fence import SILENCE_S
 from sequencer.backup._log_archive import LogArchive
 from sequencer.backup._origin import Origin, create_origin, read_origin
 from sequencer.backup._points import LogPoint
@@ -112,6 +114,10 @@ class Restore:
         for store in self.stores:
             store.create(f"clusters/{self.cluster}/restoring", self.source.encode())
         since = max(replace_cluster(one, self.source, by=self.cluster) for one in in_write_order(self.stores))
+        if assume_dead and found.last.version >= FENCE_CLUSTER_VERSION:
+            # Invariant: a cluster that is dead from the record to the end of the restore comes back fenced.
+            # fault: replacement-outruns-the-fence
+            wait_s = max(wait_s, SILENCE_S)
         # An earlier attempt may have given the old cluster its time already.
         waited_s = max(0.0, clock.time() - since.timestamp()) if assume_dead else 0.0
         deadline_s, last = clock.monotonic() + wait_s - waited_s, CoreState(found.last.encode())

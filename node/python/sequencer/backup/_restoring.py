@@ -86,7 +86,8 @@ def restore_cluster(
         is_drill: Reserve no positions. The new cluster can never be activated.
         ignored: Names of the services and gateway groups that need not be restorable.
         skipped: URLs of the stores that a person has given up.
-        assume_dead: A person's word that the old cluster no longer runs. A replacement then goes on after `wait_s`.
+        assume_dead: A person's word that the old cluster no longer runs. A replacement then goes on after `wait_s`,
+            and from cluster version 6 on after at least 10 s, so that the old cluster can only come back fenced.
         wait_s: Longest wait of a replacement for the closing frame of the old cluster; None for 15 s.
         checkpoint: File that keeps the progress for a repetition.
         on_checked: Called when all checks have passed, before anything is written to a store.
@@ -173,7 +174,8 @@ def describe_losses(origin: Origin) -> list[str]:
     if origin.mode == "replacement" and not origin.is_ancestor_closed:
         sentences.append(
             f"Cluster {origin.cluster} has not closed. Messages that it has acknowledged after position "
-            f"{origin.ancestor_end} are lost. If it comes back, it acts until its archiver reads the stores."
+            f"{origin.ancestor_end} are lost. If it still runs, or comes back below cluster version 6, it acts "
+            "until its archiver reads the stores."
         )
         if origin.skipped:
             sentences.append("If its archiver has only skipped stores, it never closes: stop it yourself.")

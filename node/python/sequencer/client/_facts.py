@@ -59,7 +59,8 @@ class ReaderFacts(Struct, frozen=True, kw_only=True):
         state: `running`, `retrying` or `stopped`.
         reported_ns: Log time at which the cursor was stored; 0 if the reader has never run.
         holder: Id of the session that holds the role; 0 for none. `holder_epoch` and `holder_name` describe it.
-        is_off: Whether gateways are off, because the cluster is a copy, a drill, or replaced.
+        is_off: Whether gateways are off, because the cluster is a copy, a drill, fenced, or replaced.
+        is_shut: Whether the cluster is fenced or replaced, so that another site may have a newer state.
         floor: Trim floor.
         end: End of the committed log; a frame begins there.
         restores: Oldest first.
@@ -84,6 +85,7 @@ class ReaderFacts(Struct, frozen=True, kw_only=True):
     holder_name: str
     role_epoch: int
     is_off: bool
+    is_shut: bool = False
     cluster_version: int
     floor: Position
     end: Position

@@ -1,7 +1,7 @@
 """Asks the stores about replacements: whether a program's cluster was replaced, and what a replacement has lost.
 
-A cluster that was replaced while it was down stays open until its archiver has read a store. Its gateways and readers
-must not act meanwhile.
+A replaced cluster that has no fence stays open until its archiver has read a store: below cluster version 6, or if it
+has run all the time. Its gateways and readers must not start meanwhile.
 
 Invariant: once a store has shown the record of a replacement, only that store can end the wait. Otherwise a store that
 does not answer delays the start by `ANSWER_S`: the outage of a backup must not stop a healthy cluster.
@@ -103,9 +103,7 @@ async def _wait_for(
     if by is not None:
         steps = (
             Step("Connect this program to that cluster."),
-            Step(
-                "To go on with the old one instead, stop the new one, and run {command}.", "backup activate"
-            ),
+            Step("If that restore has not finished, {command} withdraws it.", "backup activate"),
         )
         text = f"{url} says that cluster {by} replaces cluster {cluster}."
         why = Problem("cluster_replaced", text, {"cluster": cluster}, steps).render()

@@ -129,6 +129,8 @@ def why_off(retention: Retention) -> tuple[str, list[Step]]:
             "does not run, because this cluster is closed.",
             [Step("Run it with the cluster that replaces this one.")],
         )
+    if retention.fence is not None:
+        return "waits, because this cluster is fenced.", list(retention.fenced().steps)
     if any(one.mode == "drill" for one in retention.restores):
         return "does not run in a drill.", [Step("Restore a copy or a replacement to run it.")]
     return (

@@ -10,6 +10,7 @@ from uuid import UUID
 import msgspec
 from msgspec import Meta, Struct
 
+from sequencer._problems import Problem, Step
 from sequencer._system._certificate_dates import Validity
 from sequencer.node.config import Durability, Idle
 from sequencer.node.gateway_status import GatewayGroup, GatewayTrouble
@@ -165,6 +166,7 @@ class Holder(Struct, frozen=True, kw_only=True):
         str,
         Meta(
             description="`service`: only the log can restore its state; `reader`: its cursor is there; "
+            "`gateway`: a gateway of that group with an empty disk would start there; "
             "`pin`: a program has requested the log; `archive`: the archive does not have this part yet."
         ),
     ]
@@ -178,6 +180,8 @@ class Holder(Struct, frozen=True, kw_only=True):
     @property
     def title(self) -> str:
         """The holder as the subject of a sentence."""
+        if self.kind == "gateway":
+            return f"Gateway group {self.name}"
         if self.kind != "archive":
             return f"{self.kind.capitalize()} {self.name or self.id}"
         return "The archive" if self.name is None else f"The store {self.name}"
@@ -198,6 +202,13 @@ class Restore(Struct, frozen=True, kw_only=True):
     position: Annotated[int, Meta(description="End of the log that was restored.")]
     start: Annotated[int, Meta(description="First position of the new log.")]
     mode: Annotated[str, Meta(description="`copy`, `replacement`, or `drill`.")]
+
+
+class Fence(Struct, frozen=True, kw_only=True):
+    """The record with which a cluster has stopped acting, after it has stood still."""
+
+    position: int
+    time_ns: int
 
 
 class Retention(Struct, frozen=True, kw_only=True):
@@ -223,6 +234,10 @@ class Retention(Struct, frozen=True, kw_only=True):
     closed_at: Annotated[
         int | None, Meta(description="Position of the frame that has closed it; null while it is open.")
     ] = None
+    fence: Annotated[
+        Fence | None,
+        Meta(description="Set until the stores confirm that no other cluster has replaced this one."),
+    ] = None
     are_gateways_off: Annotated[
         bool,
         Meta(description="Whether no gateway becomes active, because the cluster is a copy or replaced."),
@@ -230,6 +245,23 @@ class Retention(Struct, frozen=True, kw_only=True):
     holder: Annotated[
         Holder | None, Meta(description="Oldest hold, which limits further trims; null for none.")
     ] = None
+
+    def fenced(self) -> Problem:
+        """Describe the fence, with the steps that end it."""
+        names = [one.store for one in self.stores]
+        text = (
+            "This cluster has stood still. It takes no messages and answers no queries until its stores confirm that "
+            f"no other site has taken over: {', '.join(names)}."
+        )
+        steps = (
+            Step("Make sure that its archiver runs, and can read these stores."),
+            Step(
+                "If a store is lost, and no other site has taken over, run {command} with the other stores.",
+                "backup activate",
+                ("--skip-store", names[0] if len(names) == 1 else "URL"),
+            ),
+        )
+        return Problem("fenced", text, {"stores": names}, steps)
 
 
 class TlsStatus(Struct, frozen=True, kw_only=True):
@@ -330,7 +362,9 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     readers: Annotated[tuple[ReaderStatus, ...], Meta(description="All readers, by role group.")] = ()
     gateways: Annotated[
         tuple[GatewayGroup, ...] | None,
-        Meta(description="Gateways of the catalogue, which report only to the leader; null up to release 0.4.0."),
+        Meta(
+            description="Gateways of the catalogue, which report only to the leader; null up to release 0.4.0."
+        ),
     ] = None
     troubled_gateways: Annotated[
         tuple[GatewayTrouble, ...],

@@ -1,8 +1,8 @@
 //! Admission rules for requests of operators and tools: registrations, reports, and requests with an encoded body.
 
 use sequencer_wire::{
-    Body, CloseReason, Continuation, Divergence, FrameKind, NamedRequest, Position, Reporter, Schema,
-    SchemaOwner, Service,
+    Body, CloseReason, Continuation, Divergence, FrameKind, NamedRequest, Position, Reporter, Retention,
+    Schema, SchemaOwner, Service,
 };
 
 use super::sessions::check_range;
@@ -36,7 +36,12 @@ impl Core {
             Request::Rollback { service, at } => self.admit_rollback(service, at, now),
             Request::Skip { service, position, timer } => self.admit_skip(service, position, timer, now),
             Request::Snapshot { service, marker } => self.admit_marker(service, marker, now),
-            Request::Retain(retention) => self.admit_retention(&retention, now),
+            Request::Retain(retention) => {
+                if retention == Retention::ARCHIVE_ENDED {
+                    self.check_stores_dispensable()?;
+                }
+                self.admit_retention(&retention, now)
+            }
             Request::Trim { floor } => self.admit_trim(floor, now),
             Request::DeleteService { id } => self.delete_service(id, now),
             Request::Finalize(version) => self.admit_finalization(version, now),

@@ -26,9 +26,10 @@ impl Core {
     pub(super) fn admit_cursor(&mut self, group: u32, report: &ReaderCursor<'_>, now: Now) -> Ruling {
         check_range("bytes of the reader's data", report.data.len() as u64, 0, READER_DATA_BYTES_MAX as u64)?;
         let known = self.find_reader(group, report.name.0)?;
-        if self.ledger.retention.are_gateways_off() {
+        if self.is_inactive() {
             return Err(Refusal::ReadersOff);
         }
+        self.check_unfenced()?;
         let (session, found) = (report.session, report.role_epoch);
         let (current, holder) = self.ledger.group(group).map_or((0, None), |role| (role.epoch, role.holder));
         if (current, holder) != (found, Some(session)) && !mutations::is_active(Bug::TrustStaleReader) {

@@ -44,13 +44,16 @@ impl Core {
             Record::SchemaReleased(released) => self.admit_schema_release(released, now),
             Record::ServicesExpected(expectation) => self.admit_expectation(&expectation, now),
             Record::ExpectationWithdrawn => self.withdraw_expectation(service, now),
-            Record::Restored(_) => Err(Refusal::ReservedKind { kind: FrameKind::ClusterVersion }),
+            Record::FenceLifted(report) => self.admit_fence_report(report, now),
+            Record::Restored(_) | Record::Fenced => {
+                Err(Refusal::ReservedKind { kind: FrameKind::ClusterVersion })
+            }
             _ => unreachable!("an envelope contains only typed records"),
         }
     }
 
     /// Appends and applies a typed record.
-    pub(super) fn append_record(
+    pub(crate) fn append_record(
         &mut self,
         service: u32,
         record: &Record<'_>,

@@ -51,6 +51,9 @@ impl Core {
         if self.ledger.retention().is_replaced() && !mutations::is_active(Bug::WriteWhenReplaced) {
             return Err(Refusal::Replaced);
         }
+        if class != SessionOpen::LEASE_CLASS {
+            self.check_unfenced()?;
+        }
         let head = Head {
             kind,
             source_id: message.session,
@@ -148,6 +151,10 @@ impl Core {
             return Err(Refusal::NameTaken { session: hot.id, class: hot.class, group: hot.group });
         }
         self.check_group(open.group, current)?;
+        if open.group != 0 && self.awaits_stores() && !self.ledger.retention().is_replaced() {
+            // The holder of a role gets it back only at the moment of its opening.
+            self.check_unfenced()?;
+        }
         // Check the room for both frames first, so that no session is evicted in vain.
         self.check_room(sequencer_wire::BODY_BYTES_MAX, true)?;
         if slot.is_none() && self.ledger.sessions.count() >= self.config.sessions_max {

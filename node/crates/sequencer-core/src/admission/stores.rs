@@ -56,7 +56,15 @@ impl Core {
         if !is_held {
             return Ok(Outcome::AlreadyAdmitted { last: 0 });
         }
+        if !name.store.0.is_empty() {
+            self.check_stores_dispensable()?;
+        }
         self.append_record(0, &Record::StoreReleased(name), false, now)
+    }
+
+    /// A fence waits for the stores that have a hold. A release is about disk space, and no consent to act without a store's answer.
+    pub(super) fn check_stores_dispensable(&self) -> Result<(), Refusal> {
+        self.ledger.fence().map_or(Ok(()), |_| Err(Refusal::Fenced))
     }
 
     fn check_new_store(&self, name: &str) -> Result<(), Refusal> {

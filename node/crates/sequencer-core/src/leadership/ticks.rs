@@ -17,7 +17,7 @@ use crate::core::Core;
 use crate::event::Now;
 use crate::ledger::ServiceState;
 
-/// Interval of the ticks that no timer needs. They show readers of the log that its leader was alive.
+/// Interval of the ticks that no timer needs. They show readers of the log, and the next leader, that its leader was alive.
 const QUIET_NS: u64 = 2_000_000_000;
 
 /// See the module's description.
@@ -68,7 +68,10 @@ impl Core {
         let now_ns = self.clock.stamp(now);
         let silent_ns = now_ns.saturating_sub(self.last_frame_ns);
         let due = || self.ledger.services.iter().filter(|(_, it)| (1..=silent_ns).contains(&it.tick_ns));
-        if due().any(|(id, service)| silent_ns >= QUIET_NS || self.may_need_tick(*id, service, now_ns)) {
+        let is_quiet = silent_ns >= QUIET_NS;
+        if (is_quiet && self.is_guarded())
+            || due().any(|(id, service)| is_quiet || self.may_need_tick(*id, service, now_ns))
+        {
             self.append_tick(now);
         } else if due().next().is_some() {
             self.leadership.ticks.omitted_at = self.log.end();

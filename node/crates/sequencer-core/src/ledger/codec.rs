@@ -32,6 +32,7 @@ use self::strict::{put_strict, take_strict};
 use self::versions::{put_versions, take_versions};
 use super::builds::{put_builds, take_builds};
 use super::catalogue::{put_catalogue, take_catalogue};
+use super::fence::{put_fence, take_fence};
 use super::groups::{GROUP_SESSIONS_MAX, Group};
 use super::retention::{PINS_MAX, Pin};
 use super::services::{REPORTS_MAX, SKIPS_MAX, SWITCHES_MAX, ServiceProgress, ServiceState, Switch};
@@ -136,6 +137,7 @@ fn put_ledger(writer: &mut Writer<'_>, ledger: &Ledger) {
     if ledger.version >= ClusterVersion::STRICT {
         put_builds(writer, &ledger.builds);
     }
+    put_fence(writer, ledger);
     let schemas: Vec<_> = ledger.schemas.iter().collect();
     writer.varint(schemas.len() as u64);
     for (id, owner, version) in schemas {
@@ -203,6 +205,7 @@ fn take_snapshot(reader: &mut Reader<'_>, version: ClusterVersion) -> Option<Sna
     if version >= ClusterVersion::STRICT {
         ledger.builds = take_builds(reader)?;
     }
+    take_fence(reader, &mut ledger)?;
     for _ in 0..reader.count(9)? {
         let (id, newest) = (reader.u16()?, reader.u16()?);
         let (kind, owner) = (reader.u8()?, reader.u32()?);

@@ -13,6 +13,7 @@ use sequencer_wire::{ClusterVersion, Membership, Position};
 
 use super::builds::BuildEntry;
 use super::catalogue::Part;
+use super::fence::Fence;
 use super::groups::Group;
 use super::readers::ReaderEntry;
 use super::retention::Retention;
@@ -55,6 +56,8 @@ pub(crate) enum Before {
     Retention(Box<Retention>),
     /// Version of the cluster.
     Version(ClusterVersion),
+    /// The fence.
+    Fence(Option<Fence>),
 }
 
 #[derive(Debug, Clone)]

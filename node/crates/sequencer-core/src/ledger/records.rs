@@ -12,7 +12,7 @@ use super::versions::{
     Base, ExportRequest, OBJECTIONS_MAX, ObjectionEntry, PendingSwitch, REQUESTS_MAX, SwitchEntry,
     SwitchOutcome, Versions,
 };
-use super::{Ledger, part_key, push_bounded};
+use super::{Fence, Ledger, part_key, push_bounded};
 
 impl Ledger {
     /// Applies a `cluster_version` frame of version 0.
@@ -33,6 +33,10 @@ impl Ledger {
                 self.keep_retention(at);
                 return self.retention.apply_record(&record);
             }
+            Record::Fenced => {
+                return self.set_fence(at, Some(Fence { position: at, time_ns: fields.timestamp_ns }));
+            }
+            Record::FenceLifted(_) => return self.set_fence(at, None),
             Record::Declared(it) => return self.apply_declaration(at, fields.source_id, &it),
             Record::Build(it) => return self.apply_build(at, fields.timestamp_ns, fields.source_id, &it),
             Record::Undeclared(it) => return self.set_part(at, part_key(it.part, fields.source_id), None),

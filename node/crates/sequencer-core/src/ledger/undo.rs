@@ -84,6 +84,7 @@ impl Ledger {
             }
             Before::Retention(retention) => self.retention = *retention,
             Before::Version(version) => self.version = version,
+            Before::Fence(fence) => self.fence = fence,
         }
     }
 }

@@ -13,6 +13,7 @@ mod commit;
 mod config;
 mod conversion;
 mod elections;
+mod fence;
 mod full_disk;
 mod ledger;
 mod log_repair;

@@ -72,6 +72,7 @@ fn a_later_leader_decides_the_version_only_while_the_log_has_nothing_but_terms()
         let mut cluster = founders(Some(OLD));
         cluster.elect(1);
         if has_begun {
+            ask(&mut cluster, Request::Checkpoint).expect("the leader is ready");
             cluster.heartbeat(1);
             cluster.settle();
         }

@@ -144,7 +144,9 @@ pub(crate) fn take_in<D: Disk>(
             ),
             Ask::Query(query) if permitted.is_ok() => {
                 let place = Place { index, generation };
-                if let Err(refusal) =
+                if let Err(refusal) = desk.replica.check_current(desk.now) {
+                    desk.answers.answer(asker, refused_at_once(refusal), None);
+                } else if let Err(refusal) =
                     desk.queries.ask(&query, place, head.tag, desk.replica, desk.answers, desk.now)
                 {
                     refusal.encode(link.tail(), head.tag);

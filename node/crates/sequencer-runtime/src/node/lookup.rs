@@ -9,7 +9,7 @@ use sequencer_wire::{FrameKind, Lookup, NamedRequest};
 use serde_json::{Value, json};
 
 use crate::node::queries::Queries;
-use crate::node::reader_view;
+use crate::node::{reader_view, retention, starts};
 
 /// Returns the lookup in a command; `None` for any other command.
 pub(crate) fn of<'a>(command: &Command<'a>) -> Option<Lookup<'a>> {
@@ -30,6 +30,11 @@ pub(crate) fn answer(
     let (topic, key) = (lookup.topic.0, lookup.key.0);
     let mut found = match topic {
         "reader" => reader_view::facts(core, key)?,
+        "fence" => retention::fence(core),
+        "service" => {
+            let id = key.parse().map_err(|_| Refusal::UnknownTopic)?;
+            json!({"is_known": starts::name_of(core.ledger(), id).is_some()})
+        }
         "halt" => {
             let halt = queries.halt_of(core, key.parse().map_err(|_| Refusal::UnknownTopic)?);
             // The reason may quote the message of another client.

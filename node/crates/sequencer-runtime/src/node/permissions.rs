@@ -2,7 +2,9 @@
 
 use sequencer_core::{Ledger, Refusal};
 use sequencer_protocol::{Ask, BatchKind, Command};
-use sequencer_wire::{Body, FrameFields, FrameKind, Lookup, PartKind, Record, SchemaOwner, group_id};
+use sequencer_wire::{
+    Body, FrameFields, FrameKind, Lookup, OrderKind, PartKind, Record, SchemaOwner, group_id,
+};
 use serde::Deserialize;
 
 use crate::node::gateway_reports;
@@ -37,19 +39,30 @@ fn has(ids: &Ids, id: u32) -> bool {
     ids.as_ref().is_none_or(|ids| ids.contains(&id))
 }
 
-/// Whether replicas send this typed record or request. Only administrators begin a switch, withdraw a version, or name an image.
+/// Whether replicas send this typed record or request. Only administrators begin a switch, withdraw a version, name an image, or give up a store.
 pub(crate) fn is_of_replicas(command: &Command<'_>) -> bool {
     use Record::{Converted, ExportPart, ExportWanted, Exported, Objection, Void};
     let record = Record::of(&Body::ClusterVersion(command.body), command.epoch, 0);
     matches!(
         record,
         Some(ExportWanted(_) | ExportPart(_) | Exported(_) | Converted(_) | Void(_) | Objection(_))
-    ) || is_find_base(command)
+    ) || matches!(record, Some(Record::FenceLifted(report)) if report.skipped.0.is_empty())
+        || is_find_base(command)
 }
 
 /// Whether the instances of readers send this typed record. Only administrators give orders.
 pub(crate) fn is_of_readers(command: &Command<'_>) -> bool {
     reporting_session(command).is_some()
+}
+
+/// Whether a command only gives a start to names that the log does not know.
+fn is_announcement(command: &Command<'_>) -> bool {
+    command.kind == FrameKind::ClusterVersion as u8
+        && match Record::of(&Body::ClusterVersion(command.body), command.epoch, 0) {
+            Some(Record::ServicesExpected(it)) => it.has_history == 0,
+            Some(Record::ReaderOrder(it)) => it.kind == OrderKind::Expect,
+            _ => false,
+        }
 }
 
 /// Returns the kind of the sender, if the command is a declaration for the catalogue, or names a build.
@@ -161,6 +174,7 @@ impl Permissions {
                 need(self.read.is_none(), "read", "the whole log, as the reader of group", group)
             }
             "catalogue" => need(self.read.is_none(), "read", "the catalogue from key", 0),
+            "fence" => need(self.run.is_some(), "run", "the stores of class", self.class.into()),
             "halt" => need(
                 self.has_sessions() || self.has_roles(),
                 "publish",
@@ -192,6 +206,10 @@ impl Permissions {
         {
             return self.check_group(command.source_id).and(self.check_session(session, ledger));
         }
+        // The first replica of a project announces its other programs. Its own hold on the log already reaches as far.
+        if is_announcement(command) && self.run.is_some_and(|own| ledger.service(own).is_none()) {
+            return Ok(());
+        }
         match FrameKind::try_from(command.kind) {
             Ok(OutputEnd | Progress | DivergenceReport | ServiceRegistration | SnapshotMarker) => {
                 self.check_run(command.source_id)
@@ -218,7 +236,9 @@ impl Permissions {
 
 #[cfg(test)]
 mod tests {
-    use sequencer_wire::{ActiveImage, Encoded, NamedRequest, Position, Text, Void, VoidReason, Withdrawal};
+    use sequencer_wire::{
+        ActiveImage, Encoded, FenceReport, NamedRequest, Position, Text, Void, VoidReason, Withdrawal,
+    };
 
     use super::*;
 
@@ -236,12 +256,16 @@ mod tests {
             }
         };
         let void = Record::Void(Void { request: Position(8), reason: VoidReason::Failed, text: Text("") });
-        for allowed in [void.encode(), NamedRequest::FindBase.encode()] {
+        let lifted = |skipped| {
+            Record::FenceLifted(FenceReport { fence: Position(8), asked_ns: 1, skipped: Text(skipped) })
+        };
+        for allowed in [void.encode(), NamedRequest::FindBase.encode(), lifted("").encode()] {
             assert_eq!((lacks(7, allowed.clone()), lacks(8, allowed)), (None, Some("run")));
         }
         for record in [
             Record::Withdrawal(Withdrawal { version: 2, is_withdrawn: 0, image: Text("") }),
             Record::Image(ActiveImage { epoch: 1, image: Text("") }),
+            lifted("s3://lost"),
         ] {
             assert_eq!(lacks(7, record.encode()), Some("administer"));
         }

@@ -70,7 +70,8 @@ fn describe(core: &Core, group: u32, reader: &ReaderEntry) -> Value {
         "holder_name": holder.map_or("", |(name, _)| name),
         "instances": role.map_or(0, |role| role.sessions.len()),
         "vacant_ns": role.map_or(0, |role| role.vacant_until_ns),
-        "is_off": ledger.retention().are_gateways_off(),
+        "is_off": core.is_inactive(),
+        "is_shut": core.is_shut(),
         "now_ns": core.time_ns(),
     })
 }

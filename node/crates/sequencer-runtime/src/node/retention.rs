@@ -32,9 +32,16 @@ pub(crate) fn status(core: &Core) -> Value {
         "restores": restores(core),
         "holder": holder,
         "is_replaced": retention.is_replaced(),
+        "fence": core.ledger().fence(),
         "closed_at": retention.closed_at(),
         "are_gateways_off": retention.are_gateways_off(),
     })
+}
+
+/// The fence, and what a program needs to lift it.
+pub(crate) fn fence(core: &Core) -> Value {
+    let ledger = core.ledger();
+    json!({"fence": ledger.fence(), "stores": ledger.retention().stores, "now_ns": core.time_ns()})
 }
 
 /// First position of the log that this node has, or that a store has reported.

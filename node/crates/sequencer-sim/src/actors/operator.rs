@@ -6,8 +6,8 @@
 use sequencer_core::Outcome;
 use sequencer_storage::SplitMix64;
 use sequencer_wire::{
-    Agreement, FrameKind, PinId, Position, Record, Retention, Schema, SchemaOwner, ServiceHold, StoreName,
-    Stored, Text,
+    Agreement, FenceReport, FrameKind, PinId, Position, Record, Retention, Schema, SchemaOwner, ServiceHold,
+    StoreName, Stored, Text,
 };
 
 use super::service::{PINS_OF_SERVICES, is_poison, pin_of};
@@ -216,6 +216,16 @@ impl Operator {
         }
     }
 
+    /// Reports that no store names a replacement. The operator knows the log time only from frames, so it also asks for one.
+    fn lift_fence(&self, view: &mut View<'_>) {
+        if let Some(fence) = view.rules.fence() {
+            let report = FenceReport { fence, asked_ns: view.log.last_timestamp_ns(), skipped: Text("") };
+            let envelope = Record::FenceLifted(report).encode().body;
+            self.ask(Control::Record { service: 0, replica: 0, envelope }, view);
+            self.ask(Control::Retain(Retention::Pin { id: 0, position: fence, bytes_max: 0 }), view);
+        }
+    }
+
     fn ask_nonsense(&self, view: &mut View<'_>) {
         let kinds = [FrameKind::Membership, FrameKind::SessionOpen, FrameKind::Retention, FrameKind::Promote];
         let kind = kinds[view.rng.below(kinds.len() as u64) as usize];
@@ -278,6 +288,7 @@ impl Actor for Operator {
         self.cure(view);
         self.fleet.act(view);
         self.replace(view);
+        self.lift_fence(view);
         if view.is_healed {
             if !self.has_probed {
                 self.prove(view);

@@ -35,6 +35,10 @@ impl Committed {
         self.ends.range(..term).map(|(_, end)| *end).max().unwrap_or(Position(0))
     }
 
+    pub(crate) fn last_timestamp_ns(&self) -> u64 {
+        self.last_timestamp_ns
+    }
+
     pub(crate) fn messages(&self) -> u64 {
         self.messages
     }

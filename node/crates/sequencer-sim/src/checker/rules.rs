@@ -59,6 +59,10 @@ impl Rules {
             let details = format!("{} at {}", frame.fields.kind, frame.at);
             return Err(("a replaced cluster has no outputs or ticks", details));
         }
+        let acts = matches!(body, Body::Message(_) | Body::Query(_) | Body::Output(_) | Body::Tick);
+        if acts && self.holds.fence.is_some() {
+            return Err(("a fenced cluster does not act", format!("{} at {}", frame.fields.kind, frame.at)));
+        }
         match body {
             Body::NewTerm(new) => {
                 self.members.on_new_term(frame, new.leader)?;
@@ -114,6 +118,14 @@ impl Rules {
                     self.holds.on_store(&record);
                     Ok(())
                 }
+                Some(Record::Fenced) => {
+                    self.holds.fence = Some(frame.at);
+                    Ok(())
+                }
+                Some(Record::FenceLifted(report)) => match self.holds.fence.take() {
+                    Some(fence) if fence == report.fence => Ok(()),
+                    _ => Err(("a report lifts only its own fence", format!("at {}", frame.at))),
+                },
                 Some(Record::ReaderCursor(report)) => {
                     let active = self.roles.holder(frame.fields.source_id);
                     self.readers.on_cursor(frame, &report, active.filter(|_| !self.holds.are_roles_vacant()))
@@ -132,6 +144,11 @@ impl Rules {
             },
             other => self.services.on_frame(frame, &other),
         }
+    }
+
+    /// Position of the fence that no report has lifted.
+    pub(crate) fn fence(&self) -> Option<Position> {
+        self.holds.fence
     }
 
     /// Checks a message or a sequenced query.

@@ -27,6 +27,18 @@ body! {
     require it => it.first <= it.end, "first", it.first.0;
 }
 
+body! {
+    /// What a program has read in the stores of a fenced cluster.
+    FenceReport<'a> {
+        /// Position of the record `fenced`.
+        fence: Position,
+        /// Log time at which the leader named that fence, in ns. The stores were read afterwards.
+        asked_ns: u64,
+        /// URLs of the stores that an administrator has given up, separated by spaces. They were not read.
+        skipped: Text<'a>,
+    }
+}
+
 choice! {
     /// Purpose of a restored cluster.
     RestoreMode {

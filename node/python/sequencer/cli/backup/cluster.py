@@ -158,33 +158,24 @@ def release_hold(
 def activate(
     options: ConnectionOptions, skipped: SkipStoreOption = None, output: OutputOption = Output.TEXT
 ) -> None:
-    """Let the gateways of a restored copy become active, or open a replaced cluster again.
+    """Let a cluster act: a restored copy, a fenced one, or one whose replacement has not finished.
 
-    Before that, make sure that no gateway of the other cluster is connected to the same counterparties. Name all stores
-    of the cluster. The command checks there that no other cluster has the positions of a copy. It also deletes the
-    record of a replacement, and withdraws one that has not finished.
+    Name all stores of the cluster. The command refuses if they show a finished replacement, or another cluster with the
+    positions of a copy. It withdraws a replacement that has not finished. For a copy, first make sure that no gateway
+    of the original is connected to the same counterparties. Skip a store only if no other site has taken over from it.
 
     Example: sequencer backup activate --node db1:7401 --store s3://backups/main
     """
-    from sequencer.backup._replacement import UNKNOWN_HOLDER
-
     done = options.admin(changes=True).backup.activate(skipped=skipped or ())
-    if done.replacement is not None:
-        print_note(
-            f"Cluster {done.replacement} has replaced this one. If it runs, both act now: stop it. Also stop any "
-            "cluster that has replaced it in turn."
-        )
     if skipped:
         step = Step(
             "If a skipped store names a replacement, the archiver closes this cluster as soon as it can read that "
-            "store. In that case, {command} shows the replacement. Stop it, and then activate this cluster with all "
-            "stores.",
+            "store. In that case, {command} shows the replacement.",
             "backup status",
             (*(word for url in skipped for word in ("--store", url)),),
         )
         print_note(as_advice(step))
     if output is Output.JSON:
-        by = "unknown" if done.replacement == UNKNOWN_HOLDER else done.replacement
-        print_json(done.frame.as_json() | ({} if by is None else {"replacement": by}))
+        print_json(done.frame.as_json())
     else:
         print_text("The cluster takes messages, and its gateways may become active.")

@@ -17,8 +17,9 @@ AssumeDeadOption = Annotated[
     bool,
     typer.Option(
         "--assume-dead",
-        help="With --replace: go on if the old cluster has not closed after --wait. Make sure first that it no longer "
-        "runs, or both clusters act, and what it acknowledges is lost.",
+        help="With --replace: go on if the old cluster has not closed after --wait, but after at least 10 s. If it "
+        "comes back, it is fenced. Make sure that it is down: a site that keeps running while it is cut off from its "
+        "stores cannot be fenced, and what it acknowledges is lost.",
         envvar="SEQUENCER_ASSUME_DEAD",
     ),
 ]

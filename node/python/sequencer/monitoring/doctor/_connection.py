@@ -177,10 +177,13 @@ def _membership(seen: Observations, down: list[int], silent: Sequence[PortProbe]
             "This cluster refuses all messages: a restored one has replaced it, or it is being deleted.",
             [
                 Step("Use the restored cluster."),
-                Step("To return to this one instead, stop that one, and run {command}.", "backup activate"),
+                Step("If that restore has not finished, {command} withdraws it.", "backup activate"),
             ],
             options=seen.options,
         )
+    elif newest.retention.fence is not None:
+        problem = newest.retention.fenced()
+        yield advised(Verdict.FAILED, "fenced", problem.text, problem.steps, options=seen.options)
     if newest.insecure:
         yield Finding(
             Verdict.NOTE,

@@ -130,10 +130,10 @@ def _judge_replacement(seen: Observations, store: StoreProbe, leader: NodeStatus
         yield advised(
             Verdict.FAILED,
             "replaced_but_open",
-            f"{store.location} says that cluster {store.replaced_by} replaces this one, which still takes messages.",
+            f"{store.location} says that cluster {store.replaced_by} replaces this one, which is not closed.",
             [
                 Step("To close this cluster, run {command} with that store.", "backup archiver"),
-                Step("To keep it instead, stop the other one, and run {command}.", "backup activate"),
+                Step("If that restore has not finished, {command} withdraws it.", "backup activate"),
             ],
             options=seen.options,
         )

@@ -21,6 +21,8 @@ pub(super) struct Holds {
     archive_end: Position,
     /// Whether the cluster has version 4, so that reports name their stores.
     pub(super) has_names: bool,
+    /// Position of the fence that no report has lifted.
+    pub(super) fence: Option<Position>,
     /// The ranges of the log that each store with a hold has.
     stores: BTreeMap<String, Vec<(Position, Position)>>,
     /// Position and limit in bytes of each pin.
@@ -51,7 +53,7 @@ impl Holds {
 
     /// Whether the log keeps all roles vacant.
     pub(super) fn are_roles_vacant(&self) -> bool {
-        self.is_replaced() || self.is_pinned(GATEWAYS_OFF)
+        self.is_replaced() || self.is_pinned(GATEWAYS_OFF) || self.fence.is_some()
     }
 
     pub(super) fn on_retention(&mut self, retention: &Retention) {

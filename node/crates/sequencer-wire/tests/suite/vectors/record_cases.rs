@@ -123,6 +123,12 @@ pub(crate) fn records() -> Vec<Record<'static>> {
             name: Text("bank"),
             entries: b"",
         }),
+        Record::Fenced,
+        Record::FenceLifted(sequencer_wire::FenceReport {
+            fence: at,
+            asked_ns: 1_700_000_000_000_000_000,
+            skipped: store,
+        }),
         Record::Unknown(RecordEnvelope { record_type: u32::MAX, needs: 255, body: b"fields" }),
     ]
 }

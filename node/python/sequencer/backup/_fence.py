@@ -1,0 +1,109 @@
+"""Reads the stores of a fenced cluster, and encodes the report that lifts its fence.
+
+Invariant: there is a report only if each store with a hold names no replacement, or a person has given that store up.
+One exception needs no person: a store that the cluster's own restore has skipped, until it has log of this cluster.
+"""
+
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from typing import Final
+
+from msgspec import Struct
+
+from sequencer._native import encode_record
+from sequencer._problems import Problem, Step
+from sequencer._records._switch_records import fitting_text
+from sequencer.backup._family import is_among
+from sequencer.backup._origin import read_origin
+from sequencer.backup._replacement import holder_of
+from sequencer.errors import ConfigError, CorruptionError, SequencerError
+from sequencer.object_store import ObjectStore
+
+SILENCE_S: Final = 10.0
+"""A cluster that has had no leader for this long puts up a fence."""
+
+
+class _Fence(Struct, frozen=True):
+    position: int
+
+
+class _Hold(Struct, frozen=True):
+    store: str
+    first: int
+    end: int
+
+    @property
+    def has_log(self) -> bool:
+        return self.first < self.end
+
+
+class FenceFacts(Struct, frozen=True):
+    """The leader's answer to the lookup `fence`."""
+
+    fence: _Fence | None
+    stores: tuple[_Hold, ...]
+    now_ns: int
+
+
+def fence_report(
+    facts: FenceFacts, stores: Sequence[ObjectStore], cluster: str, skipped: Collection[str] = ()
+) -> bytes:
+    """Read the stores, and return the body of the `cluster_version` command that lifts the fence.
+
+    Args:
+        skipped: URLs of the stores that a person has given up.
+
+    Raises:
+        ConfigError: A store is not given, is empty, or names a replacement.
+        UnavailableError, NotAuthorizedError: A store does not answer.
+    """
+    given_up = [one.store for one in facts.stores if any(is_among(url, [one.store]) for url in skipped)]
+    excused, failures = set[str](), list[tuple[_Hold, SequencerError]]()
+
+    def counts(hold: _Hold) -> bool:
+        # fault: skipped-store-keeps-a-site-fenced
+        return hold.has_log or not is_among(hold.store, excused)
+
+    # The stores with log come first: their origin may spare the wait for a store that is lost.
+    for hold in sorted(facts.stores, key=lambda one: not one.has_log):
+        if hold.store in given_up or not counts(hold):
+            continue
+        try:
+            store = _require_unreplaced(hold, stores, cluster)
+            if not all(one.has_log for one in facts.stores):
+                with suppress(CorruptionError):
+                    excused.update(origin.skipped if (origin := read_origin(store, cluster)) else ())
+        except SequencerError as error:
+            failures.append((hold, error))
+    for hold, failure in failures:
+        # fault: silent-store-lifts-the-fence
+        if counts(hold):
+            raise failure
+    position = 0 if facts.fence is None else facts.fence.position
+    names = fitting_text(" ".join(given_up))
+    return encode_record("fence_lifted", fence=position, asked_ns=facts.now_ns, skipped=names)[2]
+
+
+def _require_unreplaced(hold: _Hold, stores: Sequence[ObjectStore], cluster: str) -> ObjectStore:
+    store = next((one for one in stores if is_among(one, [hold.store])), None)
+    # fault: fence-ignores-the-replacement
+    by = None if store is None else holder_of(store, cluster)
+    if by is not None:
+        text = f"{hold.store} says that cluster {by} replaces cluster {cluster}."
+        step = Step("Use that cluster.")
+        raise Problem("cluster_replaced", text, {"cluster": cluster}, (step,)).error(
+            ConfigError, path="store"
+        )
+    if store is None or (hold.has_log and not any(store.scan(f"clusters/{cluster}"))):
+        why = "this program does not have it" if store is None else "it has nothing of the cluster"
+        text = f"Cluster {cluster} is fenced until {hold.store} has answered, but {why}."
+        steps = (
+            Step("Give that store to the archiver, and check that its disk is mounted."),
+            Step(
+                "If it is lost, and no other site has taken over, run {command} with the other stores.",
+                "backup activate",
+                ("--skip-store", hold.store),
+            ),
+        )
+        raise Problem("fenced", text, {"store": hold.store}, steps).error(ConfigError, path="store")
+    return store

@@ -1,0 +1,97 @@
+"""Lifts the fence of a cluster that has stood still, once the stores of this program name no replacement."""
+
+import logging
+import math
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Future
+from functools import cache, partial
+from typing import Any, Final, TypeAlias
+
+import msgspec
+
+from sequencer._backoff import Backoff
+from sequencer.backup._fence import FenceFacts, fence_report
+from sequencer.client._facts import lookup_request
+from sequencer.environment import Environment
+from sequencer.errors import SequencerError
+from sequencer.object_store import ObjectStore
+
+_LOG = logging.getLogger(__name__)
+_RETRY_S_MIN: Final = 0.1
+_RETRY_S_MAX: Final = 2.0
+_REFUSED_S: Final = 30.0
+"""Pause after a leader that knows no fence, or an identity that may not ask."""
+Send: TypeAlias = Callable[[bytes, Callable[[Mapping[str, Any]], None]], object]
+"""Sends a `cluster_version` command, and passes on exactly one reply. A lost one counts as a retryable refusal."""
+
+
+class FenceWatch:
+    """Asks the leader for a fence, reads the stores in the background, and reports. One thread calls all methods.
+
+    Args:
+        every_s: Time between two questions while there is no fence.
+    """
+
+    def __init__(
+        self,
+        send: Send,
+        stores: Sequence[ObjectStore],
+        cluster: str,
+        environment: Environment,
+        *,
+        every_s: float,
+    ) -> None:
+        self._send, self._stores, self._cluster, self._every_s = send, stores, cluster, every_s
+        self._clock = environment.clock.monotonic
+        self._executor = cache(partial(environment.executor, "fence", 1))
+        self._pause = Backoff(_RETRY_S_MIN, _RETRY_S_MAX)
+        self._due_s = self._clock() + every_s
+        self._is_asking = False
+        self._reading: Future[bytes] | None = None
+        self._told = ""
+
+    def wake(self) -> None:
+        """Ask at the next turn, for example because there is a new leader."""
+        self._due_s = -math.inf
+
+    def turn(self) -> None:
+        """Take the next step if it is due, and return at once."""
+        if (reading := self._reading) is not None:
+            if reading.done():
+                self._reading = None
+                self._report(reading)
+        elif self._stores and not self._is_asking and self._clock() >= self._due_s:
+            self._is_asking, self._due_s = True, math.inf
+            self._send(lookup_request("fence", ""), self._on_facts)
+
+    def _on_facts(self, reply: Mapping[str, Any]) -> None:
+        self._is_asking = False
+        if reply.get("outcome") != "found":
+            self._ask_in(self._pause.take() if reply.get("is_retryable") else _REFUSED_S)
+        elif (facts := msgspec.convert(reply, FenceFacts)).fence is None:
+            self._pause.reset()
+            self._told = ""
+            self._ask_in(self._every_s)
+        else:
+            self._reading = self._executor().submit(fence_report, facts, self._stores, self._cluster)
+
+    def _report(self, reading: Future[bytes]) -> None:
+        try:
+            body = reading.result()
+        except SequencerError as error:
+            if self._told != str(error):
+                self._told = str(error)
+                _LOG.warning("the cluster stays fenced", extra={"facts": {"why": self._told}})
+            self._ask_in(self._pause.take())
+        else:
+            self._is_asking = True
+            self._send(body, self._on_reported)
+
+    def _on_reported(self, reply: Mapping[str, Any]) -> None:
+        self._is_asking = False
+        if reply.get("outcome") == "admitted":
+            _LOG.info("no store names a replacement, so the cluster acts again")
+        self._ask_in(self._pause.take())
+
+    def _ask_in(self, pause_s: float) -> None:
+        self._due_s = min(self._due_s, self._clock() + pause_s)

@@ -1,0 +1,126 @@
+"""A site that has stood still asks its stores. The whole archiver and real replicas run on a stepped cluster."""
+
+import shutil
+from pathlib import Path
+from uuid import uuid4
+
+import pytest
+from sequencer._problems import problem_of
+from sequencer._records._bodies import read_record
+from sequencer.admin import Admin
+from sequencer.backup import restore_cluster
+from sequencer.backup._fence import SILENCE_S
+from sequencer.errors import ConfigError, RejectedError, UnavailableError
+from sequencer.monitoring.doctor import Check, diagnose
+from sequencer.object_store import ObjectStore
+from support.environment import outage
+from support.stepped.backup import Backup
+
+STORES = ("one", "two")
+
+
+@pytest.fixture
+def site(tmp_path):
+    """A site with two stores, whose node and archiver are down."""
+    backup = Backup(tmp_path)
+    backup.start(*STORES)
+    at = backup.publish()
+    for store in STORES:
+        backup.wait_for_hold(store, at)
+    backup.program.kill()
+    backup.cluster.kill_node()
+    return backup
+
+
+def come_back(site, after_s=SILENCE_S):
+    site.cluster.jump(after_s)
+    site.cluster.start_node()
+
+
+def refusal(site):
+    with pytest.raises((UnavailableError, RejectedError)) as raised:
+        site.cluster.requester.publish(b"pay out")
+    return raised.value.kind
+
+
+def query_refusal(site):
+    client = site.cluster.connect("client")
+    client.query_service(7, b"", timeout_s=1.0, latest=False)
+    while True:
+        for event in client.poll(5.0):
+            if event[0] in ("query_refused", "query_timed_out"):
+                return event[2][0]
+
+
+def activate(site, *stores, skipped=()):
+    Admin(site.connection(*stores), site.cluster.environment).backup.activate(skipped=skipped)
+
+
+def consents(site):
+    records = filter(None, map(read_record, site.cluster.log.frames()))
+    return [fields["skipped"] for name, fields in records if name == "fence_lifted"]
+
+
+@pytest.mark.parametrize("is_suspended", [False, True])
+def test_callers_of_a_healthy_site_only_wait_for_a_moment(site, is_suspended):
+    cluster, clock = site.cluster, site.cluster.environment.clock
+    come_back(site, 0)
+    site.start(*STORES)
+    site.publish()
+    cluster.jump(3600) if is_suspended else (cluster.kill_node(), come_back(site, 3600))
+    began_s = clock.monotonic()
+    cluster.requester.publish(b"message")
+    assert clock.monotonic() - began_s < 2
+    assert consents(site) == [""]
+
+
+def test_an_idle_site_needs_no_archiver(site):
+    come_back(site, 0)
+    site.cluster.run(3 * SILENCE_S)
+    site.cluster.start_node()
+    site.cluster.requester.publish(b"message")
+
+
+def test_a_site_that_returns_right_behind_its_replacement_does_not_act(site):
+    stores = [ObjectStore(site.url(one), environment=site.cluster.environment) for one in STORES]
+    restore_cluster(stores, cluster=str(uuid4()), is_replacement=True, assume_dead=True, wait_s=0)
+    come_back(site, 0)
+    assert (refusal(site), query_refusal(site)) == ("fenced", "fenced")
+    with pytest.raises(ConfigError) as raised:
+        activate(site, *STORES)
+    assert problem_of(raised.value).code == "replacement_finished"
+    site.start(*STORES)
+    site.cluster.run_until(lambda: site.cluster.status().retention.is_replaced)
+    assert (refusal(site), query_refusal(site), consents(site)) == ("replaced", "replaced", [])
+
+
+def test_one_silent_store_keeps_the_fence_up_until_it_answers(site):
+    come_back(site)
+    with outage(Path(site.directory / "two")):
+        site.start(*STORES)
+        assert refusal(site) == "fenced"
+    site.cluster.run_until(lambda: site.cluster.status().retention.fence is None)
+    site.publish()
+
+
+@pytest.mark.parametrize("is_emptied", [False, True], ids=["not named", "empty"])
+def test_only_a_logged_consent_goes_on_without_a_store_and_it_counts_once(site, is_emptied):
+    cluster, lost = site.cluster, site.url("two")
+    come_back(site)
+    shutil.rmtree(site.directory / "two" / "clusters")
+    site.start("one")
+    assert refusal(site) == "fenced"
+    with pytest.raises(UnavailableError):
+        Admin(cluster.connection, cluster.environment).backup.release_hold(lost)
+    with pytest.raises(ConfigError):
+        activate(site, "one", *["two"] * is_emptied)
+    found = diagnose(cluster.connection, checks=list(Check), timeout_s=60, environment=cluster.environment)
+    assert "fenced" in [one.code for one in found.findings]
+    step = cluster.status().retention.fenced().steps[-1]
+    assert (step.command, step.arguments[0]) == ("backup activate", "--skip-store")
+    activate(site, "one", skipped=[lost])
+    site.publish()
+    assert consents(site) == [lost]
+    cluster.kill_node()
+    come_back(site)
+    assert refusal(site) == "fenced"
