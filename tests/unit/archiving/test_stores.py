@@ -354,6 +354,57 @@ def test_a_branch_takes_away_the_states_that_the_lost_log_has_produced(backup, t
     assert ([one.position for one in snapshots.newest()], states.all()) == ([kept, common], [])
 
 
+@pytest.mark.parametrize("order", [("one", "two"), ("two", "one")])
+@pytest.mark.parametrize("is_late", [False, True], ids=["together", "first alone"])
+def test_a_store_that_has_missed_a_move_and_a_trim_learns_of_the_loss_from_the_other(backup, order, is_late):
+    cluster = backup.cluster
+    backup.start("one", "two", report_bytes=1 << 30)
+    backup.publish(b"common")
+    image = cluster.disk_image()
+    for _ in range(3):
+        backup.publish(b"lost")
+    backup.program.kill()
+    lost = backup.stored("two")
+    cluster.put_disk(image)
+    cluster.requester = Requester(cluster.connect(), "other")
+    backup.start("one")
+    Admin(cluster.connection, cluster.environment).backup.release_hold(backup.url("two"))
+    backup.wait_for_hold("one", floor := cluster.end_segment())
+    cluster.trim(floor)
+    backup.program.kill()
+    if is_late:
+        backup.start("two")
+        backup.publish(b"kept")
+        backup.program.kill()
+    archivers = backup.start(*order)
+    at = backup.publish(b"kept")
+    cluster.run_until(lambda: all(one.copied and one.is_restorable for one in archivers))
+    cluster.run_until(lambda: len(backup.stored("two")) > at)
+    assert backup.stored("two")[:at] == backup.stored("one")[:at]
+    (branch,) = {one.cluster for one in log_archives(ObjectStore(backup.url("two")))} - {backup.uuid}
+    assert backup.stored("two", branch) == lost
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_a_state_beyond_the_stored_log_stays_only_if_the_log_confirms_it(backup, is_lost):
+    cluster = backup.cluster
+    (archiver,) = backup.start("one", report_bytes=1 << 30)
+    states = CoreStates(archiver.archive.store, cluster=backup.uuid)
+    backup.publish(b"common")
+    image, at = cluster.disk_image(), backup.publish(b"lost")
+    backup.program.kill()
+    state = _native.CoreState()
+    state.follow(backup.stored("one"))
+    early = states.save(state.encode(), state.position)
+    backup.path("one", at).unlink()
+    if is_lost:
+        cluster.put_disk(image)
+        cluster.requester = Requester(cluster.connect(), "other")
+    backup.start("one")
+    assert backup.publish(b"kept") + 64 > early.position
+    assert (early in states.all()) != is_lost
+
+
 def test_a_gap_in_lost_log_is_not_filled_from_a_store_that_still_has_it(backup):
     cluster = backup.cluster
     backup.start("one", "two", report_bytes=1 << 30)

@@ -23,7 +23,6 @@ from sequencer._records._switch_records import (
     read_records,
 )
 from sequencer._system import _migration_times
-from sequencer.backup import _exports
 from sequencer.errors import UnavailableError
 from sequencer.hosting import exports as hosted_exports
 from sequencer.hosting.exports import ExportReader, ExportStores
@@ -354,9 +353,9 @@ def test_a_chain_is_restorable_only_with_every_link(place):
         named = {f"{one.hash:016x}" for one in scene.records(SHOP) if isinstance(one, Exported)}
         link = [one for one in scene.links() if one.stem.partition("-")[2] in named][place]
         data = link.read_bytes()
+        assert not scene.base_problem(reads=False)
         link.write_bytes(data[:-1] + bytes([data[-1] ^ 1]))
         expect_problem(reads=True)
-        _exports._PARENTS.clear()
         expect_problem(reads=False)
         link.unlink()
         expect_problem(reads=False)

@@ -24,6 +24,7 @@ from typing import Final
 
 from sequencer import _native
 from sequencer._backoff import Backoff
+from sequencer.archiving._early_states import EarlyStates
 from sequencer.archiving._followed_state import FollowedState
 from sequencer.archiving._node_log import NodeLog
 from sequencer.archiving._restore_check import RestoreCheck
@@ -31,7 +32,8 @@ from sequencer.archiving._share import Share
 from sequencer.archiving._state_search import StateSearch
 from sequencer.archiving._unstored import Unstored
 from sequencer.archiving._upkeep import Upkeep
-from sequencer.backup import LogArchive, LogPiece, Span, branch_off, newest_parts, store_name
+from sequencer.backup import LogArchive, LogPiece, Span, branch_off, newest_parts, read_origin, store_name
+from sequencer.backup._branches import LostRun
 from sequencer.client._blocking_feed import BlockingFeed
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import (
@@ -52,6 +54,7 @@ CORE_BYTES: Final = 256 << 20
 _WAIT_S: Final = 0.1
 _RETRY_S_MIN: Final = 1.0
 _RETRY_S_MAX: Final = 30.0
+_LOST_RUN: Final = "lost_run"
 
 
 class Archiver:
@@ -79,6 +82,7 @@ class Archiver:
         commit: Commit position of the log when the archiver last read. It stands still while the store is down.
         opened_at: Position behind the newest frame that it has read and that has opened a closed cluster; otherwise 0.
         suspects: Spans of the stored log in which the archiver has noticed a gap or damage, for somebody to repair.
+        lost_run: Any thread may name lost log before a gap here, which the archiver then moves to a branch.
         refusal: The store's last answer, if it was a refusal that lasts until somebody changes a setting.
     """
 
@@ -117,6 +121,7 @@ class Archiver:
             self._gate,
         )
         self._core: FollowedState = FollowedState(archive, core_bytes, search, environment)
+        self._early = EarlyStates(archive)
         self._worker = environment.executor("store", 1)
         self._task: Future[None] | None = None
         self._retry_at_s = -math.inf
@@ -140,6 +145,7 @@ class Archiver:
         self.position = Position(0)
         self.commit = self.opened_at = Position(0)
         self.refusal: SequencerError | None = None
+        self.lost_run: LostRun | None = None
 
     @property
     def store(self) -> str:
@@ -325,6 +331,9 @@ class Archiver:
     def _start_task(self) -> None:
         if self._task is not None or self._clock() < self._retry_at_s:
             return
+        if self.lost_run is not None and self._is_reading:
+            self._subscription.unsubscribe()
+            self._is_reading, self._ended = False, (_LOST_RUN, self._unstored.end)
         ended = self._ended
         if self._pending is not None or self._is_part_due or (self._unstored.pieces and ended is not None):
             self._start_storing()
@@ -336,7 +345,9 @@ class Archiver:
             self._first = None
             # A merge that is under way would write the lost log back, and so would other background work.
             if self._gate.close() and (self.upkeep is None or self.upkeep.is_idle):
-                self._task = self._worker.submit(self._leave_lost_log)
+                self._task = self._worker.submit(
+                    self._leave_lost_run if ended[0] == _LOST_RUN else self._leave_lost_log
+                )
         elif not self._is_reading and self._may_read():
             self._subscribe()
         elif self._core.has_found:
@@ -397,6 +408,7 @@ class Archiver:
                 break
         if lacking_key is not None and not last_frame:
             raise lacking_key
+        self._early.find(position)
         self._subscription.forget()
         self._subscription.note(last_frame, Position(position - len(last_frame)))
         self.position, self._unstored = position, Unstored(position, self._delay_s)
@@ -425,6 +437,20 @@ class Archiver:
         self._gate.open()
         self._ended = None
 
+    def _leave_lost_run(self) -> None:
+        """Move lost log before a gap to a branch, and begin again. The copy does not wait for a second attempt."""
+        lost, self.lost_run = self.lost_run, None
+        try:
+            if lost is not None and (branch := lost.move(self.archive)) is not None:
+                origin = read_origin(self.archive.store, branch)
+                self.suspects.append(Span(Position(origin.position) if origin else lost.end, lost.resumes_at))
+        except SequencerError as error:
+            facts = {"store": self.store, "why": str(error)}
+            _LOG.error("lost log could not be moved to a branch", extra={"facts": facts})
+        self._has_end = False
+        self._gate.open()
+        self._ended = None
+
     def _adopt_state(self) -> None:
         self._core.adopt(self.position)
         self.check.wake()
@@ -432,6 +458,7 @@ class Archiver:
     def _store(self, part: Unstored) -> None:
         frames = b"".join(piece.frames for piece in part.pieces)
         self.share.write()
+        self._early.settle(frames, part.at, part.pieces[0].term_before)
         began_s = self._clock()
         self.position = self.archive.save(frames, part.at, part.pieces[0].term_before).end
         self._storing_s = self._clock() - began_s

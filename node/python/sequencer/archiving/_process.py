@@ -11,6 +11,7 @@ from sequencer.admin import Admin, Connection
 from sequencer.archiving._archiver import DELAY_S, Archiver
 from sequencer.archiving._commit_watch import CommitWatch
 from sequencer.archiving._mender import Mender
+from sequencer.archiving._missed_move import MissedMove
 from sequencer.archiving._node_log import NodeLog
 from sequencer.archiving._reports import REPORT_BYTES, ArchiveReports
 from sequencer.archiving._returning_store import ReturningStore
@@ -110,6 +111,10 @@ class ArchiverProcess:
             ReturningStore(one, [other for other in stores if other is not one.archive.store], environment)
             for one in self.archivers
         ]
+        self._missed = [
+            MissedMove(one, [other for other in self.archivers if other is not one], environment)
+            for one in self.archivers
+        ]
         self.monitor = BackupMonitor(
             self.archivers,
             stores,
@@ -125,7 +130,7 @@ class ArchiverProcess:
         self.report()
 
     def report(self) -> None:
-        """Keep the status current, start repairs, lift a fence, and tell the cluster how much of its log each store has.
+        """Keep the status current, start repairs, lift a fence, and report how much log each store has.
 
         Raises:
             NotAuthorizedError, ConfigError: Every store refuses the access.
@@ -143,6 +148,8 @@ class ArchiverProcess:
             mender.turn()
         for returning in self._returning:
             returning.turn()
+        for missed in self._missed:
+            missed.turn()
         self._fence.turn()
         copies = (archiver.copied for archiver in self.archivers)
         position = min(Position(0) if copied is None else copied.end for copied in copies)

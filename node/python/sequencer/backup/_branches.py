@@ -5,7 +5,8 @@ difference on then become the log of the branch. Its origin names the cluster, a
 the folder of the cluster always has the cluster's own history, and a restore from the branch gives the lost one.
 
 Invariants:
-1. Only a committed frame of the nodes that differs from the stored one proves a fork. A shorter log does not.
+1. Only a committed frame of the nodes that differs from the stored one proves a fork. A shorter log does not. If the
+   nodes have trimmed that frame, another store stands in whose log continues without a gap into theirs.
 2. A part is deleted only after the branch has its frames. Until the last one is deleted, the stored log ends with a
    lost frame, so an interrupted move is found and repeated.
 3. Before that, each cluster that was restored from the lost log names the branch as its ancestor. Otherwise its
@@ -18,11 +19,12 @@ import logging
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
-from itertools import chain, takewhile
+from itertools import chain, islice, pairwise, takewhile
 from typing import Final, NamedTuple
 from uuid import UUID, uuid5
 
 from sequencer._native import Frame, decode_frames
+from sequencer._records._log_piece import LogPiece
 from sequencer.backup._core_states import CoreStates
 from sequencer.backup._log_archive import LogArchive
 from sequencer.backup._log_parts import LogPart
@@ -34,8 +36,9 @@ from sequencer.backup._origin import (
     redirect_origins,
 )
 from sequencer.backup._points import time_of
-from sequencer.backup._repair import ReadLog
+from sequencer.backup._repair import ReadLog, Span, last_anchor
 from sequencer.backup._snapshots import StoredSnapshot, snapshot_stores
+from sequencer.backup._stored_anchors import contradicts
 from sequencer.errors import CorruptionError, StorageError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position, Term
@@ -62,12 +65,20 @@ def newest_parts(archive: LogArchive, end: Position) -> Iterator[LogPart]:
         end, window = since, 64 * window
 
 
-def branch_off(archive: LogArchive, end: Position, nodes: ReadLog, commit: Position) -> str | None:
+def branch_off(
+    archive: LogArchive,
+    end: Position,
+    nodes: ReadLog,
+    commit: Position,
+    *,
+    resumes_at: Position | None = None,
+) -> str | None:
     """Move the stored log that differs from that of the nodes; return the UUID of the branch, or None if none differs.
 
     Args:
         end: End of the stored log.
         commit: The nodes have at least this much log.
+        resumes_at: The store has the cluster's own log again from here on, behind a gap. Its states stay.
 
     Raises:
         UnavailableError, NotAuthorizedError, ConfigError, StorageError: The nodes or the store do not answer, or the
@@ -98,11 +109,56 @@ def branch_off(archive: LogArchive, end: Position, nodes: ReadLog, commit: Posit
             term = Term(origin.term) if kept else part.term_before
             branch.save(frames[kept:], Position(part.first + kept), term)
     redirect_origins(store, name, origin, lost_before_ns=fork.frame.timestamp_ns)
-    _delete_states(archive, position, time_of(fork.frame.timestamp_ns))
+    _delete_states(archive, position, time_of(fork.frame.timestamp_ns), resumes_at)
     archive.delete(fork.lost)
     facts = {"store": str(store.location), "position": position, "end": end, "branch": name}
     _LOG.error("the cluster has lost stored log, which was moved to a branch", extra={"facts": facts})
     return name
+
+
+class LostRun(NamedTuple):
+    """Stored log before a gap, whose last frame differs from that of a store with the cluster's own history."""
+
+    end: Position
+    resumes_at: Position
+    """End of the gap."""
+    witness: LogArchive
+    own: Span
+    """Log of the witness, which continues into that of the nodes."""
+
+    def move(self, archive: LogArchive) -> str | None:
+        """Move the lost log to a branch. Result and errors are those of `branch_off`."""
+        return branch_off(archive, self.end, self._read, self.own.end, resumes_at=self.resumes_at)
+
+    def _read(self, first: Position, end: Position) -> Iterator[LogPiece]:
+        """Yield the log of the witness as the nodes would: from its start on, and nothing from within a frame."""
+        first = max(first, self.own.first)
+        for part in islice(self.witness.chain(first, Position(first + 1)), 1):
+            frames = decode_frames(self.witness.fetch(part), at=part.first, previous_term=part.term_before)
+            if any(frame.at == first for frame in frames):
+                yield from self.witness.pieces(first, end)
+
+
+# fault: lost-log-stays-behind-a-gap
+def find_lost_run(
+    archive: LogArchive, copied: Position, witness: LogArchive, own: Position
+) -> LostRun | None:
+    """Compare the log before each gap of a store with another store. This lists the whole log.
+
+    Args:
+        copied, own: From these positions on, the nodes have confirmed the log of the store, and that of the witness.
+
+    Raises:
+        UnavailableError, NotAuthorizedError: A store does not answer.
+    """
+    runs = [*(one for one in archive.runs() if one[0] < copied), (copied, copied)]
+    gaps = [(end, first) for (_, end), (first, _) in pairwise(runs) if end < first]
+    spans = (Span(*one) for one in witness.runs()) if gaps else ()
+    if (span := next((one for one in spans if one.first <= own <= one.end), None)) is not None:
+        for end, resumes_at in reversed(gaps):
+            if span.first < end <= span.end and contradicts(witness, last_anchor(archive, end)):
+                return LostRun(end, resumes_at, witness, span)
+    return None
 
 
 def follow_branch(store: ObjectStore, cluster: str, origin: Origin) -> None:
@@ -182,9 +238,9 @@ def _find_fork(archive: LogArchive, end: Position, nodes: ReadLog, commit: Posit
     return _Fork(position, differing, list(lost))
 
 
-def _delete_states(archive: LogArchive, position: Position, before: datetime) -> None:
+def _delete_states(archive: LogArchive, position: Position, before: datetime, end: Position | None) -> None:
     """Delete the states behind a fork that the lost log has produced. The branch can compute them again."""
-    CoreStates(archive.store, cluster=archive.cluster).delete_behind(position)
+    CoreStates(archive.store, cluster=archive.cluster).delete_behind(position, end)
     for snapshots in snapshot_stores(archive.store, cluster=archive.cluster):
         for one in snapshots.newest():
             if isinstance(one, StoredSnapshot):

@@ -74,9 +74,9 @@ class CoreStates:
         """
         self.store.delete([f"{self._folder}/{state.name}" for state in states])
 
-    def delete_behind(self, position: Position) -> None:
-        """Delete the snapshots behind a position. Raises as `delete`."""
-        self.delete(list(self.oldest(position + 1)))
+    def delete_behind(self, position: Position, before: Position | None = None) -> None:
+        """Delete the snapshots behind a position, or only those before a second one. Raises as `delete`."""
+        self.delete([one for one in self.oldest(position + 1) if before is None or one.position < before])
 
     def save(self, snapshot: bytes, position: Position) -> StoredState:
         """Store a snapshot.

@@ -10,10 +10,9 @@ there, and need no older code. A small export is part of the log. `sequencer.hos
 
 import hashlib
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from functools import cache
 from itertools import chain
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -38,10 +37,6 @@ from sequencer.object_store import ObjectStore
 from sequencer.object_store._bucket_errors import ColdObjectError
 from sequencer.state_machine.exports import Parent, parent_of
 from sequencer.types import Position
-
-_PARENTS: Final[dict[str, Parent | None]] = {}
-"""Parents of the exports that were read, by name. The name has the hash, so they never change."""
-_PARENTS_MAX: Final = 10_000
 
 
 def hash_of(parts: Iterable[bytes | memoryview]) -> int:
@@ -145,7 +140,7 @@ def export_problem(stores: Sequence[ObjectStore], cluster: str, export: BaseExpo
 
     Args:
         cluster: The folders of its ancestors count as well.
-        reads: Also compare the hashes. Otherwise only the first part of each object is read, once.
+        reads: Also compare the hashes. Otherwise only the first part of each object is read.
 
     Raises:
         ConfigError: A key is missing.
@@ -200,14 +195,8 @@ class _Search:
         return problem, None
 
     def _read_parent(self, store: ObjectStore, name: str, record: Exported) -> Parent | None:
-        with suppress(KeyError):
-            if not self._reads:
-                return _PARENTS[name]
         parts = store.download(name, record.size)
         first = next(parts, b"")
         if (self._reads or len(first) == record.size) and hash_of(chain([first], parts)) != record.hash:
             raise StorageError(f"{name} has another hash")
-        if len(_PARENTS) >= _PARENTS_MAX:
-            _PARENTS.clear()
-        parent = _PARENTS[name] = parent_of(first)
-        return parent
+        return parent_of(first)

@@ -126,7 +126,7 @@ def _read_same_history(
     archive: LogArchive, others: Sequence[LogArchive], first: Position, end: Position
 ) -> Iterator[LogPiece]:
     """Yield the log of a gap from the stores that do not contradict the frames next to it."""
-    anchors, same = (_anchor_before(archive, first), anchor_at(_frame_at(archive, end), end, end)), []
+    anchors, same = (last_anchor(archive, first), anchor_at(_frame_at(archive, end), end, end)), []
     for other in others:
         facts = {"store": str(other.store.location), "start": first, "end": end}
         try:
@@ -139,7 +139,7 @@ def _read_same_history(
     yield from _read_stores(same, first, end)
 
 
-def _anchor_before(archive: LogArchive, position: Position) -> Anchor | None:
+def last_anchor(archive: LogArchive, position: Position) -> Anchor | None:
     """Return the stored frame that ends at a position; None if it is missing or unreadable."""
     for part in takewhile(lambda part: part.first < position, archive.parts_from(position - 1)):
         with suppress(ConfigError, CorruptionError, StorageError):
