@@ -169,8 +169,9 @@ class History(Operations):
             elif what != "all stores" and dice.random() < 0.4:
                 self._interrupt(order, dice)
                 if dice.random() < 0.3 and getattr(self.ground.wait_for(order.process), "code", 1) != 0:
-                    self._reopen(main, dice)
-                    return
+                    if self._reopen(main, dice):
+                        return
+                    order.process, order.has_begun = None, True
             cluster = self.restore(order)
         self._hand_over(order, cluster, dice)
 
@@ -187,8 +188,7 @@ class History(Operations):
         self.ground.run(20.0, lambda: process.is_paused or not process.is_running)
         self.traffic("", dice)
         if what == "withdrawal":
-            result = self.command("backup", "activate", *main.store_flags, *main.flags)
-            is_warned = "has replaced this one" in result.text
+            self.command("backup", "activate", *main.store_flags, *main.flags)
             self.traffic("", dice)
         else:
             second = Order(main, order.urls[::-1], mode="replace", by_node=order.by_node, excuse="a rival")
@@ -202,7 +202,7 @@ class History(Operations):
                 sorted(name for name in self.files_of(one) if name[0].isdigit()) for one in (order, second)
             ]
             require(states[0] == states[1], "one meaning", f"the founders begin with the files {states}")
-        elif has_succeeded and not (what == "withdrawal" and is_warned):
+        elif has_succeeded:
             cluster, second = self.begin(order), order
         order.has_begun = True
         self._hand_over(order if cluster is None else second, cluster, dice)
@@ -212,7 +212,9 @@ class History(Operations):
         main = self.main
         if cluster is None:
             if main.status().retention.is_replaced or order.has_begun:
-                self._reopen(main, dice)
+                require(
+                    self._reopen(main, dice), "advice works", f"{main} has no successor, and stays closed"
+                )
             return
         if OVERRIDE in order.flags or not main.status().retention.is_replaced:
             self.restart_archiver()
@@ -285,15 +287,36 @@ class History(Operations):
         require(rivals or not is_off, "advice works", f"{cluster} cannot be activated: {result.text}")
 
     def regret(self, what, dice):
-        """Delete the replacement, and open the cluster that it has replaced; with `skipping`, first without a store."""
-        if self.previous is not None:
-            self.check()
-            self.main.destroy()
-            named_in = self.main.reserved_in
-            self.main, self.previous = self.previous, None
+        """Try to open the cluster that `main` has replaced. Unless that is the `only` wish, maybe go back as advised."""
+        if (old := self.previous) is None:
+            return
+        self.heal()
+        process = self.ground.start(
+            "command", ["backup", "activate", *old.store_flags, *old.flags], self.keys
+        )
+        result, changes = self.ground.wait_for(process), getattr(process, "changes", ())
+        require(result.code != 0, "one cluster acts", f"{old} is opened beside {self.main}")
+        require(not changes, "a refusal changes nothing", f"it has changed {changes}")
+        require(self.main.uuid in result.text, "advice works", f"no successor is named: {result.text}")
+        self.counts["refused activations"] += 1
+        if not what and dice.random() < 0.5:
+            self.replace("all stores", dice)
+
+    def withdraw(self, what, dice):
+        """Kill a replacement behind its records, and open the cluster; with `skipping`, first without a store."""
+        main = self.main
+        if not main.stores:
+            return
+        self._retire()
+        self.heal()
+        self.backup()
+        process = self.launch(Order(main, main.stores, mode="replace"))
+        process.ambush = ("change", 2 * len(main.stores), lambda: self.system.kill(process))
+        if self.ground.wait_for(process) is None:
+            self.ground.run(2.5)
             if what == "skipping":
-                self._reopen_without([url for url in self.main.stores if url in named_in][-1:])
-            self._reopen(self.main, dice)
+                self._reopen_without(main.stores[-1:])
+            require(self._reopen(main, dice), "advice works", f"{main} has no successor, and stays closed")
 
     def _reopen_without(self, skipped):
         """The archiver must close the cluster again, because a skipped store still names the replacement."""
@@ -311,6 +334,7 @@ class History(Operations):
         self.counts["clusters opened without a store"] += 1
 
     def _reopen(self, cluster, dice):
+        """Open a cluster again; return False if the command says that its replacement has finished."""
         self.heal()
         cluster.check()
         cluster.closed_at = None
@@ -321,6 +345,8 @@ class History(Operations):
             or self.command("backup", "activate", *cluster.flags).code != 0
         ):
             result = self.command("backup", "activate", *cluster.store_flags, *cluster.flags)
+            if "may have acted" in result.text:
+                return False
             require(
                 result.code == 0 or not is_closed, "advice works", f"{cluster} stays closed: {result.text}"
             )
@@ -329,6 +355,7 @@ class History(Operations):
         self.ground.run(2.5)
         require(cluster.is_acknowledging(), "success is true", f"{cluster} was opened, and takes no message")
         self.counts["clusters opened again"] += 1
+        return True
 
     def _retire(self):
         if self.previous is not None:

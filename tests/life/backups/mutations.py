@@ -26,7 +26,12 @@ MUTATIONS = {
     "record-of-a-skipped-store-counts-once": Mutation(replace("record(by, _)", "record(by, 0)"), hint=-43),
     "unfinished-replacement-blocks-the-next": Mutation(always(None), hint=15),
     "reopened-cluster-closes-again": Mutation(returns(None), hint=-12),
+    "finished-replacement-is-withdrawn": Mutation(returns(None), hint=-46),
     # A site returns.
+    "fence-ignores-the-replacement": Mutation(always(None), hint=-44),
+    "replacement-outruns-the-fence": Mutation(omit(), hint=-44),
+    "silent-store-lifts-the-fence": Mutation(always(False), hint=-45),
+    "skipped-store-keeps-a-site-fenced": Mutation(always(True), hint=-36),
     "returning-store-misses-the-replacement": Mutation(returns(None), hint=-37),
     "returning-store-misses-the-origin": Mutation(returns(None), hint=-37),
     "returning-store-misses-the-old-log": Mutation(returns(None), hint=-36),
@@ -52,6 +57,7 @@ MUTATIONS = {
     "parts-are-never-merged": Mutation(returns(False), hint=-7),
     "restored-cluster-keeps-merged-parts": Mutation(always(False), hint=-23),
     # A state of lost log goes on.
+    "lost-log-stays-behind-a-gap": Mutation(returns(None), hint=-47),
     "stored-snapshot-of-lost-log-is-loaded": Mutation(returns(None), hint=-100),
     "own-snapshot-of-lost-log-is-loaded": Mutation(returns(None), hint=-27),
     "replica-runs-on-in-another-log": Mutation(returns(None), hint=-28),

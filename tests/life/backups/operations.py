@@ -61,11 +61,30 @@ class Operations(Restores):
             self.system.jump(dice.uniform(1, 2) * span_s)
             self.disturb(seconds=2.0)
             self.ground.run(0.3)
+            self._pass_fence()
             if dice.random() < 0.4:
                 self.main.is_acknowledging()
         if self.main.is_archiving and self.setting.latency_s < 0.005 and not self.is_harmed:
             for url, parts in old.items():
                 self._check_size(self.stores[url], parts)
+
+    def _pass_fence(self, skipped=()):
+        """Check that a healthy site lifts its fence at once. Otherwise the person gives up the stores that are away."""
+        main = self.main
+
+        def is_open():
+            return main.status().retention.fence is None
+
+        held = [one.store for one in main.status().retention.stores]
+        away = [url for url in held if url not in main.stores or not self.stores[url].is_sound]
+        if main.is_archiving and set(away) <= set(skipped):
+            require(self.ground.run(2.0, is_open), "a healthy site comes back", f"{main} stays fenced")
+        elif not self.ground.run(4.0, is_open):
+            given = [word for url in main.stores if url not in away for word in ("--store", url)]
+            given += [word for url in away for word in ("--skip-store", url)]
+            result = self.command("backup", "activate", *given, *main.flags)
+            require(is_open(), "advice works", f"{main} stays fenced: {result.text}")
+            self.counts["fences that a person has lifted"] += 1
 
     def _check_size(self, store, old):
         """Check that few of the parts from before a quiet time are left."""
@@ -134,7 +153,18 @@ class Operations(Restores):
             for _ in range(4):
                 self.ground.run(0.11)
                 main.teller.deposit()
-            words = ["--version", version, "--min-messages", 2, "--wait", 4, "--may-lose", "--no-way-back"]
+            words = [
+                "--version",
+                version,
+                "--min-messages",
+                2,
+                "--min-seconds",
+                0,
+                "--wait",
+                4,
+                "--may-lose",
+                "--no-way-back",
+            ]
             if self.command("service", "canary", "promote", NAME, *words, *main.flags).code == 0:
                 self.counts["promotions"] += 1
                 break
@@ -193,10 +223,11 @@ class Operations(Restores):
         self.main.node.cut_connections()
         self.disturb(seconds=2.0)
 
-    def lose_tail(self, what, dice):
+    def lose_tail(self, what, dice, away=None):
         """Put an image of the node's disk back, and write on. Nobody deletes a snapshot of the lost log.
 
         The replicas are `running` meanwhile, or were stopped and keep their `disks`, or else start from the stores.
+        The store `away` goes down with the lost log.
         """
         main, is_same_term, had_archiver = self.main, dice.random() < 0.5, self.main.is_archiving
         self._retire()
@@ -219,6 +250,9 @@ class Operations(Restores):
         main.acknowledged_from = len(main.teller.acknowledged)
         self.story.tell("the node starts from the image")
         main.start(image, main.log)
+        self._pass_fence()
+        if away is not None:
+            self._break(away, "down")
         lost = main.stores if self.setting.is_locked else []
         # Such a store cannot move the lost log away, and the archiver advises another one.
         main.stores = [self.new_store()] if lost else main.stores

@@ -114,7 +114,7 @@ def _replacement(dice):
 
 
 def _contest(dice):
-    again = dice.choice(([], [], ["regret:skipping", "replace:latest"]))
+    again = dice.choice(([], [], ["withdraw:skipping", "replace:latest"]))
     return ["wait", f"contest:{dice.choice(('rival', 'founder', 'withdrawal'))}", "traffic", *again]
 
 
@@ -207,6 +207,23 @@ def _sites(dice):
     return words
 
 
+def _return(dice):
+    """Let a site or a store come back after a time in which things have changed."""
+    before = dice.choice(
+        ([], [], ["snapshot:all"], ["outage:down"], ["stop_archiver"], ["change_stores:add"])
+    )
+    returns = (
+        "comeback",
+        "comeback",
+        "comeback:cut off",
+        "blackout",
+        "blackout:all",
+        "miss_move",
+        "withdraw",
+    )
+    return [*before, "traffic", dice.choice(returns), "traffic", dice.choice((*PROBES, "regret", "blackout"))]
+
+
 def _long_shot(dice):
     """Return steps that some faults need, and that the other episodes hardly ever combine."""
     return dice.choice(
@@ -238,7 +255,7 @@ KNOWN = {
     -9: ("backup, wait, replace:latest", {}),
     -10: ("backup, wait, outage:first, replace:all stores", {"stores": 2}),
     -11: ("backup, wait, replace:killed", {}),
-    -12: ("backup, wait, replace:latest, regret", {}),
+    -12: ("backup, wait, withdraw", {}),
     -13: (
         "backup, traffic, wait, traffic, wait, damage:oldest, restart_archiver, wait, traffic, wait, wait",
         {},
@@ -289,7 +306,12 @@ KNOWN = {
         "backup, traffic, wait, quiet:days, expire:snapshots, damage:oldest, secondary, ask_secondary",
         {},
     ),
-    -43: ("backup, wait, replace:all stores, regret:skipping, replace:latest", {"stores": 2}),
+    -43: ("backup, wait, withdraw:skipping, replace:latest", {"stores": 2}),
+    -44: ("backup, traffic, comeback", {}),
+    -45: ("backup, traffic, comeback:cut off", {"stores": 2}),
+    -46: ("backup, wait, replace:latest, regret", {}),
+    -47: ("backup, traffic, wait, miss_move, traffic, probe:verify", {"stores": 2}),
+    -48: ("backup, wait, blackout, blackout:all, outage:down, blackout", {"stores": 2}),
     -100: ("backup, traffic, wait, lose_tail", {}),
 }
 """Steps and setting of the negative seeds: a short history for each fault that backups once had."""
@@ -328,4 +350,7 @@ def plan(seed):
             words.append(word)
     if setting.has_tables:
         words += _chain(random.Random(f"chain {seed}"))  # noqa: S311
+    if seed % 3 == 1:
+        words += _return(random.Random(f"return {seed}"))  # noqa: S311
+        setting = setting._replace(stores=2) if "miss_move" in words else setting
     return setting, [parse(word, dice.getrandbits(32)) for word in words]

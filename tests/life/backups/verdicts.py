@@ -159,7 +159,7 @@ class Verdicts(History):
             f"the record is damaged, but: {result.text}",
         )
         self.replace_again("", dice)
-        self.regret("", dice)
+        self.regret("only", dice)
 
 
 def _changed(data, dice):
