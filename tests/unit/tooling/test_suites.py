@@ -116,7 +116,7 @@ def test_a_run_shows_how_far_its_suites_are_and_only_the_output_of_those_that_fa
     )
     assert main("make", ["unit", "other"]) == 1
     printed = capfd.readouterr().out
-    assert "0/2  running unit (40%)" in printed and "1/2  unit: passed" in printed
+    assert "0/2  running unit 40%" in printed and "1/2  unit: passed" in printed
     assert "loud" in printed and "quiet" not in printed
     assert "quiet" in (suites.LOGS / "unit.log").read_text()
 

@@ -20,6 +20,8 @@ fn flood(stream: &mut TcpStream, asks: &[u8]) -> usize {
         match stream.write(&asks[sent % asks.len()..]) {
             Ok(bytes) => sent += bytes,
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => return sent,
+            // Other tests start processes, and their end interrupts a call that has a timeout.
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(error) => panic!("{error}"),
         }
     }
@@ -30,7 +32,10 @@ fn flood(stream: &mut TcpStream, asks: &[u8]) -> usize {
 fn read_answers(stream: &mut TcpStream, count: usize) {
     let (mut answers, mut input, mut some) = (0, Vec::new(), vec![0; 1 << 20]);
     while answers < count {
-        let bytes = stream.read(&mut some).expect("the node goes on");
+        let bytes = match stream.read(&mut some) {
+            Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+            read => read.expect("the node goes on"),
+        };
         assert!(bytes > 0, "the node closed the connection after {answers} answers of {count}");
         input.extend_from_slice(&some[..bytes]);
         let mut used = 0;
