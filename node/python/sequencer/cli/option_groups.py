@@ -128,8 +128,8 @@ def with_separate_options(command: Callable[..., None]) -> Callable[..., None]:
 
     @wraps(command)
     def separate(**given: Any) -> None:  # noqa: ANN401  # the values of any options
-        # Some releases of typer give an empty list, instead of the default, for arguments that were left out.
-        given = {name: parameters[name].default if value == [] else value for name, value in given.items()}
+        # Some releases of typer give an empty tuple, instead of the default, for arguments that were left out.
+        given = {name: parameters[name].default if value == () else value for name, value in given.items()}
         given = {name: _in_bounds(value, name, parameters[name]) for name, value in given.items()}
         for name, (present, flags) in old_flags.items():
             given[name] = _present_value(present, flags, given)
