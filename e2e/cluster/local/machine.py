@@ -65,7 +65,9 @@ def start_machine(layout: Layout, name: str, services: list[Service], wire: Call
     spec = folder / "machine.json"
     MachineSpec(name, str(folder / "var"), str(logs), keep, services).write(spec)
     with (logs / "init.log").open("ab") as log:
-        pid, start = _spawn([str(INIT), str(spec)], os.environ | marks(layout.state, name), log.fileno())
+        # The programs of Kubernetes are written in Go. With more memory, they spend less time collecting garbage.
+        variables = {"GOGC": "400"} | os.environ | marks(layout.state, name)
+        pid, start = _spawn([str(INIT), str(spec)], variables, log.fileno())
     with start:
         _wait_for_namespaces(pid, logs)
         wire(pid)
