@@ -111,6 +111,7 @@ class Duties:
         if not host.snapshots.code.is_new and (host.canary is None or not host.canary.awaits_round):
             self.reports.announce()
         host.records.turn(now_s)
+        host.fence.turn()
         self._report(mode, now_s)
         if reader.is_confirmed:
             host.queries.turn(now_s, mode)

@@ -36,6 +36,7 @@ from sequencer.service._duties import Duties
 from sequencer.service._follower import Follower, Listener
 from sequencer.service._handler_watch import HandlerWatch
 from sequencer.service._identity import Identity
+from sequencer.service._leader._fence import watch_fence
 from sequencer.service._leader._history_request import HistoryRequest
 from sequencer.service._leader._leader import Leader
 from sequencer.service._leader._leader_requests import LeaderRequests
@@ -96,6 +97,7 @@ class Host(ReplicaView):
         requests: Requests to the leader.
         reader: Source of the log.
         records: Typed records on their way to the leader.
+        fence: Reports to a fenced cluster what the stores say.
         exporter: Exports of its state.
         switches: Its part in switches of versions.
         watch: Stops the replica if a handler does not return.
@@ -139,6 +141,7 @@ class Host(ReplicaView):
         self.reads = handled_schemas(machines)
         leader = self._leader = Leader(native)
         self.records = RecordSender(leader, settings)
+        self.fence = watch_fence(leader, settings, keeper.stores, environment)
         self._declaration = Declaration(leader, settings, machines, keeper.previous)
         self.contract = self._declaration.contract
         archived = archived or ArchivedLog(
