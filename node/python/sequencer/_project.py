@@ -273,6 +273,22 @@ def service_with(entrypoints: Collection[str]) -> ServiceEntry | None:
         return None
 
 
+def names_that_start_with(service: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return the services and the readers that start with a service: its field `startsWith`, or else the whole list.
+
+    A service outside the list of the current directory starts alone. As for `service_with`, the list may be invalid.
+    """
+    try:
+        project = read_project()
+        entry = project.service(service)
+    except ConfigError:
+        return (), ()
+    listed = {"services": project.services, "readers": project.readers}
+    whole = {kind: tuple(one.name for one in entries) for kind, entries in listed.items()}
+    names = entry.read("startsWith", dict[Literal["services", "readers"], tuple[str, ...]], whole)
+    return names.get("services", ()), names.get("readers", ())
+
+
 def project_root(start: Path) -> Path | None:
     """Return the nearest directory with a project file, from an absolute path upwards."""
     return next((one for one in (start, *start.parents) if _paths.is_file(one / PROJECT_FILE)), None)

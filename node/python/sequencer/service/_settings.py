@@ -74,6 +74,10 @@ class ServiceSettings(msgspec.Struct, frozen=True, kw_only=True):
 
     Used when the service is registered. Later replicas follow the log.
     """
+    with_services: tuple[str, ...] = ()
+    """Names of services that start with this one, and so miss none of its outputs. Used when the service is new."""
+    with_readers: tuple[str, ...] = ()
+    """Likewise, names of readers."""
     hold_bytes: int = 1024 * MIB
     """Whether the log is retained for the service: 0 means no, any other value means yes.
 

@@ -6,7 +6,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Self
 
+from msgspec.structs import replace
+
 from sequencer._problems import Problem, Step
+from sequencer._project import names_that_start_with
 from sequencer._system._stop_requests import Stopping
 from sequencer.canary import Expectation, OutsideGate
 from sequencer.errors import ConfigError
@@ -102,6 +105,8 @@ def run_until_signal(
 ) -> None:
     """Run one replica in the main thread until SIGTERM or SIGINT. `run_service` describes other arguments and errors.
 
+    A new service that ./pyproject.toml lists starts together with the other services and readers of that project.
+
     Args:
         metrics: Address for metrics, probes and the canary's report, as host:port; None for none.
         stop_with_stdin: Whether the end of standard input stops the replica too.
@@ -113,6 +118,9 @@ def run_until_signal(
         if metrics is not None:
             serve_metrics(host, metrics)
 
+    if not (settings.with_services or settings.with_readers):
+        services, readers = names_that_start_with(settings.name)
+        settings = replace(settings, with_services=services, with_readers=readers)
     if reads := import_reads(code.machines):
         facts = {f"{kind}s": [one.name for one in reads if one.kind == kind] for kind in ("file", "variable")}
         _LOG.info("the build covers what the code has read at its import", extra={"facts": facts})

@@ -32,6 +32,7 @@ from sequencer.errors import RejectedError, SequencerError
 from sequencer.service._divergence import NOWHERE
 from sequencer.service._leader._history_request import HistoryRequest
 from sequencer.service._leader._leader import LOST, Leader, Reply
+from sequencer.service._leader._project_announcement import ProjectAnnouncement
 from sequencer.service._settings import ServiceSettings
 from sequencer.state_machine import Divergence, Progress
 from sequencer.types import FrameKind, Position
@@ -56,7 +57,7 @@ class LeaderRequests:
     """Pending requests to the leader. Times are in seconds of a monotonic clock.
 
     Args:
-        history: Request that must be settled before the service is registered.
+        history: Request that must be settled before the service is registered, like the announcement of its project.
         handled: Versions of the handled schemas, by schema id.
 
     Attributes:
@@ -80,7 +81,7 @@ class LeaderRequests:
     ) -> None:
         self.leader = leader
         self._settings = settings
-        self._history = history
+        self._before_registration = (ProjectAnnouncement(leader, settings), history)
         self.handled = handled
         self._not_before_s: dict[tuple[_Request, int], float] = {}
         self.schemas = schemas
@@ -140,10 +141,11 @@ class LeaderRequests:
             Whether nothing is missing.
         """
         settings, is_known = self._settings, is_registered
-        if not is_registered and not self._history.is_settled:
-            self._history.ask(now_s)
-            return False
         if not is_registered:
+            for request in self._before_registration:
+                if not request.is_settled:
+                    request.ask(now_s)
+                    return False
             body = service_body(
                 name=settings.name,
                 version=settings.version,
