@@ -8,7 +8,8 @@
 4. A message waits for a new answer if the last one would refuse it, lacks its schema, or is older than `_STALE_S`.
 5. The first call on a route is refused if only services outside the route handle its message.
 
-A gateway cannot wait. It asks every `_GATEWAY_FRESH_S`, and refuses by the last answer, only for a dropped value.
+A gateway cannot wait. It asks at each declaration in the log and every `_GATEWAY_FRESH_S`, and refuses by the last
+answer, only for a dropped value.
 
 Invariant: a message that can wait is refused only by an answer that the leader has given after the caller's call, and
 is published only after some answer. A leader without a catalogue refuses nothing.
@@ -88,9 +89,9 @@ class ClassCheck:
             self._refreshing = asyncio.create_task(self._refresh_briefly(state))
         return self._refreshing
 
-    def keep_fresh(self, state: "SessionState") -> None:
-        """Keep the answer fresh enough for `check_at_once`. Call it periodically."""
-        self.prepare(state, _GATEWAY_FRESH_S)
+    def keep_fresh(self, state: "SessionState", *, has_changed: bool) -> None:
+        """Keep the answer fresh enough for `check_at_once`. Call it periodically, and when the catalogue changes."""
+        self.prepare(state, -math.inf if has_changed else _GATEWAY_FRESH_S)
 
     def on_unknown_schema(self) -> None:
         """Let the next message of an unregistered class ask again: its service may have started by then."""

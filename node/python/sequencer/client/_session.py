@@ -445,8 +445,8 @@ class Session:
         """
         self._standing.set_role(role_epoch)
 
-    def _watch_classes(self) -> None:
-        self._standing.classes.keep_fresh(self._standing)
+    def _watch_classes(self, *, has_changed: bool = False) -> None:
+        self._standing.classes.keep_fresh(self._standing, has_changed=has_changed)
 
     def _check_values(self, kind: type[msgspec.Struct], payload: bytes) -> None:
         self._standing.classes.check_at_once(kind, payload)

@@ -23,6 +23,7 @@ from typing import Any, Final, Protocol
 import msgspec
 from msgspec.structs import replace
 
+from sequencer._native import decode_record
 from sequencer._problems import Problem
 from sequencer.client.refusals import next_takeover_timeout_s
 from sequencer.errors import (
@@ -40,7 +41,7 @@ from sequencer.gateway._role import Announcement, Lease, RoleView, Sign, encode_
 from sequencer.gateway._settings import TIMEOUT_S, GatewaySettings, group_id
 from sequencer.gateway._states import DemoteReason, GatewayState
 from sequencer.gateway._versions import code_of
-from sequencer.types import Position
+from sequencer.types import FrameKind, Position
 
 _LOG = logging.getLogger(__name__)
 SIGNS_PER_TIMEOUT: Final = 8
@@ -70,7 +71,7 @@ class RoleSession(Protocol):
     ) -> "asyncio.Future[Position]":
         """Publish a message without waiting."""
 
-    def _watch_classes(self) -> None:
+    def _watch_classes(self, *, has_changed: bool = False) -> None:
         """Keep the classes of the services fresh for `_check_values`; called periodically."""
 
     def _check_values(self, kind: type[msgspec.Struct], payload: bytes) -> None:
@@ -198,6 +199,12 @@ class Member:
             raise NotActiveError(text, use=self.active_address) from error
         self.counts["published"] += 1
         return future
+
+    def on_record(self, payload: bytes, epoch: int) -> None:
+        """Take a typed record at the end of the log. Behind a declaration, commands meet other classes."""
+        record = decode_record(FrameKind.CLUSTER_VERSION, payload, epoch=epoch, sequence=0)
+        if record is not None and record[0] == "declared" and self._session is not None:
+            self._session._watch_classes(has_changed=True)
 
     def announce(self, payload: bytes) -> None:
         """Publish a message without a schema under the role, if that is possible now."""
