@@ -10,7 +10,7 @@ import contextlib
 import itertools
 import logging
 import secrets
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final
 
 from msgspec import Struct
@@ -49,8 +49,9 @@ class Cluster:
     """The connection of one process. All its requests share one session.
 
     Attributes:
-        waits_for: Why the gateway has not begun; empty once it has.
-        is_off: Whether the cluster is a copy or a drill, or was replaced.
+        is_off: Whether the cluster is a copy or a drill, is fenced, or was replaced.
+        is_shut: Whether it is fenced or replaced, so that callers belong at another site.
+        on_shut: Called whenever a look at the cluster finds that.
     """
 
     def __init__(self, client: Client, part: Part, timeout_s: float) -> None:
@@ -60,25 +61,33 @@ class Cluster:
         self._session: Session | None = None
         self._opening = asyncio.Lock()
         self._logged_s: dict[str, float] = {}
-        self.waits_for, self.is_off = "The cluster has not answered yet.", True
+        self._waits_for, self.is_off, self.is_shut = "The cluster has not answered yet.", True, False
+        self.on_shut: Callable[[], None] = lambda: None
+
+    @property
+    def waits_for(self) -> str:
+        """Why the gateway is not ready; empty if it is."""
+        return self._waits_for or ("The cluster is fenced, or was replaced." if self.is_shut else "")
 
     async def begin(self, commands: Mapping[int, str]) -> None:
         """Return once this code may serve, and clients may send its commands, which are names by schema id."""
 
         async def tell(trouble: str) -> None:
-            self.waits_for = trouble
+            self._waits_for = trouble
 
-        await wait_while_replaced(self.client, lambda why: setattr(self, "waits_for", why or self.waits_for))
+        await wait_while_replaced(
+            self.client, lambda why: setattr(self, "_waits_for", why or self._waits_for)
+        )
         for look in itertools.count(1):
             await self._candidate.wait(tell)
             if why := self._unregistered(commands):
-                self.waits_for = why
+                self._waits_for = why
                 if look == _QUIET_LOOKS:
                     _LOG.warning("%s", why)
             elif await self._declare():
                 break
             await asyncio.sleep(_START_EVERY_S)
-        self.waits_for = ""
+        self._waits_for = ""
 
     def _unregistered(self, commands: Mapping[int, str]) -> str:
         catalogue = self._candidate.catalogue
@@ -115,7 +124,9 @@ class Cluster:
     async def facts(self) -> ReaderFacts:
         """Ask the leader about the cluster, and about the role in the gateway's group."""
         facts = await self.client._facts().reader(self._name)
-        self.is_off = facts.is_off
+        self.is_off, self.is_shut = facts.is_off, facts.is_shut
+        if self.is_shut:
+            self.on_shut()
         return facts
 
     async def _declare(self) -> bool:

@@ -103,6 +103,7 @@ class Events:
         self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._undecodable: set[int] = set()
         self.is_ready = not self._routes
+        cluster.on_shut = self.end_all
 
     async def follow(self) -> None:
         """Read the log for ever, if the gateway has a route for events."""
@@ -143,7 +144,7 @@ class Events:
         stream = Stream(route, caller, self._end if after is None else after)
         if self.is_ready and not self._first <= stream.position <= self._end:
             await self._catch_up(stream)
-        if not self.is_ready or stream.position < self._first:
+        if not self.is_ready or self._cluster.is_shut or stream.position < self._first:
             stream.end()
         for item in self._recent if stream.position < self._end else ():
             if item[AT] >= stream.position:
