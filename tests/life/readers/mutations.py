@@ -29,8 +29,8 @@ MUTATIONS = {
         borrow("_.advance(_, _.to_text().encode())"),
         borrow("_.after(anchor)"),
         insert(
-            "turn.advance(anchor[1], begin(checkpoint).after(anchor).to_text().encode())",
-            "begin(checkpoint, _(turn.facts.skips))",
+            "turn.advance(anchor[1], begin(checkpoint, origins).after(anchor).to_text().encode())",
+            "begin(checkpoint, origins, _(turn.facts.skips))",
         ),
         hint=5,
         needs="outage",

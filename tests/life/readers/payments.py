@@ -51,6 +51,10 @@ class Payments(Cluster):
         self.paid[at := _SERVICE.emit(self, cause, 301, payload)] = paid
         return at
 
+    def emit_origin(self, cause, origin):
+        """Append an origin."""
+        _SERVICE.emit(self, cause, 0, msgspec.msgpack.encode(origin))
+
     def order(self, kind, position=0):
         """Give the reader an order."""
         body = encode_record("reader_order", name=NAME, kind=kind, position=position)[2]

@@ -17,6 +17,7 @@ from sequencer._records._reader_problems import decode_problem
 from sequencer.connectors.sql._statements import normal_effects, parse
 from sequencer.reader import Checkpoint, handles
 from sequencer.reader.dispatch import Dispatcher
+from sequencer.reader.origins import Origins
 from sequencer.reading._samples import SAMPLES_MAX, Sampler
 from sequencer.state_machine import message
 from sequencer.types import FrameKind
@@ -183,7 +184,7 @@ def test_each_sample_has_all_messages_of_its_schema_whatever_the_batches(seed):
         if turn and dice.random() < 0.1:
             skips.add(dice.choice(batch)[0])
         checkpoint = sampler.taken(
-            checkpoint, batch, dispatcher.pass_from(checkpoint, skips).prepare(sink, batch)
+            checkpoint, batch, dispatcher.pass_from(checkpoint, Origins(()), skips).prepare(sink, batch)
         )
         log += batch
     assert len(checkpoint.samples) == SAMPLES_MAX
@@ -191,7 +192,7 @@ def test_each_sample_has_all_messages_of_its_schema_whatever_the_batches(seed):
     for sample in checkpoint.samples:
         inputs = [one for one in log if sample.at <= one[0] < sample.end and one[7] == sample.schema]
         assert skips.isdisjoint(one[0] for one in inputs)
-        assert sampler._sample_of(checkpoint, inputs) == sample
+        assert sampler._sample_of(checkpoint, Origins(()), inputs) == sample
 
 
 def normal(*statements):

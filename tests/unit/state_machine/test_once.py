@@ -4,7 +4,7 @@ from datetime import timedelta
 from typing import Annotated
 
 import pytest
-from msgspec import Meta, Struct
+from msgspec import Meta, Struct, msgpack
 from sequencer import MemoryLog, Reject, Request, Requests, StateMachine, handles, message, upcast
 from sequencer._native import PAYLOAD_BYTES_MAX
 from sequencer.canary.matching import Matching
@@ -15,6 +15,7 @@ from sequencer.catalogue.forms import describe, read_form
 from sequencer.catalogue.values import Catalogue
 from sequencer.errors import NoAnswerError, NotHandledError, RejectedError
 from sequencer.state_machine import MisuseError, PoisonError
+from sequencer.state_machine.notices import FailureNotice
 from sequencer.state_machine.onlooker import oldest_request_ns
 from sequencer.types import FrameKind
 from support.expected import expect_error
@@ -192,6 +193,16 @@ def test_a_canary_compares_answers_but_no_replies():
         log.publish(Bid(Request(key)))
     judged = Matching(auction.id, own_epochs=lambda _: False).take(log.inputs, [])
     assert [item[-4] for one in judged for item in one.logged] == [2]
+
+
+def test_an_origin_in_the_log_hides_no_failure_of_a_canary():
+    log = MemoryLog()
+    auction = log.start(Auction)
+    at = log.publish(Bid(Request("a")))
+    log.publish(Bid(Request("b")))
+    failure = msgpack.encode(FailureNotice("failed", 1, 1, "Auction.bid", "KeyError"))
+    judged = Matching(auction.id, own_epochs=lambda _: False).take(log.inputs, [(0, 0, at, failure)])
+    assert [one.cause for one in judged if one.failure] == [at]
 
 
 def test_extremes_find_a_value_that_halts_a_service():

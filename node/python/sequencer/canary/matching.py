@@ -22,7 +22,7 @@ from sequencer.state_machine.inputs import (
     SEQUENCE,
     SOURCE_ID,
 )
-from sequencer.state_machine.notices import FailureNotice, Notice, Reply, TimerNotice, read_notice
+from sequencer.state_machine.notices import FailureNotice, Notice, Origin, Reply, TimerNotice, read_notice
 from sequencer.types import FrameKind
 
 _JUDGING = (FrameKind.OUTPUT, FrameKind.OUTPUT_END, FrameKind.PROGRESS)
@@ -114,7 +114,7 @@ class Matching:
                 continue
             self._newest = max(self._newest, (item[EPOCH], item[SEQUENCE]))
             if item[KIND] == FrameKind.OUTPUT and (notice := _notice_of(item[SCHEMA_ID:])) is not None:
-                if not isinstance(notice, Reply):
+                if not isinstance(notice, Reply | Origin):
                     self._failures.pop(item[CAUSE], None)
             elif item[KIND] == FrameKind.OUTPUT and item[CAUSE] not in self._early:
                 logged = self._logged.setdefault(item[CAUSE], [])
@@ -153,8 +153,8 @@ class Matching:
             del self._inputs[first]
 
 
-def _notice_of(record: Record) -> Notice | TimerNotice | Reply | None:
-    """Decode an output that is not compared: only strict epochs have notices, and a reply copies another output."""
+def _notice_of(record: Record) -> Notice | TimerNotice | Reply | Origin | None:
+    """Decode an output that is not compared: only some epochs have notices and origins, and a reply copies."""
     return read_notice(record[0], record[1], record[3]) if record[0] == 0 else None
 
 

@@ -24,6 +24,7 @@ from sequencer import _native
 from sequencer.capacity._messages import Encoded
 from sequencer.capacity._plan import Stretch
 from sequencer.errors import FailedError, WindowFullError
+from sequencer.state_machine.notices import ORIGIN_PREFIX
 from sequencer.types import FrameKind
 
 if TYPE_CHECKING:
@@ -165,7 +166,11 @@ class LoadGenerator:
             inputs, _ = _native.decode_inputs(
                 event[4], at=event[1], previous_term=event[2], kinds=1 << _OUTPUT, schemas=frozenset()
             )
-            if outputs := [one for one in inputs if one[3] == _OUTPUT]:
+            if outputs := [
+                one
+                for one in inputs
+                if one[3] == _OUTPUT and (one[7] or not one[10].startswith(ORIGIN_PREFIX))
+            ]:
                 self.outputs.update(map(_SCHEMA, outputs))
                 self._causes.extend(map(_CAUSE, outputs))
                 self._passed = max(self._passed, self._causes[-1])

@@ -20,6 +20,7 @@ from sequencer.monitoring.frames import (
     learn_types,
     message_of,
     notice_of,
+    origin_text,
     reply_of,
     service_name,
 )
@@ -114,6 +115,8 @@ def content_text(frame: Frame, types: "MessageTypes | None") -> str:
         return f"notice: {notice['text']}"
     if reply := reply_of(frame):
         return str(reply["text"])
+    if origin := origin_text(frame):
+        return origin
     if types is None or not frame.schema_id:
         return payload_text(frame.payload)
     return types.show(*content_of(frame))

@@ -58,6 +58,8 @@ def to_label(hop: Hop, *, is_root: bool = False) -> Text:
         if len(line) > _MESSAGE_CHARACTERS:
             line = f"{line[: _MESSAGE_CHARACTERS - 3]}..."
         text.append(f"\n{line}", style="dim")
+    if hop.origin is not None:
+        text.append(f"\n{hop.origin}")
     if hop.reply is not None:
         text.append(f"\n{printable(hop.reply['text'])}")
     if hop.notice is not None:

@@ -46,9 +46,9 @@ def notice_of(frame: Frame) -> "dict[str, Any] | None":
     if frame.schema_id or frame.kind != FrameKind.OUTPUT:
         return None
     # Import the SDK only here, because it loads slowly.
-    from sequencer.state_machine.notices import Notice, Reply, read_notice
+    from sequencer.state_machine.notices import Notice, TimerNotice, read_notice
 
-    if (notice := read_notice(*content_of(frame))) is None or isinstance(notice, Reply):
+    if not isinstance(notice := read_notice(*content_of(frame)), Notice | TimerNotice):
         return None
     if isinstance(notice, Notice):
         schema = f"schema {notice.schema_id} v{notice.schema_version}"
@@ -69,6 +69,16 @@ def reply_of(frame: Frame) -> "dict[str, Any] | None":
     caller, state = f" of {reply.caller!r}" * bool(reply.caller), reply.state.replace("_", " ")
     text = f"reply to the key {reply.key!r}{caller}: {state}"
     return {"caller": reply.caller, "key": reply.key, "state": reply.state, "text": text}
+
+
+def origin_text(frame: Frame) -> str | None:
+    """Describe the origin in front of the outputs of a request; return None for any other frame."""
+    if frame.schema_id or frame.kind != FrameKind.OUTPUT:
+        return None
+    from sequencer.state_machine.notices import Origin, read_notice
+
+    origin = read_notice(*content_of(frame))
+    return f"origin {origin.id.hex()}, for the keys of effects" if isinstance(origin, Origin) else None
 
 
 def is_from_service(frame: Frame) -> bool:

@@ -19,6 +19,7 @@ from sequencer.monitoring.frames import (
     kind_name,
     message_of,
     notice_of,
+    origin_text,
     reply_of,
 )
 from sequencer.state_machine.json_values import json_fields
@@ -66,6 +67,7 @@ class Hop(msgspec.Struct, kw_only=True):
         record: Name of the record in the frame, such as `take_over`; None for an ordinary frame.
         notice: Fields of a notice, with `reason` and a sentence in `text`; None for any other frame.
         reply: Caller, key, state and `text` of a reply; None for any other frame.
+        origin: Description of the origin in front of a request's outputs; None for any other frame.
         effects: Direct effects of the frame, in the order of the log.
     """
 
@@ -90,6 +92,7 @@ class Hop(msgspec.Struct, kw_only=True):
     effects: list["Hop"] = []
     notice: dict[str, Any] | None = None
     reply: dict[str, Any] | None = None
+    origin: str | None = None
 
 
 class Trace(msgspec.Struct, frozen=True, kw_only=True):
@@ -141,6 +144,7 @@ def to_hop(frame: Frame, types: MessageTypes, root_ns: int, cause_ns: int | None
         record=record.name if (record := read_record(frame)) else None,
         notice=notice_of(frame),
         reply=reply_of(frame),
+        origin=origin_text(frame),
         effects=[],
     )
 

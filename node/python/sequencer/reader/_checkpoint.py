@@ -1,6 +1,6 @@
 """The place of a reader in the log, which a sink stores together with its effects."""
 
-from typing import Self
+from typing import NamedTuple, Self
 
 import msgspec
 
@@ -16,6 +16,22 @@ class Sample(msgspec.Struct, frozen=True, array_like=True, gc=False):
     end: int
     count: int
     digest: str
+
+
+class OpenOrigin(NamedTuple):
+    """The origin of a request whose outputs may follow.
+
+    Attributes:
+        last: Output sequence of the last of them.
+        counts: For each schema that the reader handles, the number of those that it has passed.
+    """
+
+    service: int
+    epoch: int
+    cause: int
+    last: int
+    id: str
+    counts: tuple[tuple[int, int], ...]
 
 
 class Checkpoint(msgspec.Struct, frozen=True, kw_only=True):
@@ -39,6 +55,10 @@ class Checkpoint(msgspec.Struct, frozen=True, kw_only=True):
     """Ids of the messages that the reader has handled; empty if an earlier release has not noted them."""
     restores: tuple[tuple[int, int], ...] = ()
     """For each restore from which that cluster descends, the end of the restored log and the start of the new one."""
+    origins: tuple[OpenOrigin, ...] = ()
+    """Those in front of `position` from which later outputs get their keys."""
+    keys_from: int | None = None
+    """Before this position, a release without origins may have delivered messages. None if one has written it."""
     samples: tuple[Sample, ...] = ()
     """Recent messages of a projection, by which the host notices handlers that write other rows."""
     code: str = ""

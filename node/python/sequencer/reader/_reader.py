@@ -27,7 +27,10 @@ class Delivery(msgspec.Struct, frozen=True, gc=False):
     position: int
     """Position of the message in the log."""
     timestamp_ns: int
-    """Time at which the leader admitted it, in nanoseconds since the Unix epoch."""
+    """Time at which the leader admitted it, in nanoseconds since the Unix epoch.
+
+    For an output that is later than the `ctx.time` of its handler. So let a message carry the time of a booking.
+    """
     source_id: int
     """Id of the service or session that sent it."""
     cause: int
@@ -35,6 +38,8 @@ class Delivery(msgspec.Struct, frozen=True, gc=False):
     schema_id: int
     output_sequence: int
     """Its number among all outputs of its service's epoch, from 1 on; 0 for the message of a client."""
+    request_key: str = ""
+    """The `key`, if that comes from a request and not from a position."""
 
     @property
     def time(self) -> datetime:
@@ -45,10 +50,12 @@ class Delivery(msgspec.Struct, frozen=True, gc=False):
     def key(self) -> str:
         """Idempotency key for the receiver. Each message has its own key, and keeps it in a repeated delivery.
 
-        It comes from the message's frame alone, so it is the same for every reader, wherever that began. The key of an
-        output names the position of its cause. So it stays the same if a restore has lost the output but kept the
-        cause. A lost command that is published again, or a lost timer, gives new keys.
+        It is the same for every reader. An output of a handler with `once` gets it from the request and its caller, and
+        so keeps it if a restore loses the request and the caller repeats it. Any other output gets it from the position
+        of its cause, and keeps it as long as the log has that cause.
         """
+        if self.request_key:
+            return self.request_key
         if self.output_sequence:
             return f"{self.source_id}-{self.cause}-{self.schema_id}-{self.output_sequence}"
         return str(self.position)

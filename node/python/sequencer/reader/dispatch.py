@@ -9,6 +9,7 @@ import msgspec
 from sequencer._annotations import signature_of
 from sequencer.reader._checkpoint import Checkpoint
 from sequencer.reader._reader import Delivery, Reader, Sink
+from sequencer.reader.origins import Origins
 from sequencer.state_machine import Input, MisuseError, schema_of
 from sequencer.state_machine._machine import marks_of
 from sequencer.state_machine.decoders import Decoders
@@ -69,9 +70,9 @@ class Dispatcher:
             schema_id: getattr(reader, names[struct]) for schema_id, struct in self.decoders.classes.items()
         }
 
-    def pass_from(self, checkpoint: Checkpoint, skips: Container[int] = ()) -> "Pass":
-        """Begin a pass over the messages behind a checkpoint."""
-        return Pass(self._handlers, self.decoders, checkpoint, skips)
+    def pass_from(self, checkpoint: Checkpoint, origins: Origins, skips: Container[int] = ()) -> "Pass":
+        """Begin a pass over messages behind a checkpoint, which `origins` has selected."""
+        return Pass(self._handlers, self.decoders, checkpoint, origins, skips)
 
 
 class Pass:
@@ -82,9 +83,15 @@ class Pass:
     """
 
     def __init__(
-        self, handlers: dict[int, Handler], decoders: Decoders, checkpoint: Checkpoint, skips: Container[int]
+        self,
+        handlers: dict[int, Handler],
+        decoders: Decoders,
+        checkpoint: Checkpoint,
+        origins: Origins,
+        skips: Container[int],
     ) -> None:
         self._handlers, self._decoders, self._checkpoint, self._skips = handlers, decoders, checkpoint, skips
+        self._origins = origins
         self.current: Input | None = None
 
     def calls(self, inputs: Iterable[Input]) -> Iterator[tuple[Handler, msgspec.Struct, Delivery]]:
@@ -94,6 +101,7 @@ class Pass:
             UndecodableError: A message cannot be decoded.
         """
         handlers, decode, skips = self._handlers, self._decoders.decode, self._skips
+        keys = self._origins.keys
         for item in inputs:
             self.current = item
             at, _, time_ns, kind, source, _, sequence, schema_id, _, cause, _ = item
@@ -101,6 +109,8 @@ class Pass:
                 # fault: outputs-of-one-cause-share-a-key, key-is-the-position, key-lacks-the-cause
                 # fault: key-depends-on-the-start/3
                 delivery = Delivery(at, time_ns, source, cause, schema_id, sequence if kind == _OUTPUT else 0)
+                if at in keys:
+                    delivery = msgspec.structs.replace(delivery, request_key=keys[at])
                 # fault: undecodable-message-is-skipped
                 yield handlers[schema_id], decode(item), delivery
 
@@ -117,9 +127,10 @@ class Pass:
     def after(self, anchor: tuple[int, int, int]) -> Checkpoint:
         """Return the checkpoint behind a frame, before which `calls` has yielded all messages."""
         # fault: key-depends-on-the-start/2
-        return msgspec.structs.replace(
+        moved = msgspec.structs.replace(
             self._checkpoint,
             position=anchor[1],
             anchor=anchor,
             last=self._checkpoint.last if self.current is None else self.current[:3],
         )
+        return msgspec.structs.replace(moved, origins=self._origins.pass_to(anchor[1]))

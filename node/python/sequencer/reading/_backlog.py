@@ -6,8 +6,8 @@ from collections.abc import AsyncGenerator, Callable
 
 from sequencer._records._anchors import Anchor, anchor_before
 from sequencer.client import Batch
+from sequencer.reading._selecting import Selector
 from sequencer.state_machine import Input
-from sequencer.state_machine.decoders import Decoders
 
 
 class Backlog:
@@ -18,12 +18,14 @@ class Backlog:
 
     Attributes:
         inputs: The waiting messages, oldest first. The log has no other selected message up to `anchor`.
+        origins: Has their keys.
         dropped: Number of messages in front of them.
         on_arrival: Called after messages have arrived.
     """
 
-    def __init__(self, batches: AsyncGenerator[Batch, None], decoders: Decoders, ahead_bytes: int) -> None:
-        self._batches, self._decoders, self._ahead_bytes = batches, decoders, ahead_bytes
+    def __init__(self, batches: AsyncGenerator[Batch, None], selector: Selector, ahead_bytes: int) -> None:
+        self._batches, self._selector, self._ahead_bytes = batches, selector, ahead_bytes
+        self.origins = selector.origins
         self.dropped = 0
         self.on_arrival: Callable[[], None] = lambda: None
         self.inputs: list[Input] = []
@@ -74,7 +76,8 @@ class Backlog:
     async def _fill(self) -> None:
         async with contextlib.aclosing(self._batches) as batches:
             async for batch in batches:
-                self.inputs += self._decoders.select_frames(batch.bytes, batch.position, batch.previous_term)
+                selected = await self._selector.select(batch)
+                self.inputs += selected
                 self._newest = batch
                 if self.inputs:
                     self._arrived.set()

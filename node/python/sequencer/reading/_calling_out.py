@@ -55,7 +55,7 @@ class CallDeliverer(Deliverer):
         self._calls = calls
 
     async def _drain(self, turn: Turn, checkpoint: Checkpoint, backlog: Backlog) -> None:
-        self._flight = _Flight(self, turn, backlog, self.dispatcher.pass_from(checkpoint))
+        self._flight = _Flight(self, turn, backlog, self.dispatcher.pass_from(checkpoint, backlog.origins))
         try:
             await self._flight.prepare()
             await super()._drain(turn, checkpoint, backlog)

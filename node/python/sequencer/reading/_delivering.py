@@ -28,11 +28,13 @@ from sequencer.errors import SubscriptionEndedError, UndecodableError
 from sequencer.reader import Checkpoint, CheckpointMoved, EffectRefused, Reader, Sink, StopReading
 from sequencer.reader.calling import Caller
 from sequencer.reader.dispatch import Dispatcher, Pass
+from sequencer.reader.origins import Origins
 from sequencer.reading._backlog import Backlog
 from sequencer.reading._batch_limit import BatchLimit
 from sequencer.reading._remedies import Work, asked_wait_s, asks_for_less, is_outage, poisoned
 from sequencer.reading._resume import lost_history, resume, with_schemas
 from sequencer.reading._samples import Sampler
+from sequencer.reading._selecting import Selector
 from sequencer.reading._turn import IDLE_REPORT_S, POLL_S, REPORT_S, Turn, TurnOver
 from sequencer.state_machine import Input
 from sequencer.state_machine.inputs import AT, SCHEMA_ID, TIMESTAMP_NS
@@ -88,10 +90,9 @@ class Deliverer:
         turn._inherited = {}
         checkpoint = await self._claim(turn)
         turn._work = Work()
+        selector = Selector(turn.client, self.dispatcher.decoders.classes, checkpoint)
         try:
-            async with Backlog(
-                _follow(turn, checkpoint), self.dispatcher.decoders, self.ahead_bytes
-            ) as backlog:
+            async with Backlog(_follow(turn, checkpoint), selector, self.ahead_bytes) as backlog:
                 await self._drain(turn, checkpoint, backlog)
         except SubscriptionEndedError as error:
             raise self._unreadable(turn, error) from error
@@ -126,10 +127,10 @@ class Deliverer:
         if sink is not None:
             async with asyncio.timeout(reader.timeout_s):
                 await self._call(sink.commit, [], stored, checkpoint, clear=clears)
-        is_first = not turn.facts.data
+        is_first = not turn.facts.data or (stored is not None and stored.keys_from is None)
         turn.cursor, turn.data = Position(checkpoint.position), _for_log(checkpoint).to_text().encode()
         if is_first:
-            # From this record on, a missing checkpoint is a loss, and the order to rebuild is done.
+            # From this record on, a missing checkpoint is a loss, the order to rebuild is done, and `keys_from` stays.
             await turn.store()
             await turn.confirm()
         return checkpoint
@@ -160,7 +161,7 @@ class Deliverer:
                 anchor = newest.at, newest.end, newest.time_ns
             async with turn.busy:
                 turn._work, began_s = self._work_of(inputs), now()
-                checkpoint = await self._deliver(turn, checkpoint, inputs, anchor)
+                checkpoint = await self._deliver(turn, checkpoint, backlog.origins, inputs, anchor)
                 turn._work = Work()
                 self._batch.note_success(len(inputs), now() - began_s, self._reader.timeout_s or math.inf)
                 # fault: cursor-moves-before-the-effect/1
@@ -185,11 +186,16 @@ class Deliverer:
         return Work(len(inputs), first[AT], self.dispatcher.decoders.classes[first[SCHEMA_ID]].__qualname__)
 
     async def _deliver(
-        self, turn: Turn, checkpoint: Checkpoint, inputs: list[Input], anchor: tuple[int, int, int]
+        self,
+        turn: Turn,
+        checkpoint: Checkpoint,
+        origins: Origins,
+        inputs: list[Input],
+        anchor: tuple[int, int, int],
     ) -> Checkpoint:
         """Cause the effects of consecutive messages, and return the checkpoint behind a frame."""
         # fault: cursor-moves-before-the-effect/3
-        run, sink = self.dispatcher.pass_from(checkpoint, frozenset(turn.facts.skips)), self._sink
+        run, sink = self.dispatcher.pass_from(checkpoint, origins, frozenset(turn.facts.skips)), self._sink
         if sink is None:
             await turn.confirm_if_old()
         ends: list[int] = []

@@ -39,7 +39,13 @@ def resume(
 
     def begin(at: int) -> Checkpoint:
         return Checkpoint(
-            cluster=cluster, position=at, token=token, rewind=facts.rewind, since=at, restores=restores
+            cluster=cluster,
+            position=at,
+            token=token,
+            rewind=facts.rewind,
+            since=at,
+            restores=restores,
+            keys_from=0,
         )
 
     # fault: old-cluster-repeats-a-rebuild/2
@@ -74,8 +80,10 @@ def resume(
         raise lost_history(reader, facts, stored.position)
     if facts.data and max(stored.token, stored.rewind) < facts.rewind and not _can_clear(reader):
         raise _left_behind(reader, stored, facts, reached)
+    # An effect that an earlier release has begun keeps its key. Each of those lies before the token of this instance.
+    keys_from = token if stored.keys_from is None else stored.keys_from
     continued = msgspec.structs.replace(
-        stored, cluster=cluster, token=token, rewind=facts.rewind, restores=restores
+        stored, cluster=cluster, token=token, rewind=facts.rewind, restores=restores, keys_from=keys_from
     )
     shared = _shared_end(stored.restores, restores)
     if shared is not None and stored.position >= shared:

@@ -13,6 +13,7 @@ import contextlib
 import hashlib
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -22,12 +23,13 @@ from sequencer.gateway._versions import code_of
 from sequencer.reader import Checkpoint, Sink
 from sequencer.reader._checkpoint import Sample
 from sequencer.reader.dispatch import Dispatcher
+from sequencer.reader.origins import Origins
 from sequencer.reading._remedies import describe, is_outage
 from sequencer.reading._resume import changed_handlers
+from sequencer.reading._selecting import Selector, read_part
 from sequencer.reading._turn import Turn
 from sequencer.state_machine import Input
 from sequencer.state_machine.inputs import AT, END, SCHEMA_ID
-from sequencer.types import Position
 
 MESSAGES_MAX: Final = 64
 """Of one sample. It also bounds the work for each schema in a transaction."""
@@ -105,10 +107,15 @@ class Sampler:
         is_changed, compared = checkpoint.code != self._code, 0
         for sample in reversed(checkpoint.samples):
             with contextlib.suppress(SubscriptionEndedError, UndecodableError):
-                inputs = await self._read(turn, sample, uses_stores=is_changed)
-                if (found := self._sample_of(checkpoint, inputs)) != sample:
+                read = partial(self._read, turn, checkpoint, sample, uses_stores=is_changed)
+                part = await read(looks_back=False)
+                if (found := self._sample_of(checkpoint, *part)) != sample:
+                    # Only rows with a `Delivery.key` need the log before the sample.
+                    part = await read(looks_back=True)
+                    found = self._sample_of(checkpoint, *part)
+                if found != sample:
                     name = self._dispatcher.decoders.classes[sample.schema].__qualname__
-                    if found == self._sample_of(checkpoint, inputs):
+                    if found == self._sample_of(checkpoint, *part):
                         raise _Differs(
                             f"writes other rows than before for {name}, between the positions {sample.at} and "
                             f"{sample.end}"
@@ -130,27 +137,30 @@ class Sampler:
         last, adopted = checkpoint.last, []
         for sample in checkpoint.samples or ([Sample(0, last[0], last[1], 1, "")] if last else []):
             with contextlib.suppress(SubscriptionEndedError, UndecodableError, _Differs):
-                inputs = await self._read(turn, sample, uses_stores=bool(checkpoint.code))
+                origins, inputs = await self._read(
+                    turn, checkpoint, sample, uses_stores=bool(checkpoint.code), looks_back=True
+                )
                 is_skipped = any(one[AT] in turn.facts.skips for one in inputs)
-                if not is_skipped and (found := self._sample_of(checkpoint, inputs)):
+                if not is_skipped and (found := self._sample_of(checkpoint, origins, inputs)):
                     adopted.append(found)
         return tuple(adopted)
 
-    async def _read(self, turn: Turn, sample: Sample, *, uses_stores: bool) -> list[Input]:
-        """Return the messages of a sample. The schema 0 stands for any."""
-        inputs: list[Input] = []
-        reading = turn.client._follow(Position(sample.at), live=False, uses_stores=uses_stores)
-        async with contextlib.aclosing(reading) as batches:
+    async def _read(
+        self, turn: Turn, checkpoint: Checkpoint, sample: Sample, *, uses_stores: bool, looks_back: bool
+    ) -> tuple[Origins, list[Input]]:
+        """Return the keys and the messages of a sample. The schema 0 stands for any."""
+        start = replace(checkpoint, position=sample.at, since=sample.at * looks_back, origins=())
+        selector, inputs = Selector(turn.client, self._dispatcher.decoders.classes, start), []
+        async with contextlib.aclosing(
+            read_part(turn.client, sample.at, sample.end, uses_stores=uses_stores)
+        ) as batches:
             async for batch in batches:
-                inputs += self._dispatcher.decoders.select_frames(
-                    batch.bytes, batch.position, batch.previous_term
-                )
-                if batch.end >= sample.end:
-                    break
-        return [one for one in inputs if one[AT] < sample.end and sample.schema in (0, one[SCHEMA_ID])]
+                inputs += await selector.select(batch)
+        own = [one for one in inputs if one[AT] < sample.end and sample.schema in (0, one[SCHEMA_ID])]
+        return selector.origins, own
 
-    def _sample_of(self, checkpoint: Checkpoint, inputs: Sequence[Input]) -> Sample | None:
-        run = self._dispatcher.pass_from(checkpoint)
+    def _sample_of(self, checkpoint: Checkpoint, origins: Origins, inputs: Sequence[Input]) -> Sample | None:
+        run = self._dispatcher.pass_from(checkpoint, origins)
         try:
             ends = run.prepare(self._sink, inputs)
         except Exception as error:

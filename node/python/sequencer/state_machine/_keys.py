@@ -17,6 +17,7 @@ from sequencer.state_machine.notices import Notice
 from sequencer.state_machine.requests import Requests, request_field
 
 if TYPE_CHECKING:
+    from sequencer._native import ServiceClock
     from sequencer.state_machine._running_context import Shared
 
 
@@ -100,6 +101,7 @@ class Keys(NamedTuple):
         table: Name of that attribute.
         field: Name of the message's field with the `Request`.
         encode_skip: Returns the notice for a skipped message, by its schema id and version.
+        clock: Knows the rules of the epoch.
     """
 
     state: dict[str, Any]
@@ -109,13 +111,23 @@ class Keys(NamedTuple):
     keys_max: int
     encode_reply: Callable[..., bytes]
     encode_skip: Callable[[int, int], bytes]
+    clock: "ServiceClock"
 
 
 def keys_of(struct: type[msgspec.Struct], once: Once, shared: "Shared") -> Keys:
     """Return the keys of one of the `keyed_messages`."""
     ((cls, name, _),) = declared_requests(list(shared.machines))
     state, keys_max = vars(shared.machines[cls]), min(once.keys_max, 2**63)
-    return Keys(state, name, request_field(struct), once.keep_ns, keys_max, shared.encode_reply, _encode_skip)
+    return Keys(
+        state,
+        name,
+        request_field(struct),
+        once.keep_ns,
+        keys_max,
+        shared.encode_reply,
+        _encode_skip,
+        shared.clock,
+    )
 
 
 def _encode_skip(schema_id: int, version: int) -> bytes:

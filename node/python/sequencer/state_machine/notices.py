@@ -5,6 +5,7 @@ The frame names the service as its source, and the input as its cause. The engin
 have the reason `failed`.
 
 A `Reply` has no schema either. Like a notice, it is for the caller alone, and a canary does not compare it.
+Nor does it compare an `Origin`, which is for readers.
 """
 
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias, TypeVar, cast
@@ -106,12 +107,28 @@ class Reply(msgspec.Struct, frozen=True, tag="reply", omit_defaults=True, gc=Fal
         return msgspec.msgpack.decode(payload, type=struct) if is_current else None
 
 
-def read_notice(schema_id: int, version: int, payload: bytes) -> Notice | TimerNotice | Reply | None:
-    """Decode a notice or a reply; return None for any other output, also for the failure of a query."""
+class Origin(msgspec.Struct, frozen=True, tag="origin", gc=False):
+    """Stands in front of the outputs that the handlers of a request with a key have emitted. `keys.rs` writes it.
+
+    Attributes:
+        id: Names the request, also if a restore loses it and its caller repeats it.
+        outputs: Number of the service's next outputs that belong to it.
+    """
+
+    id: bytes
+    outputs: int
+
+
+ORIGIN_PREFIX: Final = b"\x83\xa4type\xa6origin"
+"""Begins the payload of each origin, and of no other output without a schema."""
+
+
+def read_notice(schema_id: int, version: int, payload: bytes) -> Notice | TimerNotice | Reply | Origin | None:
+    """Decode a notice, a reply or an origin; return None for any other output, also for the failure of a query."""
     if (schema_id, version) != NO_SCHEMA:
         return None
     try:
-        found: Notice | TimerNotice | Reply = _DECODER.decode(payload)
+        found: Notice | TimerNotice | Reply | Origin = _DECODER.decode(payload)
         if isinstance(found, Notice) and found.reason == FAILED:
             return msgspec.msgpack.decode(payload, type=FailureNotice)
     except msgspec.MsgspecError:
@@ -154,4 +171,4 @@ def not_handled(
     )
 
 
-_DECODER = msgspec.msgpack.Decoder(Notice | TimerNotice | Reply)
+_DECODER = msgspec.msgpack.Decoder(Notice | TimerNotice | Reply | Origin)

@@ -11,6 +11,7 @@ from sequencer.reader import Checkpoint, Delivery, Reader, Retry, Sink
 from sequencer.reader.calling import Caller
 from sequencer.reader.calls import Call, calls_of
 from sequencer.reader.dispatch import Dispatcher, Handler
+from sequencer.reader.origins import Origins
 from sequencer.state_machine import Input
 from sequencer.state_machine.inputs import TIMESTAMP_NS
 
@@ -56,7 +57,9 @@ class TestedReader:
         Raises:
             Exception: Whatever a handler or the target raises. The next call begins with the same message.
         """
-        selected = self._dispatcher.decoders.select(self._inputs[self._next :])
+        # A step appends an origin together with its outputs.
+        self._origins = Origins(self._dispatcher.decoders.classes)
+        selected = self._origins.select(self._inputs[self._next :])
         due = [item for item in selected if item[0] >= self._checkpoint.position]
         if due or (isinstance(self.reader, Sink) and (self._stored is None or self._clears)):
             # The test may run in an event loop of its own.
@@ -111,7 +114,7 @@ class TestedReader:
     async def _deliver_one(self, item: Input) -> None:
         reader, run = (
             self.reader,
-            self._dispatcher.pass_from(self._checkpoint, () if self._calls else self._skips),
+            self._dispatcher.pass_from(self._checkpoint, self._origins, () if self._calls else self._skips),
         )
         if isinstance(reader, Sink):
             run.prepare(reader, [item])

@@ -5,6 +5,8 @@
 //!    for a message that the log skips.
 //! 2. A repeat emits only a reply, which no service or reader gets.
 //! 3. All replies with an answer for one key have the same answer, and a key without an answer never expires.
+//! 4. From the exact rules on, an origin stands directly in front of the outputs of a new key. Two requests that both run have different origins, and a
+//!    request that a restore has lost has the same one again within its period: the log time divided by the lifetime of its key.
 
 use std::sync::Mutex;
 
@@ -12,8 +14,9 @@ use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyString};
 use sequencer_service::{Head, Outbox, Schema};
+use sequencer_wire::Rules;
 
-use super::locked;
+use super::{ServiceClock, locked};
 use crate::table::TableCore;
 use crate::table::requests::{Answer, Count, Digest, Known, RequestRows};
 
@@ -27,6 +30,8 @@ struct NewRequest {
     /// `None` without a caller, whose keys have no limit.
     count: Option<Count>,
     answer: Option<Answer>,
+    /// Length of the outbox before its methods ran.
+    first_output: usize,
 }
 
 /// The request of a service whose methods are running.
@@ -61,6 +66,7 @@ pub(super) struct Keys {
     keys_max: u64,
     encode_reply: Py<PyAny>,
     encode_skip: Py<PyAny>,
+    clock: Py<ServiceClock>,
 }
 
 impl Keys {
@@ -86,7 +92,9 @@ impl Keys {
             None => {
                 let count = (!caller.is_empty()).then(|| rows.count(self.keep_ns)).transpose()?;
                 if count.is_none_or(|it| it.keys < self.keys_max) {
-                    *locked(&running.0) = Some(NewRequest { caller, key, digest, count, answer: None });
+                    let first_output = outbox.len();
+                    *locked(&running.0) =
+                        Some(NewRequest { caller, key, digest, count, answer: None, first_output });
                     return Ok(true);
                 }
                 ("too_many_keys", None)
@@ -105,10 +113,14 @@ impl Keys {
         outbox: &mut Outbox,
     ) -> PyResult<()> {
         // If an upcaster has failed, the message has no key.
-        let Some(NewRequest { caller, key, digest, count, answer }) = locked(&running.0).take() else {
+        let Some(NewRequest { caller, key, digest, count, answer, first_output }) = locked(&running.0).take()
+        else {
             return Ok(());
         };
         let rows = RequestRows { table: &self.table(py)?, caller: &caller, key: &key, now_ns: head.time_ns };
+        if self.clock.get().rules() >= Rules::Exact {
+            insert_origin(outbox, first_output, head.at, || self.origin_of(&rows, &digest));
+        }
         if let Some(count) = count {
             rows.add_to(count, self.keep_ns)?;
         }
@@ -137,6 +149,13 @@ impl Keys {
         Ok(())
     }
 
+    /// A key is new again only a whole lifetime after its last use, and so in a later period.
+    fn origin_of(&self, rows: &RequestRows<'_, '_>, digest: &Digest) -> Digest {
+        let numbers =
+            [self.keep_ns, rows.now_ns / self.keep_ns, rows.caller.len() as u64].map(u64::to_le_bytes);
+        hash(&[numbers.as_flattened(), digest, rows.caller.as_bytes(), rows.key.as_bytes()])
+    }
+
     fn table<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, TableCore>> {
         Ok(self.state.bind(py).get_item(&self.table)?.cast_into()?)
     }
@@ -162,12 +181,31 @@ pub(super) fn last_output(outbox: &Outbox) -> Option<Answer> {
     Some((Schema { id: last.schema_id, version: last.schema_version }, last.payload.to_vec()))
 }
 
+/// Puts an origin in front of the outputs from `first` on, unless none of them has a schema. `Origin` of `sequencer.state_machine.notices` reads it.
+fn insert_origin(outbox: &mut Outbox, first: usize, cause: u64, id: impl FnOnce() -> Digest) {
+    if !(first..outbox.len()).filter_map(|index| outbox.record(index)).any(|it| it.schema_id != 0) {
+        return;
+    }
+    let mut own = Outbox::default();
+    own.append_from(outbox, first);
+    outbox.truncate(first);
+    let count = (own.len() as u32).to_be_bytes();
+    let parts: [&[u8]; 4] = [b"\x83\xa4type\xa6origin\xa2id\xc4\x10", &id(), b"\xa7outputs\xce", &count];
+    outbox.push(NO_SCHEMA, cause, &parts.concat());
+    outbox.append_from(&own, 0);
+}
+
 /// Hashes the schema id with the digest that the request names, or else with the whole message.
 fn digest_of(head: &Head<'_>, named: &str) -> Digest {
+    hash(&[&head.schema.id.to_le_bytes(), if named.is_empty() { head.payload } else { named.as_bytes() }])
+}
+
+fn hash(parts: &[&[u8]]) -> Digest {
     let mut digest = Digest::default();
     let mut state = blake2b_simd::Params::new().hash_length(digest.len()).to_state();
-    state.update(&head.schema.id.to_le_bytes());
-    state.update(if named.is_empty() { head.payload } else { named.as_bytes() });
+    for part in parts {
+        state.update(part);
+    }
     digest.copy_from_slice(state.finalize().as_bytes());
     digest
 }
