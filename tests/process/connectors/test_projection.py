@@ -82,7 +82,7 @@ def test_each_type_comes_back_unchanged(start, url):
         "flag": True,
         "ratio": 0.1,
         "blob": b"\0\xff",
-        "amount": Decimal("12345678901234567890123456789012345.000000000000000010"),
+        "amount": Decimal("12345678901234567890.000000000000000010"),
         "at": datetime(2026, 3, 1, 0, 30, tzinfo=timezone(timedelta(hours=2))),
         "day": date(2026, 3, 1),
         "id": UUID(int=7),

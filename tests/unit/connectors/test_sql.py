@@ -207,6 +207,26 @@ def test_by_default_sqlite_gives_the_rows_of_postgres():
     assert problem_of(raised.value).code == "statement_not_portable"
 
 
+def test_handlers_add_and_multiply_exactly_and_must_round_a_quotient():
+    class Computing(Sales):
+        @handles(Sold)
+        def sold(self, sold, delivery):
+            third = sold.price / 3 if sold.item == "third" else (sold.price / 3).quantize(Decimal("0.01"))
+            for item, price in (("sum", sold.price + tiny), ("product", sold.price * 11), ("third", third)):
+                super().sold(Sold(item, price), delivery)
+
+    log, sales, tiny = MemoryLog(), Computing(), Decimal("1E-18")
+    log.read(sales)
+    log.publish(Sold("tea", Decimal("100000000000.000000000000000001")))
+    assert {row["item"]: str(row["price"]) for row in sales.rows("sales")} == {
+        "sum": "100000000000.000000000000000002",
+        "product": "1100000000000.000000000000000011",
+        "third": "33333333333.33",
+    }
+    with pytest.raises(EffectRefused, match=r"^\$2 .*quantize"):
+        log.publish(Sold("third", Decimal(1)))
+
+
 def test_long_chains_of_operators_fit_into_sqlite():
     total, test = " + ".join(["count"] * 200), " OR ".join(f"count = {n}" for n in range(200))
     assert running(f"UPDATE sales SET count = {total} WHERE {test}", is_portable=True)[0]["count"] == 200

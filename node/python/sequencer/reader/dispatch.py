@@ -7,6 +7,7 @@ from typing import Any, TypeAlias
 import msgspec
 
 from sequencer._annotations import signature_of
+from sequencer._decimals import exact_decimals
 from sequencer.reader._checkpoint import Checkpoint
 from sequencer.reader._reader import Delivery, Reader, Sink
 from sequencer.reader.origins import Origins
@@ -119,9 +120,10 @@ class Pass:
         # fault: effects-of-a-failed-batch-stay
         sink.effects = []
         ends = []
-        for handler, message, sink.delivery in self.calls(inputs):  # the sink is not iterated
-            handler(message, sink.delivery)
-            ends.append(len(sink.effects))
+        with exact_decimals(sink._is_exact):
+            for handler, message, sink.delivery in self.calls(inputs):  # the sink is not iterated
+                handler(message, sink.delivery)
+                ends.append(len(sink.effects))
         return ends
 
     def after(self, anchor: tuple[int, int, int]) -> Checkpoint:

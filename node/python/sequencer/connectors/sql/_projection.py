@@ -11,10 +11,12 @@ Invariant: all rows of a table in SQLite were computed by one set of rules, whic
 
 import asyncio
 from collections.abc import Awaitable, Sequence
+from decimal import Decimal
 from functools import cached_property
 from importlib import import_module
 from typing import Any, ClassVar, Final
 
+from sequencer._decimals import describe_long_decimal
 from sequencer._problems import Problem, Step
 from sequencer.connectors.sql._binding import Binder
 from sequencer.connectors.sql._config import POSTGRES, ProjectionConfig, sqlite_path
@@ -31,7 +33,7 @@ from sequencer.connectors.sql._statements import (
 )
 from sequencer.connectors.sql._tables import Table, create_statements, declaration, quoted
 from sequencer.errors import ConfigError
-from sequencer.reader import Checkpoint, CheckpointMoved, Retry, Sink, StopReading
+from sequencer.reader import Checkpoint, CheckpointMoved, EffectRefused, Retry, Sink, StopReading
 from sequencer.reader.calling import current_caller
 
 FILE: Final = "projection.db"
@@ -60,6 +62,7 @@ class Projection(Sink[Effect]):
     config: ProjectionConfig
     start = "beginning"
     can_clear = True
+    _is_exact = True
     _normal_effects = normal_effects
 
     _database: Database | None = None
@@ -96,6 +99,7 @@ class Projection(Sink[Effect]):
 
         Raises:
             TypeError, ValueError: The statement or an argument is invalid.
+            EffectRefused: A decimal has more than 38 digits, such as a quotient without `quantize`.
         """
         statement = self._statements.get(sql)
         if statement is None:
@@ -108,6 +112,9 @@ class Projection(Sink[Effect]):
             )
         if not PLAIN.issuperset(map(type, arguments)):
             arguments = tuple(map(argument, arguments))
+            for number, one in enumerate(arguments, 1):
+                if type(one) is Decimal and (why := describe_long_decimal(one, f"${number}")):
+                    raise EffectRefused(f"{why}, in: {sql}")
         self.effects.append((statement, arguments))
 
     def rows(self, table: str) -> list[dict[str, Any]]:
