@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 A = TypeVar("A", bound=msgspec.Struct)
 
 FAILED: Final = "failed"
-"""Reason of a notice for a message that a service with `on_error="refuse"` has undone."""
+"""Reason of a notice for a message that an atomic service has undone."""
 _REASONS = {
     "skipped": "an administrator has skipped it",
     "undecodable": "its payload does not match its class in the service",

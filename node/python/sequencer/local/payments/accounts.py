@@ -29,7 +29,7 @@ class Reservation(Struct, frozen=True):
     payment: Payment
 
 
-class Accounts(StateMachine, name="accounts", atomic=True, on_error="refuse"):
+class Accounts(StateMachine, name="accounts", atomic=True):
     """Each cent is in a balance, or in a payment that is under way. A bug in `pay` costs only that request."""
 
     balances: Table[str, int]

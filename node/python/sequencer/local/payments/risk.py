@@ -8,7 +8,7 @@ from sequencer.state_machine import Context, ExpiringTable, StateMachine, handle
 DAILY_LIMIT_CENTS = 50_000
 
 
-class Risk(StateMachine, name="risk"):
+class Risk(StateMachine, name="risk", atomic=True):
     """Limits what a payer spends on one day in UTC."""
 
     spent: ExpiringTable[str, int]
