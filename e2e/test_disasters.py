@@ -187,7 +187,7 @@ def test_a_wrong_deployment(namespace, storage, provider, tmp_path):
     point = next(one["at"] for one in json.loads(case.run(history)) if one["version"] == 3)
 
     # All three payments stay, by the rules of the correct code.
-    case.bank.apply(4, recompute=True)
+    case.bank.apply(4, recompute=True, mayLose=["epochs:2"])
     case.bank.balance = OPENING - 3 * cost(4)
     case.check_the_result(4)
 

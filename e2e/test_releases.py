@@ -112,7 +112,7 @@ def test_a_state_is_continued_in_process_and_then_computed_again(namespace, prov
     bank.apply(2, inProcess=True)
     bank.answers(2)
     assert "in_process" in run_plugin(namespace, "service", "history", "bank", "--output=json")
-    bank.apply(4, recompute=True)
+    bank.apply(4, recompute=True, mayLose=["epochs:1"])
     bank.balance = OPENING - 2 * cost(4)
     bank.answers(4)
     namespace.run("delete", "pods", "--selector=sequencer.dev/service=bank")

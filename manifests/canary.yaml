@@ -17,9 +17,11 @@ spec:
     approval: Manual
     minMessages: 10000
     minSeconds: 600
-    # Any other difference between the outputs of the two versions prevents the switch.
+    # Any other difference between the outputs or the states of the two versions prevents the switch.
     expected:
     - {message: Paid, field: balance, reason: a fee of one cent for each payment}
+    - {message: Bank, field: balance, reason: the same fee}
+    - {message: Bank, field: paid, reason: the same fee}
     # The gate is open while the query returns no series. It is closed while Prometheus does not answer.
     gates:
     - name: no-critical-alert

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from sequencer.admin import UnmetConditionsError
+from sequencer.canary import Gates
 from sequencer.errors import FailedError
 from sequencer.local import ClusterSettings, Process, RunningCluster, run_cluster
 from sequencer.local.processes import stop_all
@@ -24,6 +25,7 @@ from bench.cluster import until
 from bench.versions import bank, stall_probe
 from bench.versions.client import NAME
 
+_GATES = Gates(min_messages=1, min_seconds=0)
 _LIMIT_S: Final = 900.0
 
 
@@ -132,7 +134,7 @@ class Deployment:
 
         def is_ready() -> bool:
             with contextlib.suppress(FailedError):
-                verdict = self.service.canary(version).status().verdict
+                verdict = self.service.canary(version).status(_GATES).verdict
                 if verdict is not None and verdict.is_blocked:
                     raise SystemExit(f"version {version} cannot be promoted: {verdict.unmet}")
                 return verdict is not None and verdict.is_ready
@@ -159,7 +161,7 @@ class Deployment:
             for one in self.running[version]:
                 one.check()
             try:
-                verdict = canary.status().verdict
+                verdict = canary.status(_GATES).verdict
             except FailedError:
                 # The leader has no report yet.
                 return False
@@ -169,7 +171,9 @@ class Deployment:
                 return False
             announced_s = verdict.pause_s
             with contextlib.suppress(UnmetConditionsError):
-                canary.promote(wait_s=_LIMIT_S, on_progress=lambda _: times_s.append(time.monotonic()))
+                canary.promote(
+                    _GATES, wait_s=_LIMIT_S, on_progress=lambda _: times_s.append(time.monotonic())
+                )
             return bool(times_s)
 
         until(f"version {version} is promoted", is_promoted, every_s=0.25)

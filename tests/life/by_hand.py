@@ -10,6 +10,7 @@ from life import shell
 from life.log_facts import NAME
 from life.releases import AUDIT, DEPOSIT, HOLD, Release
 from life.story import Violation
+from support.promotions import BRIEF, with_brief
 
 WAIT = ("--wait", "4")
 COMMON = (
@@ -152,7 +153,16 @@ class ByHand:
     def promote(self, release, flags):
         """Promote a canary."""
         return self.run(
-            "canary", "promote", NAME, "--version", release.version, "--min-messages", 2, *WAIT, *flags
+            "canary",
+            "promote",
+            NAME,
+            *BRIEF,
+            "--version",
+            release.version,
+            "--min-messages",
+            2,
+            *WAIT,
+            *flags,
         )
 
     def rollback(self, flags):
@@ -201,7 +211,9 @@ class ByHand:
         """Run an advised command line, with the code that it asks for."""
         words = shell.without(words, *self._ground.flags[::2])[2:]
         if "MODULE:CLASS" not in words:
-            return self.run(*words, *(WAIT if {"promote", "rollback", "take-over"} & set(words) else ()))
+            return self.run(
+                *with_brief(words), *(WAIT if {"promote", "rollback", "take-over"} & set(words) else ())
+            )
         if "NUMBER" in words:
             return self.revive(self._history.release_of(int(shell.option(words, "--version"))))
         version, number = int(shell.option(words, "--version")), int(shell.option(words, "--replica"))

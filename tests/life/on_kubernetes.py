@@ -212,7 +212,8 @@ class OnKubernetes:
     def promote(self, release, flags):
         """Approve a version. The consents that a refusal may ask for are fields of the resource."""
         consents = {"requireWayBack": False} if "--no-way-back" in flags else {}
-        consents |= {"mayLose": ["*"]} if "--may-lose" in flags else {}
+        names = ["*"] * ("--may-lose" in flags) + [one for one in flags if str(one).startswith("epochs:")]
+        consents |= {"mayLose": names} if names else {}
         self._objects.patch(KIND, NAME, {"spec": {"canary": consents}})
         if self._resource["spec"]["version"] != release.version:
             return shell.Result(1, "")

@@ -1,6 +1,7 @@
 """Plays the steps of one history, checks the properties after each, and has what the steps share."""
 
 import random
+import re
 import shlex
 from collections import Counter
 from functools import partial
@@ -18,6 +19,7 @@ from life.story import Violation, require
 ANSWER_S = 8.0
 """Time within which a service that works answers, also behind a restart of its node."""
 _ABSENT = "to version {0}: no replica of version {0} is connected"
+_EPOCHS = re.compile(r"epochs:[\d,-]*\d")
 INSIST_S = 40.0
 """Time within which a good switch must succeed."""
 CONSENTS = ("--no-way-back", "--may-lose", "--reinstate", "--readers-know", "--other-code")
@@ -230,6 +232,8 @@ class Player:
             if attempt > 5 and "wait until they have run" in result.text:
                 self.story.tell("two hours pass, so that the pending timers run")
                 self.ground.jump(7200)
+            if (epochs := _EPOCHS.search(result.text)) and epochs[0] not in flags:
+                advised += ["--accept", epochs[0]]
             if "--to-version" in result.text and "--to-version" not in flags:
                 advised += ["--to-version", str(release.version)]
             flags, pause_s = flags + advised, 0.0 if advised else min(0.05 * 2**attempt, 3.0)

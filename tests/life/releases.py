@@ -78,11 +78,12 @@ class Release:
 
     @property
     def expected(self):
-        """The outputs and fields that may differ from those of the base."""
+        """The fields and attributes that may differ from those of the base."""
         if self.base is None:
             return ()
         old, new = self.base.rules, self.rules
         charges = ("Receipt.fee", "Receipt.balance", "Statement.fees", "Statement.balances")
+        charges += ("Bank.fees", "Bank.accounts" if new.has_accounts else "Bank.balances")
         is_dearer = old.fee + old.surcharge != new.fee + new.surcharge
         timers = (f"Bank.timers({old.timers[0][0]})",) * (old.timers[0] != new.timers[0])
         points = ("Statement.points",) * (old.has_points != new.has_points)

@@ -15,6 +15,10 @@ def second_version(previous: str = "Bank") -> tuple[str, ...]:
     return ("--version", "2", "--previous", f"1=released.bank:{previous}")
 
 
+_BRIEF = ("--min-messages", "2", "--min-seconds", "0.001")
+"""A released command omits the conditions that equal its own defaults, and a newer leader then applies its own."""
+
+
 class Rollout:
     """Replicas of both versions; each version has one replica per build.
 
@@ -50,7 +54,14 @@ class Rollout:
 
     def start_new(self) -> None:
         """Start version 2; until its promotion, its replicas are canaries."""
-        expected = ("--expect", "Paid.cents=a fee")
+        expected = (
+            "--expect",
+            "Paid.cents=a fee",
+            "--expect",
+            "Bank.accounts=a fee",
+            "--expect",
+            "HowMuch=a fee",
+        )
         self.new = self._start(11, "FeeBank", *second_version(self._first), *expected)
 
     def promote(self, build: Build) -> None:
@@ -59,7 +70,7 @@ class Rollout:
 
         def look() -> bool | None:
             nonlocal refusal
-            done = run_command(build, self._command("promote"))
+            done = run_command(build, [*self._command("promote"), *_BRIEF])
             refusal = done.stderr
             return True if done.returncode == ExitCode.OK else None
 
@@ -102,7 +113,16 @@ def promote_standby(
     def look() -> bool | None:
         nonlocal refusal
         publish()
-        words = ["service", "canary", "promote", service, *flags, *cluster.access, *cluster.admin_access]
+        words = [
+            "service",
+            "canary",
+            "promote",
+            service,
+            *_BRIEF,
+            *flags,
+            *cluster.access,
+            *cluster.admin_access,
+        ]
         done = run_command(build, words)
         refusal = done.stderr
         return done.returncode == ExitCode.OK or None

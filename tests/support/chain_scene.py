@@ -18,6 +18,7 @@ from sequencer.backup._exports import BaseFinder, export_problem
 from sequencer.object_store import ObjectStore
 from sequencer.state_machine.exports import parent_of
 from sequencer.types import service_id
+from support.promotions import BRIEF
 
 FIRST = Image(has_tables=True)
 WIDER = replace(FIRST, renamed=(SHOP,)).continuing(SHOP, 1, FIRST)
@@ -39,9 +40,7 @@ class Scene(History):
 
     def switch(self, verb, service=SHOP):
         """Promote or roll back, which must succeed."""
-        result = self.site.run(
-            "service", "canary", verb, service, *["--min-messages", 1] * (verb == "promote")
-        )
+        result = self.site.run("service", "canary", verb, service, *BRIEF * (verb == "promote"))
         assert result.code == 0, result.text
         self.trade(0.6)
 

@@ -18,6 +18,7 @@ from sequencer import errors
 from sequencer._records._bodies import read_record
 from sequencer.service._code_acceptance import PATIENCE_S
 from sequencer.types import FrameKind, service_id
+from support.promotions import with_brief
 
 _NAMES = {service_id(name): name for name in SERVICES}
 _TOLD = (FrameKind.SKIP, FrameKind.PROMOTE, FrameKind.DIVERGENCE_REPORT, FrameKind.OUTPUT_END)
@@ -273,7 +274,7 @@ class Player:
         for pause_s in (0.05, 0.1, 1.1, 1.1):
             between()
             self.ground.run(pause_s)
-            result = self.run_skip(words) if words[1] == "skip" else self.site.run(*words, *waits)
+            result = self.run_skip(words) if words[1] == "skip" else self.site.run(*with_brief(words), *waits)
             if not result.is_refused:
                 return result.code == 0
             said = " ".join(result.text.split())
@@ -330,7 +331,7 @@ class Player:
         site.deploy(service, version, image, *expected)
         # The canary compares only the messages behind its first export.
         self.ground.run(0.1)
-        words = ["service", "canary", "promote", service, "--version", version, "--min-messages", 1]
+        words = ["service", "canary", "promote", service, "--version", version]
         if self.order(list(map(str, words)), lambda: self.customer.pay("publish", 7)):
             site.remove(service, active)
             return True

@@ -9,6 +9,7 @@ from dataclasses import replace
 from life.application.oracle import AUDIT, PAID, READER, SHOP, WALLETS
 from life.application.site import Unit
 from life.story import require
+from support.promotions import BRIEF
 
 _ROUNDS_MAX = 60
 _EXTRA = 9
@@ -48,7 +49,7 @@ def _switch(history, image, active):
         version = 1 + max(number for name, number in site.images if name == WALLETS)
         options = ["--expect", "Paid=intended", "--expect", f"{PAID}=intended"]
         site.deploy(WALLETS, version, replace(image, migration=("", 0)), *options)
-        words = ["promote", WALLETS, "--version", version, "--min-messages", 1]
+        words = ["promote", WALLETS, "--version", version, *BRIEF]
     else:
         # The replicas of the version before have stayed, as standbys.
         version, words = (

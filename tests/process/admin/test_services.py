@@ -13,12 +13,12 @@ from process.service.test_rollback import Service as Books
 from process.service.test_rollback import kill, older_cluster
 from sequencer._problems import problem_of
 from sequencer.admin import Admin, Connection, UnmetConditionsError
-from sequencer.canary import Gates
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import FailedError, RefusedError
 from sequencer.local.setup import free_ports
 from support.expected import expect
 from support.processes.dev_cluster import sequencer_here, wait_for
+from support.promotions import brief
 
 
 @pytest.fixture(scope="module")
@@ -54,7 +54,7 @@ def until_unmet(books, canary, is_expected):
     def look():
         books.deposit(0)
         with contextlib.suppress(FailedError):
-            return is_expected("; ".join(canary.status().unmet)) or None
+            return is_expected("; ".join(canary.status(brief()).unmet)) or None
 
     wait_for(look, "the expected status of the canary")
 
@@ -74,16 +74,16 @@ def test_a_canary_on_other_hosts_is_judged_by_all_its_replicas_promoted_and_roll
     canary = service.canary()
     until_unmet(books, canary, lambda unmet: "--metrics" in unmet)
     with pytest.raises(UnmetConditionsError) as refusal:
-        canary.promote()
+        canary.promote(brief())
     expect(refusal.value.unmet[-1], numbers=True)
 
     kill(silent)
     start_elsewhere(books, 2, 3, second)
     until_unmet(books, canary, lambda unmet: not unmet)
-    assert [one.replica for one in canary.status().replicas] == [2, 3]
+    assert [one.replica for one in canary.status(brief()).replicas] == [2, 3]
     assert canary.differences() == {2: [], 3: []}
     with pytest.raises(UnmetConditionsError) as refusal:
-        canary.promote(Gates(max_starts=1))
+        canary.promote(brief(max_starts=1))
     (restarted,) = refusal.value.unmet
     expect(restarted, numbers=True)
     assert restarted in books.unmet("promote", "--max-starts=1")
@@ -92,11 +92,11 @@ def test_a_canary_on_other_hosts_is_judged_by_all_its_replicas_promoted_and_roll
     expect(books.unmet("promote", f"--replica-address={first}")[-1], numbers=True)
     given = dataclasses.replace(admin.connection, replica_addresses=(first, second, unused))
     with pytest.raises(UnmetConditionsError, match=unused):
-        Admin(given).service(books.name).canary().promote()
+        Admin(given).service(books.name).canary().promote(brief())
     assert service.status().newest_epoch == 1
 
     steps = []
-    switch = canary.promote(on_progress=steps.append)
+    switch = canary.promote(brief(), on_progress=steps.append)
     assert [(one.end is not None, one.is_answering) for one in steps] == [
         (False, False),
         (True, False),

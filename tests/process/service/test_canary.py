@@ -17,7 +17,6 @@ from pathlib import Path
 import pytest
 from process.service.test_promotion import audit, under_load
 from sequencer.backup import LogArchive
-from sequencer.canary import Gates
 from sequencer.canary._report import find_unmet
 from sequencer.canary.report_file import REPORT, read_report
 from sequencer.cli.exits import ExitCode
@@ -29,6 +28,7 @@ from support.machines.services import Echo, Next
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import WAIT_S, problem_in, sequencer, sequencer_here, wait_for
 from support.processes.services import TESTS, Asker, ReplicaProcess, change_service_here
+from support.promotions import BRIEF, brief
 
 CONTINUED = ("--version", "2", "--previous", "1=support.machines.services:Echo")
 EXPECTED = ("--expect", "Answer.count=the new version counts from a higher number")
@@ -65,7 +65,7 @@ def promote(cluster: Cluster, *arguments: str) -> None:
 
     def look() -> bool | None:
         nonlocal said
-        done = change_service_here(cluster, "canary", "promote", *arguments)
+        done = change_service_here(cluster, "canary", "promote", *BRIEF, *arguments)
         said = done.stderr
         return True if done.returncode == ExitCode.OK else None
 
@@ -79,11 +79,11 @@ def refusal(cluster: Cluster, replica: ReplicaProcess, code: str) -> str:
     """Wait until the promotion of a canary is refused for the condition with this code, and return its text."""
 
     def look() -> str | None:
-        done = change_service_here(cluster, "canary", "promote", "one", "--state", str(replica.state))
+        done = change_service_here(cluster, "canary", "promote", *BRIEF, "one", "--state", str(replica.state))
         assert done.returncode == ExitCode.FAILED
         said = problem_in(done)["facts"].get("unmet", ())
         report = read_report(replica.state / REPORT)
-        texts = [one.text for one in find_unmet(report, Gates()) if one.code == code] if report else []
+        texts = [one.text for one in find_unmet(report, brief()) if one.code == code] if report else []
         return next((text for text in texts if any(text in one for one in said)), None)
 
     return wait_for(look, f"a refusal with {code}")

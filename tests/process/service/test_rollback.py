@@ -21,6 +21,7 @@ from sequencer.node.config_file import FIRST_VERSION_VARIABLE
 from support.expected import expect
 from support.processes.dev_cluster import WAIT_S, problem_in, sequencer_here, wait_for
 from support.processes.readiness import wait_for_replica
+from support.promotions import with_brief
 
 MESSAGES = """
 import enum, msgspec
@@ -109,7 +110,7 @@ class Service:
         return done.returncode, " ".join(done.stdout.split()), " ".join(done.stderr.split())
 
     def _run(self, *words):
-        return sequencer_here("service", *words, self.name, f"--dir={self.dev.directory}")
+        return sequencer_here("service", *with_brief(words), self.name, f"--dir={self.dev.directory}")
 
     def problem(self, *words):
         done = self._run(*words, "--output=json")

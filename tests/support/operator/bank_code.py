@@ -96,7 +96,10 @@ AUDIT = {"clusterRef": "main", "entrypoints": ["office:Audit"]}
 REPORT = {"clusterRef": "main", "kind": "Reader", "entrypoints": ["office:Report"]}
 TOGETHER = {"startsWith": {"services": ["bank", "audit"], "readers": ["report"]}}
 SPEC = {"clusterRef": "main", "entrypoints": ["bank:Bank"], "clientSchemas": [101]}
-EXPECTED = [{"message": "Paid", "field": "balance", "reason": "another fee"}]
+EXPECTED = [
+    {"message": message, "field": field, "reason": "another fee"}
+    for message, field in (("Paid", "balance"), ("Bank", "balance"), ("Bank", "paid"))
+]
 
 
 @message(schema=101)

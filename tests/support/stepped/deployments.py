@@ -5,6 +5,7 @@ from life.application.history import History
 from life.application.images import Image
 from life.application.steps import Setting, Step
 from sequencer.admin import Admin
+from support.promotions import BRIEF
 
 FIRST, MEMBER, VERSIONED = Image(), Image(kinds=3), Image(form="versioned")
 WIDE = Image(paid_memo=30)
@@ -29,7 +30,7 @@ class Scene(History):
 
     def switch(self, verb, service, *options):
         """Run `service canary VERB`."""
-        gates = ("--min-messages", 0, "--readers-know") if verb == "promote" else ()
+        gates = (*BRIEF, "--min-messages", 0, "--readers-know") if verb == "promote" else ()
         return self.site.run("service", "canary", verb, service, *gates, *options)
 
     def succeeds(self, *words):

@@ -11,6 +11,7 @@ from sequencer.cli.app import make_app, run_app
 from sequencer.cli.exits import ExitCode
 from sequencer.service import open_replica
 from support.machines.bank import SERVICE, Bank
+from support.promotions import with_brief
 from support.stepped.cluster import ADMIN_ADDRESS
 
 
@@ -26,7 +27,7 @@ class Desk:
     def __init__(self, directory, stack, capsys, cluster=None):
         self.bank, self.stack, self.capsys = Bank(directory, cluster, is_registered=False), stack, capsys
         self.cluster, self.programs, self.stacks = self.bank.cluster, {}, {}
-        self.settings = {}
+        self.settings, self.is_brief = {}, True
         self.admin = Admin(self.cluster.connection, self.cluster.environment)
         self.service = self.admin.service("till", service_id=SERVICE)
 
@@ -58,7 +59,7 @@ class Desk:
         return self.bank.balances()[-1]
 
     def run(self, line, expected=ExitCode.OK):
-        """Run `sequencer service ...`, and return all that it prints."""
+        """Run `sequencer service ...`, and return all that it prints. With `is_brief`, one message proves a canary."""
         words = shlex.split(line.removeprefix("sequencer service "))
         if "--node" not in words:
             words += [
@@ -67,7 +68,9 @@ class Desk:
                 *([] if words[0] == "status" else ["--service-id", str(SERVICE)]),
             ]
         self.capsys.readouterr()
-        code = run_app(parser(), ["service", *words], name="sequencer")
+        code = run_app(
+            parser(), ["service", *(with_brief(words) if self.is_brief else words)], name="sequencer"
+        )
         printed = " ".join("".join(self.capsys.readouterr()).split())
         assert code == expected, printed
         return printed

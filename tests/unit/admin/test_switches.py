@@ -21,8 +21,11 @@ from sequencer.errors import ConfigError, FailedError, RefusedError, RejectedErr
 from sequencer.state_machine import Context, StateMachine, handles, migrates
 from sequencer.types import FrameKind
 from sequencer.verdict import Terms
+from sequencer_operator.api.service import Canary as CanarySpec
 from support.expected import expect, expect_error
 from support.machines.bank import SERVICE, Balance, Deposit, FragileTill, Till, WrongTill
+from support.machines.switching_bank import FeeTill, FreeTill
+from support.promotions import brief
 from support.stepped.desk import advised, open_desk
 from support.stepped.scheduler import ProgramFailedError
 
@@ -52,6 +55,9 @@ class SuperstitiousTill(Till, name="Till"):
     def forward(self, before) -> None:
         if before.cents == 13:
             raise AssertionError("an unlucky balance")
+
+
+SWITCH = {"version": 2, "epoch": 1, "gates": {"min_messages": 1, "min_seconds": 0}}
 
 
 @pytest.fixture
@@ -135,13 +141,15 @@ def test_a_void_switch_is_no_success_and_corrected_code_keeps_its_number(desk):
     # The state changes between the rehearsal and the switch.
     desk.programs[2].is_paused = True
     desk.bank.deposit(12)
-    desk.admin.change("POST", f"/v1/services/{SERVICE}/switch", {"version": 2, "epoch": verdict.epoch})
+    desk.admin.change("POST", f"/v1/services/{SERVICE}/switch", SWITCH | {"epoch": verdict.epoch})
     assert desk.service.health().state == "switching"
     expect_output(desk.run("status"))
     expect_output(desk.run("canary promote till --wait 1", ExitCode.UNAVAILABLE))
     assert "sequencer service cancel till" in desk.run("skip till 0", ExitCode.UNAVAILABLE)
     with pytest.raises(SwitchVoidError) as void:
-        desk.service.canary().promote(on_progress=lambda _: setattr(desk.programs[2], "is_paused", False))
+        desk.service.canary().promote(
+            brief(), on_progress=lambda _: setattr(desk.programs[2], "is_paused", False)
+        )
     assert (void.value.epoch, void.value.reason) == (2, "failed")
     expect_output(str(void.value))
     assert desk.service.health().state == "up"
@@ -162,7 +170,7 @@ def test_a_pending_switch_ends_by_a_command_or_at_its_deadline(desk, line):
     desk.start(Till, 2, 2)
     desk.deposit(1)
     desk.programs[2].is_paused = True
-    desk.admin.change("POST", f"/v1/services/{SERVICE}/switch", {"version": 2, "epoch": 1})
+    desk.admin.change("POST", f"/v1/services/{SERVICE}/switch", SWITCH)
     if line is None:
         problem = json.JSONDecoder().raw_decode(desk.run("canary promote till -o json", ExitCode.FAILED))[0][
             "problem"
@@ -193,7 +201,7 @@ def test_the_route_refuses_an_approval_of_other_code_or_another_epoch_and_judges
         ("switch", {"version": 2, "epoch": 1, "code": "other"}, "code_changed"),
         ("switch", {"version": 2, "epoch": 1, "gates": {"min_messages": 5}}, "not_ready_to_switch"),
         ("switch", {"version": 2, "epoch": 1, "gates": {"min_mesages": 5}}, "malformed"),
-        ("switch", {"version": 2, "epoch": 1, "image": "é" * 1000}, "malformed"),
+        ("switch", SWITCH | {"image": "é" * 1000}, "malformed"),
         ("skip", {"position": 0}, "not_halted"),
     ):
         with pytest.raises(RefusedError) as raised:
@@ -274,6 +282,51 @@ def test_a_version_that_recomputes_the_state_is_promoted_and_rewound(desk):
     assert desk.deposit(1) == 4
 
 
+def test_a_promotion_by_hand_has_the_default_conditions_of_the_operator(desk):
+    operator, gates, desk.is_brief = CanarySpec(), Gates(), False
+    for name in ("min_messages", "min_seconds", "max_differences", "max_starts"):
+        assert getattr(gates, name) == getattr(operator, name)
+    desk.start(Till, 1, 1)
+    desk.start(Till, 2, 2)
+    desk.deposit(1)
+    assert [
+        (one.code, *one.facts.keys() & {"compared", "seconds"})
+        for one in desk.service.canary().status().verdict.problems
+    ] == [
+        ("too_few_compared", "compared"),
+        ("too_few_compared", "seconds"),
+    ]
+    assert refusal(desk, "canary promote till").code == "conditions_unmet"
+    desk.run("canary promote till --min-messages 1 --min-seconds 0")
+
+
+def test_the_status_of_the_previous_version_names_a_rollback_that_works(desk):
+    promoted(desk)
+    desk.deposit(1)
+    assert json.loads(desk.run("canary status till --version 1 -o json"))["may_try_rollback"]
+    said = desk.run("canary status till --version 1")
+    assert "Not ready" not in said
+    desk.run(advised(said)[0])
+    assert (desk.service.status().version, desk.deposit(1)) == (1, 5)
+    assert not desk.service.canary(2).status().may_try_rollback
+
+
+def test_new_rules_reach_the_epochs_of_other_versions_only_if_the_caller_names_them(desk):
+    desk.start(FreeTill, 1, 1)
+    desk.deposit(100)
+    desk.start(FeeTill, 2, 2)
+    desk.run("force-promote till --version 2")
+    assert desk.deposit(100) == 199
+    desk.start(FeeTill, 3, 3, recomputes=True)
+    words = "canary promote till --max-differences 9"
+    for consent in ("", "--may-lose", "--accept epochs:2"):
+        assert refusal(desk, f"{words} {consent}").code == "conditions_unmet"
+    forced = refusal(desk, "force-promote till --version 3")
+    assert (forced.code, forced.facts["epochs"], desk.deposit(1)) == ("would_rewrite_past", [1], 199)
+    desk.run(f"sequencer {forced.steps[1].words} --max-differences 9")
+    assert desk.deposit(1) == 198
+
+
 def test_a_standby_is_not_promoted_without_the_leaders_verdict(desk):
     desk.start(Till, 1, 1)
     desk.start(Till, 2, 2)
@@ -344,7 +397,7 @@ def test_a_canary_whose_code_may_hang_is_not_ready(desk, monkeypatch):
     desk.start(Till, 1, 1)
     desk.start(Till, 2, 2)
     desk.deposit(1)
-    assert desk.service.canary().status().unmet == ()
+    assert desk.service.canary().status(brief()).unmet == ()
     # The worker gets the next input, and never returns from it.
     monkeypatch.setattr(LocalWorker, "send", lambda *_: None)
     desk.bank.deposit(1)
@@ -355,7 +408,7 @@ def test_a_canary_whose_code_may_hang_is_not_ready(desk, monkeypatch):
 
 def test_the_verdict_says_in_a_field_that_only_a_comparison_of_the_state_is_missing(desk):
     def ask(**gates):
-        return desk.service._routes.verdict(Terms(version=2), Gates(**gates))
+        return desk.service._routes.verdict(Terms(version=2), brief(**gates))
 
     desk.start(Till, 1, 1)
     host = desk.start(Till, 2, 2)
@@ -453,7 +506,7 @@ def test_a_promotion_reports_the_result_that_the_next_leader_decides(desk):
             assert desk.service.status().switch is not None
             desk.cluster.start_node()
 
-    assert desk.service.canary().promote(on_progress=restart_node).is_answering
+    assert desk.service.canary().promote(brief(), on_progress=restart_node).is_answering
     assert desk.switches() == [(1, 2, "converted")]
     assert desk.deposit(1) == 2
 

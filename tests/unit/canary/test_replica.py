@@ -8,7 +8,7 @@ import contextlib
 import json
 
 import pytest
-from sequencer.canary import CanaryState, Gates, read_expectation
+from sequencer.canary import CanaryState, read_expectation
 from sequencer.canary._report import find_unmet
 from sequencer.service._trial._canary_page import canary_page
 from sequencer.state_machine import Context, handles
@@ -16,6 +16,7 @@ from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind
 from support.expected import expect
 from support.machines.bank import Bank, Deposit, FragileTill, Till, WrongTill
+from support.promotions import brief
 
 
 class Rounding(Till, name="Till"):
@@ -82,7 +83,7 @@ def stage(tmp_path):
 
 def reasons(host):
     """Return the facts of each unmet condition, by its code."""
-    return {one.code: one.facts for one in find_unmet(host.canary.report, Gates())}
+    return {one.code: one.facts for one in find_unmet(host.canary.report, brief())}
 
 
 def test_a_copy_that_differs_from_the_log_saves_no_snapshot(stage):

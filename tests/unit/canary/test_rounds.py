@@ -20,7 +20,7 @@ from sequencer._records._switch_records import (
     read_records,
 )
 from sequencer._wordings import STATE_NOT_COMPARED
-from sequencer.canary import CanaryState, Gates, read_expectation, unmet
+from sequencer.canary import CanaryState, read_expectation, unmet
 from sequencer.canary._report import find_unmet, shortened, unequal_conversions
 from sequencer.canary.report_file import REPORT
 from sequencer.service import echo, native, open_replica
@@ -46,6 +46,7 @@ from support.machines.books import (
     WrongQuery,
     WrongSign,
 )
+from support.promotions import brief
 from support.stepped.cluster import SteppedCluster
 
 
@@ -119,12 +120,12 @@ only_standby = pytest.mark.parametrize("stage", ["standby"], indirect=True)
 
 
 def reasons(host, **gates):
-    return "; ".join(unmet(host.canary.report, Gates(**gates)))
+    return "; ".join(unmet(host.canary.report, brief(**gates)))
 
 
 def facts(host):
     """Return the facts of each unmet condition, by its code."""
-    return {one.code: one.facts for one in find_unmet(host.canary.report, Gates())}
+    return {one.code: one.facts for one in find_unmet(host.canary.report, brief())}
 
 
 def is_ready(caplog):
@@ -163,7 +164,7 @@ def test_wrong_state_and_wrong_answers_never_pass_unless_they_are_declared(runni
     running.kill(2)
     host = running.canary(machine, *names)
     running.pay(8)
-    assert reasons(host) == ""
+    assert (reasons(host), host.canary.report.starts) == ("", 1), "new declarations are no restart"
 
 
 def test_a_message_counts_only_once_the_state_behind_it_was_compared(running):
@@ -182,8 +183,17 @@ def test_a_migration_that_changes_a_value_is_a_difference_and_a_loss(running):
     expect(host.canary.report.mismatches[0])
 
 
-def test_after_an_expected_difference_only_outputs_and_invariants_count(running):
-    good, bad = running.canary(Dearer, "Balance.cents"), running.canary(Leaking, "Balance.cents", number=3)
+def test_a_declared_output_excuses_no_attribute(running):
+    host = running.canary(Dearer, "Balance.cents", "Books.cents")
+    running.pay(4711)
+    assert (host.canary.report.expected, host.canary.report.differing) == (1, 0)
+    assert [one.name for one in host.canary.report.mismatches] == ["Books.fees"]
+    assert [one.count for one in running.records(Objection)] == [UNACCEPTABLE]
+
+
+def test_invariants_count_also_for_declared_attributes(running):
+    declared = "Balance.cents", "Books.cents", "Books.fees"
+    good, bad = running.canary(Dearer, *declared), running.canary(Leaking, *declared, number=3)
     running.pay(4711)
     assert (reasons(good), good.canary.report.expected) == ("", 1)
     assert "Books.has_fees" in reasons(bad)
@@ -230,7 +240,7 @@ def test_a_shortened_report_lacks_examples_but_no_finding(running):
     running.pay(7)
     for report in (host.canary.report, dearer.canary.report):
         short = shortened(report, 10)
-        assert list(unmet(short, Gates())) == list(unmet(report, Gates())) != []
+        assert list(unmet(short, brief())) == list(unmet(report, brief())) != []
         assert (short.differences, any(one.query for one in short.mismatches)) == ([], False)
         assert shortened(report, 10_000) == report
 
@@ -314,7 +324,7 @@ def test_a_standby_does_not_look_ready_to_an_earlier_release(running):
     host = running.canary(Books)
     running.pay(7)
     assert (reasons(host), (host.settings.state / REPORT).exists()) == ("", False)
-    expect(json.loads(canary_page(host.canary, ""))["unmet"][0])
+    expect(json.loads(canary_page(host.canary, "min_messages=1&min_seconds=0"))["unmet"][0])
 
 
 @only_standby

@@ -7,15 +7,18 @@ conditions keep a version from its promotion.
 
 import cProfile
 from collections.abc import Sequence
+from decimal import Decimal
+from fractions import Fraction
 from pathlib import Path
 
 import msgspec
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 from sequencer.canary import (
     CanaryReport,
     CanaryState,
     Expectation,
-    Gates,
     MessageCount,
     NewerSchema,
     Rehearsal,
@@ -23,6 +26,7 @@ from sequencer.canary import (
     read_expectation,
     unmet,
 )
+from sequencer.canary._expectations import first_unexpected
 from sequencer.canary._report import find_unmet
 from sequencer.canary.decoding import Decoding
 from sequencer.errors import ConfigError
@@ -31,6 +35,7 @@ from sequencer.state_machine import Context, Kernel, StateMachine, handles, mess
 from sequencer.types import Position
 from support.expected import expect
 from support.machines.bank import SERVICE, Balance, Bank, Deposit, Till, WrongTill
+from support.promotions import brief
 
 
 class Rounding(Till, name="Till"):
@@ -219,7 +224,14 @@ def test_declared_differences_are_counted_apart(tmp_path: Path) -> None:
     trial, _ = run(bank, Rounding, expectations=[field])
     assert counts(trial)[1] == 0
     assert counts(trial)[2] >= 2, "and perhaps their consequences"
-    for wrong in ("Balance", "=why", "Balance= "):
+    for wrong in (
+        "Balance",
+        "=why",
+        "Balance= ",
+        "Balance[0..1]=why",
+        "Balance.cents[1..0]=why",
+        "Balance.cents[1]=why",
+    ):
         with pytest.raises(ConfigError) as raised:
             read_expectation(wrong)
         assert raised.value.path == "expected"
@@ -265,6 +277,12 @@ LONG = "x" * 300
         (Order(LONG + "1"), Order(LONG + "100"), "Order.cents", False),
         (Order(LONG, 1), Order(LONG, 2), "Order.cents", True),
         (Order(LONG, 1), Order(LONG, 2), "Order.cent", False),
+        (Order(LONG, 1), Order(LONG, 2), "Order.cents[0..1]", True),
+        (Order(LONG, 1), Order(LONG, 3), "Order.cents[0..1]", False),
+        (Order(LONG, 1), Order(LONG, 0), "Order.cents[0..1]", False),
+        (Order("a", 1), Order("b", 2), "Order.cents[0..1]", False),
+        (Order("a"), Order("b"), "Order.text[0..1]", False),
+        (NamedOrder("", {"a": 1}), NamedOrder("", {"b": 1}), "NamedOrder.cents[0..1]", False),
         (LongerOrder("", 1, "EUR"), Order("", 2), "Order.cents", False),
         (NamedOrder("", {"a": 1, "b": 1}), NamedOrder("", {"a": 2, "b": 1}), "NamedOrder.cents.a", True),
         (NamedOrder("", {"a": 1, "b": 1}), NamedOrder("", {"a": 2, "b": 2}), "NamedOrder.cents.a", False),
@@ -282,6 +300,24 @@ def test_a_declaration_hides_only_the_values_that_it_names(
         assert (difference.computed.name, difference.ordinal) == (type(new).__name__, 1), (
             "the one that is not declared"
         )
+
+
+AMOUNTS = st.decimals(-3, 3, places=1)
+
+
+@given(st.sampled_from([0, 10**36]), AMOUNTS, AMOUNTS, st.lists(AMOUNTS, min_size=2, max_size=2).map(sorted))
+def test_a_bound_excuses_exactly_the_changes_within_it(base, old, new, bounds):
+    decoding, (least, most) = Decoding([Till], {}), bounds
+    old, new = (Decimal(f"{10 * base + int(10 * one)}e-1") for one in (old, new))
+    logged, computed = ([decoding.read(7, 1, msgspec.msgpack.encode({"fee": one}))] for one in (old, new))
+    found = first_unexpected([read_expectation(f"7.fee[{least}..{most}]=why")], decoding, computed, logged)
+    assert (found is None) == (old == new or least <= Fraction(new) - Fraction(old) <= most)
+
+
+def test_an_attribute_takes_no_bounds():
+    with pytest.raises(ConfigError) as raised:
+        Trial(1, [Till], [read_expectation("Till.cents[0..1]=why")])
+    assert raised.value.path == "expected"
 
 
 def test_a_payload_that_is_nested_too_deeply_has_no_fields() -> None:
@@ -400,7 +436,7 @@ GOOD = CanaryReport(
 def test_each_condition_keeps_a_version_from_its_promotion(
     changed: dict[str, object], gates: dict[str, int], code: str, facts: dict[str, object]
 ) -> None:
-    assert list(unmet(GOOD, Gates())) == []
-    (found,) = find_unmet(msgspec.structs.replace(GOOD, **changed), msgspec.structs.replace(Gates(), **gates))
+    assert list(unmet(GOOD, brief())) == []
+    (found,) = find_unmet(msgspec.structs.replace(GOOD, **changed), msgspec.structs.replace(brief(), **gates))
     assert (found.code, found.facts) == (code, facts)
     expect(found.text, numbers=True)

@@ -39,6 +39,7 @@ from sequencer.state_machine.exports import parent_of, read_export
 from sequencer.types import service_id
 from support.chain_scene import FIRST, WIDER, play
 from support.expected import expect
+from support.promotions import BRIEF
 
 
 def test_a_promotion_and_its_rollback_convert_only_the_rows_that_have_changed(monkeypatch):
@@ -131,7 +132,7 @@ def test_a_switch_is_judged_again_behind_the_preparation_and_the_rounds_go_on_wi
         kept, lost = scene.site.of(SHOP, 2)
         with monkeypatch.context() as patch:
             patch.setattr(admin_switch_routes, "_prepare_standbys", losing_a_standby)
-            result = scene.site.run("service", "canary", "promote", SHOP, "--min-messages", 1)
+            result = scene.site.run("service", "canary", "promote", SHOP, *BRIEF)
         assert result.code == 1 and not any(isinstance(one, SwitchRecord) for one in scene.records(SHOP))
         compared = kept.process.host.canary.report.compared
         scene.site.start(lost)
@@ -422,7 +423,7 @@ def test_a_link_that_misses_a_removal_stops_the_switch(monkeypatch):
     def story(scene):
         monkeypatch.setattr(ExportDraft, "chained", forgetful)
         scene.start_canary()
-        result = scene.site.run("service", "canary", "promote", SHOP, "--min-messages", 1)
+        result = scene.site.run("service", "canary", "promote", SHOP, *BRIEF)
         assert result.code
         expect(result.text)
 
@@ -451,7 +452,7 @@ def test_the_status_names_a_slow_migration_with_its_direction(monkeypatch, slow_
 
     def story(scene):
         scene.start_canary()
-        expect(text := scene.site.run("service", "canary", "status", SHOP).text)
+        expect(text := scene.site.run("service", "canary", "status", SHOP, *BRIEF).text)
         assert re.findall(r"Shop[.]([a-z]+)", text) == ([] if slow_s else ["up", "down"])
 
     play(story)

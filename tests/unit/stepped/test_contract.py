@@ -22,6 +22,7 @@ from sequencer.node.service_view import record_command
 from sequencer.service import _contract_checks
 from sequencer.types import service_id
 from support.expected import expect
+from support.promotions import BRIEF
 from support.stepped.deployments import FIRST, MEMBER, VERSIONED, play
 from support.stepped.loop import SteppedLoop
 
@@ -110,14 +111,21 @@ def test_of_two_conflicting_deployments_exactly_one_passes(seed):
         for rival in rivals:
             scene.start(*rival)
         for service, *_ in rivals:
-            status = scene.site.run("service", "canary", "status", service, "--min-messages", 0, "-o", "json")
+            status = scene.site.run(
+                "service", "canary", "status", service, *BRIEF, "--min-messages", 0, "-o", "json"
+            )
             assert json.loads(status.text)["is_ready"], status.text
         # The first switch stays pending, so that its version declares nothing.
         (first, version, _), (second, *_) = rivals
         units = scene.site.of(first, version)
         units[0].process.freeze()
         epoch = scene.ground.service_status(first).newest_epoch
-        body = {"version": version, "epoch": epoch, "gates": {"min_messages": 0}, "timeout_s": 60}
+        body = {
+            "version": version,
+            "epoch": epoch,
+            "gates": {"min_messages": 0, "min_seconds": 0},
+            "timeout_s": 60,
+        }
         scene.admin.change("POST", f"/v1/services/{service_id(first)}/switch", body)
         if seed % 2:
             scene.ground.restart_node()

@@ -22,6 +22,7 @@ from sequencer.service._trial._canary_page import canary_page
 from sequencer.types import FrameKind
 from support.expected import expect
 from support.machines.bank import SERVICE, Bank, Till
+from support.promotions import brief
 from support.stepped.cluster import HOST, SteppedCluster
 
 
@@ -85,8 +86,8 @@ def play(directory, seed):
         cluster.run_until(lambda: all(host.canary.report for host in canaries))
         deposit(5, 6)
         canary = admin.service("till", service_id=SERVICE).canary()
-        cluster.run_until(lambda: not canary.status().unmet)
-        switch = canary.promote()
+        cluster.run_until(lambda: not canary.status(brief()).unmet)
+        switch = canary.promote(brief())
         assert (switch.version, switch.epoch, switch.is_answering) == (2, 2, True)
         deposit(7)
         assert services() == [("till", 2, "up", [3, 4])]
@@ -117,7 +118,7 @@ def test_the_age_of_a_report_file_follows_the_clock_of_the_cluster(tmp_path):
     service = Admin(bank.cluster.connection, bank.cluster.environment).service("till", service_id=SERVICE)
 
     def expect_unmet():
-        expect("\n".join(service.canary(states=[tmp_path / "2"]).status().unmet) or "nothing")
+        expect("\n".join(service.canary(states=[tmp_path / "2"]).status(brief()).unmet) or "nothing")
 
     with bank.replica(Till, 1) as one, bank.replica(Till, 2, version=2, previous={1: [Till]}) as two:
         for jump_s in (0, 50 * 365 * 86_400):

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 from sequencer._problems import as_sentences
-from sequencer.canary import CanaryReport, CanaryState, Gates, MessageCount, NewerSchema, Rehearsal
+from sequencer.canary import CanaryReport, CanaryState, MessageCount, NewerSchema, Rehearsal
 from sequencer.canary._findings import BROKEN, broken_in
 from sequencer.canary._report import Round, WayBack
 from sequencer.node.service_view import ServiceView
@@ -14,6 +14,7 @@ from sequencer.verdict.service_facts import advised_steps
 from sequencer.verdict.switch_record import plan_switch
 from sequencer_operator.node_answers import verdict_facts
 from support.expected import expect
+from support.promotions import brief
 
 ROUND = Round(request=800, epoch=5, position=800, digest=7, export_s=1, transfer_s=2, convert_s=3)
 DEPOSIT = HandledSchema(id=401, name="Deposit", version=2)
@@ -68,7 +69,7 @@ def view(*reports, silent=(), stale=(), **changes):
     return msgspec.convert(fields | {"connected": connected, "reports": offers} | changes, ServiceView)
 
 
-def verdict(found, gates=Gates(), **terms):  # noqa: B008
+def verdict(found, gates=brief(), **terms):  # noqa: B008
     return judge(found, Terms(**terms), gates)
 
 
@@ -184,7 +185,7 @@ def test_one_fault_prevents_the_promotion(service, code):
     [
         (view(active(), standby(2), objections=objection(code="other")), {}),
         (view(active(), standby(2), objections=objection(epoch=4)), {}),
-        (view(active(), standby(2), objections=objection()), {"gates": Gates(max_differences=4)}),
+        (view(active(), standby(2), objections=objection()), {"gates": brief(max_differences=4)}),
         (view(active(), standby(2, found=DIFFERING), objections=objection()), {"force": True}),
         (view(active(), standby(2, replicas=2)), {"allow_unseen": True}),
         (view(active(), standby(2), withdrawn=[{"version": 3}]), {"reinstate": True}),
@@ -194,7 +195,7 @@ def test_one_fault_prevents_the_promotion(service, code):
             {"may_lose": ("Till.held",)},
         ),
         (view(active(), standby(2, rounds=[replace(ROUND, age_s=500)], found={"round_every_s": 300})), {}),
-        (view(active(halted_at=80), standby(2, found=DIFFERING)), {"gates": Gates(min_messages=99)}),
+        (view(active(halted_at=80), standby(2, found=DIFFERING)), {"gates": brief(min_messages=99)}),
     ],
 )
 def test_what_the_caller_accepts_and_findings_of_other_code_do_not_prevent_it(service, arguments):
@@ -207,7 +208,7 @@ def test_what_the_caller_accepts_and_findings_of_other_code_do_not_prevent_it(se
     [
         (
             view(active(), standby(2), objections=objection(count=2**32 - 1)),
-            {"gates": Gates(max_differences=2**32)},
+            {"gates": brief(max_differences=2**32)},
         ),
         (view(active(), standby(2, rounds=[replace(ROUND, problem="no")])), {"force": True}),
         (
@@ -218,8 +219,8 @@ def test_what_the_caller_accepts_and_findings_of_other_code_do_not_prevent_it(se
         (view(active(), standby(2)), {"replicas": 2}),
         (view(active(), standby(2)), {"rehearsed_since": 801}),
         (view(active(halted_at=80), standby(2, found={"violations": ["the books do not add up"]})), {}),
-        (view(active(), standby(2, found={"own_p99_us": 5})), {"gates": Gates(max_p99_ratio=2)}),
-        (view(active(p99_us=2), standby(2, found={"own_p99_us": 5})), {"gates": Gates(max_p99_ratio=2)}),
+        (view(active(), standby(2, found={"own_p99_us": 5})), {"gates": brief(max_p99_ratio=2)}),
+        (view(active(p99_us=2), standby(2, found={"own_p99_us": 5})), {"gates": brief(max_p99_ratio=2)}),
     ],
 )
 def test_no_option_waives_more_than_it_names(service, arguments):
@@ -252,14 +253,14 @@ def test_a_rollback_returns_to_the_version_that_the_log_names_whatever_it_answer
         (
             {"rehearsal": Rehearsal(seconds=1, lost=["Till.held"])},
             "--no-way-back",
-            Gates(needs_way_back=False),
+            brief(needs_way_back=False),
         ),
         (
             {"newer": [NewerSchema(schema_id=1, name="Balance", version=2)]},
             "--readers-know",
-            Gates(readers_know=True),
+            brief(readers_know=True),
         ),
-        (DIFFERING, "--max-differences 1", Gates(max_differences=1)),
+        (DIFFERING, "--max-differences 1", brief(max_differences=1)),
     ],
 )
 def test_the_advice_names_the_option_that_accepts_a_finding(found, flag, gates):
@@ -298,7 +299,31 @@ def test_a_version_that_recomputes_needs_consent_to_skip_past_messages():
     problem = verdict(service).problems[0]
     assert problem.code == "would_lose"
     expect(problem.text)
-    assert verdict(service, may_lose=("*",)).is_ready
+    assert verdict(service, may_lose=("*", "epochs:1")).is_ready
+
+
+def begun(epoch, version, continues, outcome="converted"):
+    return switch(version, continues, outcome) | {"epoch": epoch}
+
+
+@pytest.mark.parametrize(
+    ("history", "consent"),
+    [
+        pytest.param([begun(3, 2, 2, "void"), begun(5, 2, 2)], "epochs:1-2", id="a history that begins late"),
+        pytest.param([], "epochs:1-4", id="no history"),
+        pytest.param(
+            [begun(2, 2, 1), begun(3, 3, 2, "void"), begun(4, 4, 2), begun(5, 2, 4)],
+            "epochs:1,4",
+            id="a rollback",
+        ),
+        pytest.param([begun(epoch, 2, 2) for epoch in range(2, 6)], None, id="only the active version"),
+    ],
+)
+def test_a_version_that_recomputes_needs_the_names_of_the_epochs_of_other_versions(history, consent):
+    service = view(active(), standby(2, 9, rounds=[], methods=("frame_recomputed",)), history=history)
+    found = [(one.code, one.facts["consent"]) for one in verdict(service, may_lose=("*",)).problems]
+    assert found == [("would_rewrite_past", consent)] * bool(consent)
+    assert verdict(service, may_lose=(consent or "",)).is_ready
 
 
 def test_a_violation_blocks_a_switch_unless_the_active_version_has_it_too():

@@ -12,7 +12,7 @@ from functools import partial
 from typing import Final
 
 from sequencer._problems import Problem, Step
-from sequencer._records._switch_records import SwitchMethod
+from sequencer._records._switch_records import SwitchKind, SwitchMethod
 from sequencer.admin._frame_switch._canary_pages import PageCanary
 from sequencer.admin._frame_switch._canary_reports import ReportReader
 from sequencer.admin._service_log import ServiceLog, check_numbers
@@ -49,6 +49,14 @@ class CanaryStatus:
     replicas: tuple[CanaryReport, ...]
     unmet: tuple[str, ...]
     verdict: Verdict | None = None
+
+    @property
+    def may_try_rollback(self) -> bool:
+        """Whether the version is an older one, and lacks only the rehearsal that `Canary.rollback` begins with."""
+        verdict = self.verdict
+        if verdict is None or verdict.kind is not SwitchKind.ROLLBACK or not verdict.may_rehearse:
+            return False
+        return {one.code for one in verdict.problems} == {"not_rehearsed"}
 
 
 class Canary:
@@ -143,8 +151,8 @@ class Canary:
         Args:
             gates: The conditions; the operator for Kubernetes has the same ones.
             may_lose: Whether to accept that the version drops attributes or timers; or the names of those that it may
-                drop, from `Verdict.lost`. A conflict with another program is accepted only by its name, which the
-                advice has.
+                drop, from `Verdict.lost`. A conflict with another program, or new rules for the epochs of other
+                versions, are accepted only by the name that the advice has.
             reinstate: Whether to accept a version that was aborted or rolled back.
             code: `Verdict.code` of the replicas that the caller has approved; empty for those that run now.
             at: First position that the version answers; 0 for the next one. Only for replicas with `--previous` or

@@ -34,6 +34,7 @@ from sequencer.errors import ConfigError, FailedError, SequencerError
 from sequencer.node.service_view import ServiceView
 from sequencer.state_machine.versions import VERSION_MAX, LogVersion
 from sequencer.types import FrameKind
+from sequencer.verdict.past_rules import judge_past
 from sequencer.verdict.service_facts import read_replicas, runner_of, step
 
 
@@ -77,6 +78,8 @@ class ForcedSwitch:
             harm = None if view is None else find_promotion_obstacle(view, to.runner)
             if harm is None and self._may_be_lower(to.runner):
                 harm = find_promotion_harm(self._read_history(), to.runner)
+            if harm is None and view is not None:
+                harm = _find_rewritten_past(view, to)
             if harm is not None:
                 raise _refusal(
                     f"Version {version} is not promoted.", harm, "--discard-state promotes it regardless."
@@ -205,6 +208,18 @@ def _no_earlier_version(name: str) -> Problem:
         Step("If it has halted, {command} names the next step.", "service status", (name,)),
     )
     return Problem("no_earlier_version", text, {"service": name}, steps)
+
+
+def _find_rewritten_past(view: ServiceView, to: LogVersion) -> Problem | None:
+    """Return why a higher version must not answer with the state that it has computed by its own rules."""
+    is_own = (
+        to.runner > runner_of(view) and _have_reported(view, to.runner) and not _continues_state(view, to)
+    )
+    if not is_own or to.version != to.runner or (why := next(judge_past(view, to.version, ()), None)) is None:
+        return None
+    case = "If its rules are right for those epochs too, start it with --recompute, and run {command}."
+    instead = step(view, case, f"canary promote NAME --version {to.version} --accept {why.facts['consent']}")
+    return Problem(why.code, f"{why.text.capitalize()}.", dict(why.facts), (why.steps[0], instead))
 
 
 def _continues_state(view: ServiceView, to: LogVersion) -> bool:

@@ -134,9 +134,10 @@ class ServiceRoutes:
 
 
 def as_fields(value: Terms | Gates) -> dict[str, object]:
-    """Return the fields that differ from their defaults, so that a node need not know the others."""
-    default = type(value)()
-    fields = msgspec.structs.asdict(value)
+    """Return the fields that a node needs. It may not know all terms, and may have other defaults for the gates."""
+    fields, default = msgspec.structs.asdict(value), Terms()
+    if isinstance(value, Gates):
+        return fields
     return {name: one for name, one in fields.items() if one != getattr(default, name)}
 
 

@@ -263,7 +263,7 @@ def _advice_to_wait(name: str, terms: Terms) -> Step:
     flags = ("--version", str(terms.version)) * bool(terms.version) + ("--reinstate",) * terms.reinstate
     return Step(
         "Repeat this command once its replicas have caught up and compared enough messages; {command} shows their "
-        "progress.",
+        "progress. A service with little traffic may need a lower --min-messages.",
         "service canary status",
         (name, *flags),
     )

@@ -185,7 +185,7 @@ class CanaryReport(msgspec.Struct, frozen=True, kw_only=True):
         lag_bytes: Committed log that was not applied yet.
         since: Position at which the comparison began.
         seconds: Duration of the comparison since the last start of the replica.
-        starts: Number of times that the replica has started.
+        starts: Number of times that the replica has started with this code and these expectations.
         messages: Compared messages by schema id.
         differences: The first unexpected differences.
         control: Difference between the log and the copy of the active version's code, as a sentence; empty for none.
@@ -212,6 +212,7 @@ class CanaryReport(msgspec.Struct, frozen=True, kw_only=True):
         unreadable: Past messages that a version which recomputes its state has skipped for their schema version.
         prepared_for: Position at which the leader has announced a switch, once the standby has prepared its tables for
             it; otherwise 0. None if it holds no tables.
+        declared: Names of its expected differences.
     """
 
     service: str
@@ -248,6 +249,7 @@ class CanaryReport(msgspec.Struct, frozen=True, kw_only=True):
     overdue_at: int | None = None
     unreadable: int = 0
     prepared_for: int | None = None
+    declared: list[str] = []
 
     @property
     def compared(self) -> int:
@@ -307,7 +309,7 @@ def unequal_conversions(reports: Sequence[CanaryReport]) -> Iterator[Unmet]:
 
 
 class Gates(msgspec.Struct, frozen=True, kw_only=True):
-    """Conditions for the promotion of a canary.
+    """Conditions for the promotion of a canary. The defaults are those of the operator for Kubernetes.
 
     Attributes:
         min_messages: Number of messages that must have been compared.
@@ -321,13 +323,13 @@ class Gates(msgspec.Struct, frozen=True, kw_only=True):
         readers_know: Whether all readers are known to read the newer schema versions of the outputs.
     """
 
-    min_messages: int = 1
+    min_messages: int = 1000
     min_per_type: int = 0
-    min_seconds: float = 0.0
+    min_seconds: float = 60.0
     max_differences: int = 0
     max_p99_ratio: float = 0.0
     max_lag_bytes: int = 1 << 20
-    max_starts: int = 0
+    max_starts: int = 3
     needs_way_back: bool = True
     readers_know: bool = False
 

@@ -6,7 +6,8 @@
 4. `End` arrives at the position of the next round, with the facts about the active version's state there. The round is
    over once the log has shown all outputs before that position.
 
-Invariant: state and queries are compared at the end of each round whose outputs were all equal.
+Invariant: state and queries are compared at the end of each round without an unexpected difference. A declared
+difference of outputs excuses no attribute.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -174,7 +175,7 @@ class RoundRunner(Comparison):
             return Result(failure=f"{type(error).__name__}: {error}")
         if self._end is not None and self._matching.upto >= self._end:
             result.is_over, result.violations = True, self._at_end.violations
-            if self._spoiled_at is None and self._changed_at is None:
+            if self._spoiled_at is None:
                 result.mismatches = self._at_end.mismatches
         result.messages, result.differences = self.messages, self.differences
         result.newer, result.timings = list(self.newer.values()), self._settings.take_timings()

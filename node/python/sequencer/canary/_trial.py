@@ -24,7 +24,7 @@ import msgspec
 
 from sequencer.canary._backlog import Backlog
 from sequencer.canary._comparison import decoding_of
-from sequencer.canary._expectations import Expectation
+from sequencer.canary._expectations import Expectation, check_bounds
 from sequencer.canary._findings import BROKEN, Findings
 from sequencer.canary._pace import Pace
 from sequencer.canary._rehearsal import ContinueFrom, rehearse_in_process, rehearse_transfer
@@ -85,6 +85,7 @@ class Trial(Findings):
         start_worker: StartWorker = LocalWorker,
         declared: Classes = NO_CLASSES,
     ) -> None:
+        check_bounds(expectations, [one._spec.name for one in machines])
         super().__init__(service, decoding_of(machines, declared), expectations)
         self._settings = RoundSettings(
             service=service,

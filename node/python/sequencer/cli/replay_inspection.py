@@ -115,7 +115,7 @@ class Proof(NamedTuple):
     doubt: str
 
 
-def state_at(found: "ServiceReplay", until: int | None, _log: object = None) -> "tuple[Kernel, Proof]":
+def state_at(found: "ServiceReplay", until: int | None) -> "tuple[Kernel, Proof]":
     """Return the kernel of a replay that should end at a position, and how far the log proves its state.
 
     Raises:

@@ -64,6 +64,7 @@ def debug_input(kernel: Kernel, frame: bytes, on_halt: Callable[[StoppedError], 
             sys.setprofile(None)
             debugger.set_trace(called)
 
+    kernel.stop_at_errors()
     sys.setprofile(enter)
     try:
         try:

@@ -205,6 +205,10 @@ def _steps(canary: CanaryReport, gates: Gates, differing: int) -> Iterator[Step]
         yield Step(
             "Make a rollback possible with `@migrates(to_version=...)`, or do without one: pass --no-way-back."
         )
+    if 0 < gates.max_starts < canary.starts:
+        yield Step(
+            f"Find the cause of the restarts in its log. To accept them, pass --max-starts {canary.starts}."
+        )
     if canary.newer and not gates.readers_know:
         yield _READERS
 

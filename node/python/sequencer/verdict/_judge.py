@@ -7,6 +7,7 @@
 5. The version must read all messages that the cluster admits, and the active programs must read what it sends.
 6. A promotion must pass the gates. A rollback does not, and neither does the successor of a halted version: their
    purpose is to answer differently.
+7. A version that computes its own state needs consent for the epochs of other versions.
 
 Invariant: a check that could not run has failed. No report, a stale one or a missing replica never gives `is_ready`.
 """
@@ -29,6 +30,7 @@ from sequencer.verdict._findings import (
 from sequencer.verdict._rehearsals import Rehearsed, judge_return, judge_rounds
 from sequencer.verdict._replicas import choose_method, judge_method, judge_replicas
 from sequencer.verdict._values import Terms, Verdict
+from sequencer.verdict.past_rules import judge_past
 
 
 def judge(view: ServiceView, terms: Terms, gates: Gates) -> Verdict:
@@ -66,6 +68,8 @@ def judge(view: ServiceView, terms: Terms, gates: Gates) -> Verdict:
         obstacles += judge_losses(
             case, lost, [*rehearsed.lost_messages, *lost_messages, *contract.lost], terms
         )
+        if not (has_rounds or case.is_rollback):
+            obstacles += judge_past(view, case.version, terms.may_lose)
         if is_compared or not has_rounds:
             obstacles += judge_comparison(case, terms, gates, known={one.text for one in obstacles})
         elif not (case.is_rollback or is_forced):

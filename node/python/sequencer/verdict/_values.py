@@ -158,7 +158,7 @@ class Terms(msgspec.Struct, frozen=True, kw_only=True):
         rollback: With version 0, ask about the version that the active one has continued instead.
         replicas: Least number of replicas of the version that must report.
         allow_unseen: Whether to accept fewer reports than the replicas' own settings announce.
-        may_lose: Names of the losses that the caller accepts; `*` accepts all.
+        may_lose: Names of the losses that the caller accepts; `*` accepts all, but no conflict and no epochs.
         reinstate: Whether to accept a version that was withdrawn.
         force: Whether a transfer ignores the gates and all comparisons. Its rehearsal must still succeed.
         is_planned: Whether the switch is for a later position, so that only a `promote` frame can make it.

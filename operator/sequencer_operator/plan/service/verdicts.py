@@ -23,6 +23,9 @@ from sequencer_operator.plan.wordings import Wording
 ALL: Final = ("*",)
 """Consent to every loss."""
 _WAY_BACK_ADVICE: Final = "; add `@migrates(to_version=...)`, or set spec.canary.requireWayBack to false"
+_PAST_ADVICE: Final = (
+    "; omit spec.canary.recompute and send correcting messages, or add that name to spec.canary.mayLose"
+)
 
 
 def canary_gates(trial: ServiceFacts) -> JsonObject:
@@ -101,6 +104,7 @@ def unmet_by_verdict(trial: ServiceFacts) -> list[str]:
     return [
         Wording.EXPECT_FLAG.pattern.sub(entry, respell(reason, trial.place))
         + _WAY_BACK_ADVICE * (code == "no_way_back" if code else Wording.NO_WAY_BACK.is_in(reason))
+        + _PAST_ADVICE * (code == "would_rewrite_past")
         for reason, code in zip_longest(verdict.unmet, verdict.codes, fillvalue="")
     ]
 

@@ -44,6 +44,10 @@ app = Commands(
     epilog=EPILOG,
 )
 
+_TRY_ROLLBACK = (
+    "A rollback can be tried: {command} rehearses it on the current state, and changes nothing if that fails."
+)
+
 ReinstateOption = Annotated[
     bool, typer.Option("--reinstate", help="Accept a version that was aborted or rolled back.")
 ]
@@ -110,7 +114,7 @@ class GateOptions:
 
     min_messages: Annotated[
         int, _condition("--min-messages", "Messages that each replica must have compared.", metavar="COUNT")
-    ] = 1
+    ] = 1000
     min_per_type: Annotated[
         int,
         _condition("--min-per-type", "Messages to compare of each type that has occurred.", metavar="COUNT"),
@@ -118,7 +122,7 @@ class GateOptions:
     min_seconds: Annotated[
         float,
         _condition("--min-seconds", "Time for which each replica must have compared.", metavar="SECONDS"),
-    ] = 0.0
+    ] = 60.0
     max_differences: Annotated[
         int,
         _condition(
@@ -142,7 +146,7 @@ class GateOptions:
         _condition(
             "--max-starts", "Largest number of starts of one replica; 0 for no limit.", metavar="COUNT"
         ),
-    ] = 0
+    ] = 3
     needs_way_back: Annotated[
         bool, _condition("--way-back/--no-way-back", "Require that a rollback would lose nothing.")
     ] = True
@@ -184,7 +188,7 @@ def status(
 ) -> None:
     """Show what the replicas of a new version have found, how long its promotion would pause, and what prevents it.
 
-    Example: sequencer service canary status ledger --min-messages 1000
+    Example: sequencer service canary status ledger
     """
     found = options.canary(name, changes=False).status(
         conditions.gates(), may_lose=_consents(may_lose, conflicts), reinstate=reinstate
@@ -193,21 +197,24 @@ def status(
     if output is Output.JSON:
         summary = {} if verdict is None else msgspec.structs.asdict(verdict)
         summary.pop("reports", None)
-        print_json(summary | {"replicas": found.replicas, "unmet": found.unmet})
+        print_json(
+            summary
+            | {"replicas": found.replicas, "unmet": found.unmet, "may_try_rollback": found.may_try_rollback}
+        )
         return
     print_findings(name, found)
-    for reason in found.unmet:
-        print_text(f"Not ready: {reason}.")
-    for advice in () if verdict is None else verdict.advice:
-        print_text(options.with_flags(advice))
-    if found.unmet:
+    if found.unmet and not found.may_try_rollback:
+        for reason in found.unmet:
+            print_text(f"Not ready: {reason}.")
+        for advice in () if verdict is None else verdict.advice:
+            print_text(options.with_flags(advice))
         return
     flags = " --may-lose" * may_lose + " --reinstate" * reinstate + options.flags()
-    flags += "".join(f" --accept-conflict {shlex.quote(one)}" for one in conflicts or ())
+    flags += "".join(f" --accept {shlex.quote(one)}" for one in conflicts or ())
     if verdict is not None and verdict.kind == "rollback":
         flags += replace(options, version=None).replica_flags()
         step = Step(
-            "Ready: return to it with {command}.",
+            _TRY_ROLLBACK if found.may_try_rollback else "Ready: return to it with {command}.",
             "service canary rollback",
             (name, "--to-version", str(found.version)),
         )
@@ -286,7 +293,7 @@ def promote(
     Each replica of the version must meet the conditions, on whichever host it runs. If the active version has halted,
     the new one continues in front of that message. If the state cannot be converted, the active version goes on.
 
-    Example: sequencer service canary promote ledger --min-messages 1000 --min-seconds 600
+    Example: sequencer service canary promote ledger --min-messages 10000 --min-seconds 600
     """
     with _printing_switch(name, output, is_waiting=wait > 0) as on_progress:
         options.canary(name, changes=True).promote(

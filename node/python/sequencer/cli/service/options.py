@@ -58,9 +58,10 @@ LoseOption = Annotated[
 ConflictOption = Annotated[
     list[str] | None,
     typer.Option(
+        "--accept",
         "--accept-conflict",
         metavar="NAME",
-        help="Switch although one program may halt at a message of another; a refusal has the name. Repeatable.",
+        help="Accept what a refusal names: a conflict between programs, or new rules for past epochs. Repeatable.",
         show_default=False,
     ),
 ]

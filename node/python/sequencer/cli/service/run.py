@@ -113,8 +113,9 @@ class _Versions:
         _option(
             "Versions",
             "--expect",
-            "Intended difference between the outputs of the two versions; may be repeated.",
-            metavar="MESSAGE[.FIELD]=REASON",
+            "Output, field, query or attribute that may differ; may be repeated. `Receipt.fee[0..5]` bounds the "
+            "change of a number.",
+            metavar="NAME=REASON",
         ),
     ] = None
     gates: Annotated[

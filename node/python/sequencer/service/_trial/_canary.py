@@ -138,9 +138,12 @@ class ReplicaCanary:
         known = read_report(settings.state / REPORT) or read_report(settings.state / STANDBY_REPORT)
         if known is None or (known.version, known.service) != (settings.version, settings.name):
             return
-        self._starts, self._continues = known.starts + 1, known.continues
         # Reports of release 0.2.0 do not name their code.
-        if known.code in {"", self._host.identity.program} and not self._recomputes:
+        is_same = known.code in {"", self._host.identity.program}
+        self._continues = known.continues
+        if is_same and known.declared == [one.name for one in self._expectations]:
+            self._starts = known.starts + 1
+        if is_same and not self._recomputes:
             self.trial.resume(known)
             self.trial.rehearsal = known.rehearsal
 
@@ -392,6 +395,7 @@ class ReplicaCanary:
             since=found.since or Position(0),
             seconds=0.0 if found.since is None else now_s - self._began[1],
             starts=self._starts,
+            declared=[one.name for one in self._expectations],
             messages=dict(found.messages),
             differences=list(found.differences),
             newer=list(found.newer.values()),
