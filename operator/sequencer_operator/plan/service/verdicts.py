@@ -23,9 +23,7 @@ from sequencer_operator.plan.wordings import Wording
 ALL: Final = ("*",)
 """Consent to every loss."""
 _WAY_BACK_ADVICE: Final = "; add `@migrates(to_version=...)`, or set spec.canary.requireWayBack to false"
-_PAST_ADVICE: Final = (
-    "; omit spec.canary.recompute and send correcting messages, or add that name to spec.canary.mayLose"
-)
+_PAST_ADVICE: Final = "; send correcting messages instead, or add that name to spec.canary.mayLose"
 
 
 def canary_gates(trial: ServiceFacts) -> JsonObject:
