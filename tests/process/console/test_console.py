@@ -1,6 +1,7 @@
 """The console of `sequencer dev`: in Chromium, and request by request beside the commands that print the same values.
 
-Everything is real. One cluster serves all tests but the one for an empty cluster; the last test halts its service.
+Everything is real. One cluster serves all tests but those for an empty cluster and a new project; the last tests halt
+and switch its service.
 Each page is checked with axe, in both colour schemes and at two widths. PAGE_SCREENSHOTS gets the pictures.
 """
 
@@ -9,6 +10,7 @@ import http.server
 import json
 import os
 import re
+import shlex
 import signal
 import sys
 import threading
@@ -20,13 +22,14 @@ import pytest
 from playwright.async_api import expect
 from sequencer._project import ServiceEntry
 from sequencer.admin import Admin, Connection
+from sequencer.canary import Gates
 from sequencer.cli.web import messages, past_state
 from sequencer.client import Client
 from support import expected
 from support.console import Console, check_page, serving, started
 from support.exchange.browser import chromium_running
 from support.machines.wallets import Paid, Pay, Way
-from support.processes.dev_cluster import running, wait_for
+from support.processes.dev_cluster import WAIT_S, running, sequencer_here, wait_for
 from support.processes.program import Program
 from support.processes.services import TESTS
 
@@ -406,6 +409,23 @@ def test_an_empty_cluster_says_so_and_a_stopped_one_too(tmp_path, chromium):
         chromium.run(story())
 
 
+def test_a_new_project_refuses_the_body_that_its_docs_page_prefills(tmp_path, chromium, monkeypatch):
+    async def story():
+        async with chromium.page(f"{url}/docs") as page:
+            await page.fill("#token", "ann")
+            for path, answer in (("/transfers", r"^402 "), ("/balance", r"^200 .*\b10000\b")):
+                form = page.locator("form", has=page.get_by_role("heading", name=path))
+                await form.get_by_role("button", name="Send").click()
+                await expect(form.locator("pre")).to_have_text(re.compile(answer))
+
+    assert sequencer_here("new", tmp_path / "bank").returncode == 0
+    monkeypatch.chdir(tmp_path / "bank")
+    monkeypatch.setenv("PORT", "0")
+    with running(tmp_path / "cluster", "--nodes=1", "--replicas=1") as dev:
+        (url,) = re.findall(r"http://[\d.:]+\d", json.dumps(dev.event("program_started")))
+        chromium.run(story())
+
+
 def test_a_canary_shows_its_differences_and_a_halt_its_remedies(
     dev, console, chromium, tmp_path, monkeypatch
 ):
@@ -506,3 +526,22 @@ def test_a_canary_shows_its_differences_and_a_halt_its_remedies(
         wait_for(has_difference, "a difference")
         chromium.run(canary())
     chromium.run(halt())
+
+
+def test_after_a_promotion_the_page_names_a_rollback_that_works(dev, console, chromium, tmp_path):
+    async def advised():
+        async with chromium.page(console.at("/releases")) as page:
+            command = page.locator(".notice:not(.warning, .failed) code", has_text="canary rollback")
+            await expect(command).to_be_visible()
+            await check_page(page, "rollback")
+            words.extend(shlex.split(await command.inner_text()))
+
+    start = ["service", "canary", "start", f"{CODE}:Wallets", "--name=wallets", "--version=3", "--replica=8"]
+    start += ["--dir", str(dev.directory), "--state", str(tmp_path / "state")]
+    service, words = Admin(Connection.from_directory(dev.directory)).service("wallets"), []
+    with Program(start, tmp_path / "canary.log"):
+        wait_for(lambda: 3 in service.health().standbys or None, "the canary")
+        service.canary(3).promote(Gates(min_messages=0, min_seconds=0), timeout_s=WAIT_S)
+        chromium.run(advised())
+        done = sequencer_here(*words[1:])
+        assert (done.returncode, service.health().version) == (0, 1), done.stderr
