@@ -12,12 +12,14 @@ from collections import Counter
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
+from unittest import mock
 
 from life.by_hand import ByHand
 from life.history import History
 from life.stepped_ground import SteppedGround
 from life.steps import plan
 from life.story import Story, Violation
+from sequencer.service._invariant_watch import InvariantWatch
 
 _MEMORY = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None  # noqa: S108  # only the parent of a private directory
 """Snapshots are synced, which takes no time there."""
@@ -63,7 +65,8 @@ def play_steps(setting, steps, *, tells=False, make=None):
     ):
         history = make(ground) if make else History(ground, _site(setting))
         try:
-            history.play(steps)
+            with _unwatched_leaks(history):
+                history.play(steps)
         except Violation as violation:
             broken, text = violation.name, str(violation)
             if violation.__cause__ is not None:
@@ -75,6 +78,17 @@ def play_steps(setting, steps, *, tells=False, make=None):
         log = hashlib.sha256(ground.cluster.log.data).hexdigest()
     told = f"{setting}\n{story}" if broken or tells else ""
     return Outcome(setting.seed, (), broken, text, told, history.counts, log, time.process_time() - began_s)
+
+
+def _unwatched_leaks(history):
+    """Stop the checks of active replicas once a release creates money: the oracle knows no halt at a violation."""
+    check = InvariantWatch._check
+
+    def check_sound(watch, now_s):
+        if not (isinstance(history, History) and any(one.rules.leak for one in history.releases)):
+            check(watch, now_s)
+
+    return mock.patch.object(InvariantWatch, "_check", check_sound)
 
 
 def play_for(seconds, first, play, each, jobs):

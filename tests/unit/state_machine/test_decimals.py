@@ -2,6 +2,7 @@
 
 import decimal
 import random
+from concurrent.futures import ThreadPoolExecutor
 from decimal import Decimal
 from fractions import Fraction
 
@@ -142,7 +143,7 @@ def test_a_client_cannot_halt_a_service_with_a_long_decimal(point):
     assert log.call(service, Move(fits), Left) == Left((fits,))
 
 
-def converting_rows(convert):
+def converting_rows(convert, back=Decimal):
     class Converted(StateMachine, name="Books"):
         balances: Table[str, tuple[Decimal]]
 
@@ -154,7 +155,7 @@ def converting_rows(convert):
         @staticmethod
         @migrates(to_version=1, table="balances")
         def down(name: str, row: tuple[Decimal]) -> Decimal:
-            return row[0]
+            return back(row[0])
 
     return Converted
 
@@ -170,6 +171,16 @@ def test_a_migration_is_exact_and_leaves_no_rounded_result_in_a_row():
     assert upgraded.machine(converted).balances["bob"] == (
         Decimal("50000000000000000000.000000000000000001"),
     )
+
+
+def test_rows_that_another_thread_converts_get_the_rounding_of_the_code():
+    log = MemoryLog()
+    service = log.start(Books)
+    log.publish(Move(Decimal("0.9")))
+    kernel = log.upgrade(service, converting_rows(Decimal, lambda it: it.quantize(1)))._replicas.kernels[0]
+    with decimal.localcontext(rounding=decimal.ROUND_DOWN), ThreadPoolExecutor(1) as thread:
+        lowered = thread.submit(kernel._row_lowering(1), {}).result()["Books", "balances"]
+    assert lowered.own.make(lowered.rows)["bob"] == 0
 
 
 def test_the_hooks_of_a_snapshot_are_exact():

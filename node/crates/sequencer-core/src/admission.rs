@@ -37,6 +37,7 @@ mod starts;
 mod stores;
 mod strict;
 mod switches;
+mod violations;
 
 pub use strict::ReplicaBuild;
 

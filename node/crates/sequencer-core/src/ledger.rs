@@ -33,6 +33,7 @@ mod starts;
 mod stores;
 mod undo;
 mod versions;
+pub(crate) mod violations;
 
 pub use self::builds::BuildEntry;
 pub use self::catalogue::CataloguePage;

@@ -182,7 +182,7 @@ pub enum Refusal {
     )]
     StartUnsupported { service: u32 },
     #[error(
-        "service {service} is strict, so a replica of a release before 0.4.0 would drop messages without a notice; run it with this release"
+        "service {service} runs by rules that this replica's release lacks, so it would compute other results; run it with this release"
     )]
     StrictUnsupported { service: u32 },
     #[error(

@@ -5,6 +5,7 @@
 
 mod catalogue;
 mod envelope;
+mod invariants;
 mod named;
 mod readers;
 mod request;
@@ -22,6 +23,7 @@ use crate::{
 
 pub use self::catalogue::{Build, Declared, DeclaredEntry, PartKind, SchemaReleased, Undeclared};
 pub use self::envelope::RecordEnvelope;
+pub use self::invariants::{InvariantsChecked, ViolationAccepted};
 pub use self::named::{Carrier, Encoded, Named, Variant};
 pub use self::readers::{
     OrderKind, READER_DATA_BYTES_MAX, READER_NAME_BYTES_MAX, ReaderCursor, ReaderOrder, ReaderState, group_id,
@@ -110,6 +112,10 @@ named! {
         Fenced "fenced" since 6, Carrier::Typed(25);
         /// No store names a replacement, so the cluster acts again.
         FenceLifted(body: FenceReport<'a>) "fence_lifted" since 6, Carrier::Typed(26);
+        /// The state of a service violates other invariants than before, or none any more.
+        InvariantsChecked(body: InvariantsChecked<'a>) "invariants_checked" since 6, Carrier::Typed(30);
+        /// An administrator lets a service go on that has halted at violated invariants.
+        ViolationAccepted(body: ViolationAccepted) "violation_accepted" since 6, Carrier::Typed(31);
         /// A typed record that this release cannot decode. Readers skip it.
         Unknown(body: RecordEnvelope<'a>) "unknown_record" since 2,
             Carrier::Reserved(FrameKind::ClusterVersion, "version 0, with an envelope of any other type");

@@ -262,6 +262,34 @@ class ActiveImage(Struct, frozen=True, kw_only=True):
     image: str
 
 
+class InvariantsChecked(Struct, frozen=True, kw_only=True):
+    """Result of a replica's check. The log gets only a result that differs from the one before.
+
+    Attributes:
+        position: Position of the checked state.
+        held_at: Newest position at which the replica has seen the violated invariants hold; 0 for none.
+        halts: 1 if the replicas halt at this frame, because a violation is not accepted. The leader sets it.
+        violated: Names of the violated invariants, separated by commas.
+    """
+
+    position: int
+    held_at: int
+    epoch: int
+    halts: int = 0
+    violated: str
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The violated invariants, each as `Machine.method`."""
+        return tuple(filter(None, self.violated.split(",")))
+
+
+class ViolationAccepted(Struct, frozen=True, kw_only=True):
+    """An administrator lets the replicas go on behind the `InvariantsChecked` at this position."""
+
+    report: int
+
+
 Record: TypeAlias = (
     SwitchRecord
     | ExportWanted
@@ -272,6 +300,8 @@ Record: TypeAlias = (
     | Objection
     | Withdrawal
     | ActiveImage
+    | InvariantsChecked
+    | ViolationAccepted
 )
 
 _TYPES: Final[dict[str, type[Record]]] = {
@@ -284,6 +314,8 @@ _TYPES: Final[dict[str, type[Record]]] = {
     "objection": Objection,
     "withdrawal": Withdrawal,
     "image": ActiveImage,
+    "invariants_checked": InvariantsChecked,
+    "violation_accepted": ViolationAccepted,
 }
 RECORD_NAMES: Final = tuple(_TYPES)
 _NAMES: Final = {type_: name for name, type_ in _TYPES.items()}

@@ -1,12 +1,13 @@
 """Administers one service: its status, snapshots and versions."""
 
 import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from sequencer._problems import Problem, Step
 from sequencer._records._bodies import deletion_body, take_over_sequence
+from sequencer._records._switch_records import ViolationAccepted, encode
 from sequencer.admin._canary import Canary
 from sequencer.admin._forced_switch import ForcedSwitch
 from sequencer.admin._frame_switch._canary_reports import ReportReader
@@ -22,7 +23,7 @@ from sequencer.node.status import ServiceStatus
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind, service_id
 from sequencer.verdict.service_facts import RECORD_METHODS
-from sequencer.verdict.unhandled import check_skip, check_trimmed_skip
+from sequencer.verdict.unhandled import check_consent, check_skip, check_trimmed_skip
 
 if TYPE_CHECKING:
     from sequencer.admin._admin import Admin
@@ -190,6 +191,24 @@ class Service:
                 ) from error
         # fault: skip-names-no-timer
         return self._log.send(FrameKind.SKIP, cause=position, sequence=timer or 0)
+
+    def resume(self, *, accept: Collection[str]) -> Appended:
+        """Let a service go on that has halted at violated invariants, so that messages can correct its state.
+
+        The consent lasts until an invariant holds again, also across switches.
+
+        Args:
+            accept: All violated invariants, each as `Machine.method`.
+
+        Raises:
+            FailedError: The service has not halted at a violation, or at that of other invariants.
+            RetryableError: A switch is pending.
+        """
+        view = self._routes.view()
+        if (problem := check_consent(view, accept)) is not None:
+            raise problem.error(FailedError)
+        assert view.violation is not None  # noqa: S101  # the check says so
+        return self._log.send(FrameKind.CLUSTER_VERSION, encode(ViolationAccepted(report=view.violation.at)))
 
     def force_promote(
         self,

@@ -14,6 +14,7 @@ from sequencer._problems import Problem, Step
 from sequencer._records._switch_records import SWITCH_CLUSTER_VERSION, SwitchKind, SwitchMethod, VoidReason
 from sequencer.admin._saves import find_save_problem
 from sequencer.catalogue.contract import CLIENTS
+from sequencer.node.service_status import HaltCode
 from sequencer.node.service_view import ServiceView, SwitchEntry, SwitchOutcome
 from sequencer.node.status import ConnectedReplica, NodeStatus, ServiceStatus
 from sequencer.verdict.service_facts import (
@@ -29,7 +30,7 @@ from sequencer.verdict.service_facts import (
     step,
     trusted_replicas,
 )
-from sequencer.verdict.unhandled import find_waiting_code, find_warnings, halted_timer
+from sequencer.verdict.unhandled import find_waiting_code, find_warnings, halted_timer, resume_step
 
 State = Literal["up", "switching", "halted", "diverged", "down", "unknown"]
 CODES: Final = {
@@ -341,6 +342,11 @@ def _successors(service: ServiceStatus) -> list[ConnectedReplica]:
 
 def _remedies_for_halt(service: ServiceStatus, halted: ConnectedReplica, *, is_up: bool) -> list[Step]:
     position = halted.halted_at or 0
+    if isinstance(service, ServiceView) and (violation := service.violation) is not None:
+        look = Step("To find the first state that violates it", "replay", (service.name,))
+        return [look, *_other_versions(service), resume_step(service, violation)]
+    if halted.halt is not None and halted.halt.code == HaltCode.INVARIANT_VIOLATED:
+        return [step(service, "For the next steps", "status NAME")]
     if is_up and service.is_strict and max(service.applied - 1, service.last_cause) >= position:
         # The leader refuses to skip an input that a replica has handled.
         return [_run(service, "Restart it with the code of the others", runner_of(service), halted.replica)]

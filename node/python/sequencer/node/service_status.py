@@ -49,6 +49,7 @@ class HaltCode(StrEnum):
     HANDOVER_FAILED = "handover_failed"
     CODE_MISSING = "code_missing"
     STATE_DISPUTED = "state_disputed"
+    INVARIANT_VIOLATED = "invariant_violated"
 
 
 _RELEASED_HALTS = {

@@ -99,6 +99,17 @@ class OfferReport(Struct, frozen=True, kw_only=True):
     age_s: Annotated[float | None, Meta(description="Time since the report arrived.")] = None
 
 
+class HaltingViolation(Struct, frozen=True, kw_only=True):
+    """The report of violated invariants at which the replicas halt."""
+
+    at: Annotated[int, Meta(description="Position of the report.")]
+    position: Annotated[int, Meta(description="Position of the checked state.")]
+    held_at: Annotated[int, Meta(description="Newest position at which they were seen to hold; 0 for none.")]
+    invariants: Annotated[
+        tuple[str, ...], Meta(description="Those that are not accepted, as `Machine.method`.")
+    ]
+
+
 class ServiceView(ServiceStatus, frozen=True, kw_only=True):
     """A service with its past. A leader returns it only when all of it is committed."""
 
@@ -131,6 +142,10 @@ class ServiceView(ServiceStatus, frozen=True, kw_only=True):
     withdrawn: Annotated[
         tuple[WithdrawnVersion, ...], Meta(description="The last 32 withdrawn versions, oldest first.")
     ] = ()
+    violation: Annotated[
+        HaltingViolation | None,
+        Meta(description="Null unless the log halts the service at a violated invariant."),
+    ] = None
     schemas: Annotated[tuple[RegisteredSchema, ...], Meta(description="All schemas of the cluster.")] = ()
     reports: Annotated[
         tuple[OfferReport, ...] | None, Meta(description="Replicas of all versions; null except on a leader.")

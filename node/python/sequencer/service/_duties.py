@@ -110,6 +110,9 @@ class Duties:
         # Whoever reads `ready:` may send a message at once, and expects a canary to compare it, or an answer.
         if not host.snapshots.code.is_new and (host.canary is None or not host.canary.awaits_round):
             self.reports.announce()
+        is_answering = mode is Mode.RUNNING and host.kernel.is_in_charge and reader.is_confirmed
+        is_ready = self.reports.ready_epoch == host.kernel.epoch and not host.snapshots.is_copying
+        host.invariants.turn(now_s, may_check=is_answering and is_ready)
         host.records.turn(now_s)
         host.fence.turn()
         self._report(mode, now_s)

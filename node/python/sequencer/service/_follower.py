@@ -30,6 +30,7 @@ from sequencer.service._settings import ServiceSettings
 from sequencer.service._starting_point import StartingPoint
 from sequencer.service._stops import StopResolver
 from sequencer.service._switching._epoch_takeover import EpochTakeover, Restart
+from sequencer.service._violations import Violations
 from sequencer.service._wayfinder import Wayfinder
 from sequencer.state_machine import HandoverError, Kernel, MisuseError, StoppedError
 from sequencer.state_machine.inputs import AT, KIND, PAYLOAD, SOURCE_ID
@@ -76,6 +77,7 @@ class Follower:
         dispute: The divergence because of which the kernel computes the state again; None for none.
         read_to: End of the applied records; for a standby, end of the records read.
         inputs: Number of inputs applied so far.
+        violations: Reports of violated invariants, which it must get before their frames.
         way: Decides from where it reads.
     """
 
@@ -108,6 +110,7 @@ class Follower:
         self._skips: frozenset[int] = frozenset()
         self.start = start
         self.stops = StopResolver(native, settings)
+        self.violations = Violations()
         self.takeover = EpochTakeover(native, requests.leader, settings, snapshots)
         # The snapshots of a canary may be of an earlier epoch, and of other code with the same number.
         self.kernel = snapshots.release() if start.is_canary else snapshots.begin()
@@ -231,7 +234,7 @@ class Follower:
 
     def forget_log(self) -> None:
         """Give up the state, the stop and the skips, because they are those of a lost log."""
-        self._retraced, self._skips = None, frozenset()
+        self._retraced, self._skips, self.violations = None, frozenset(), Violations()
         self._use(self._snapshots.release(), Stage.RESTORING)
 
     def release(self) -> None:
@@ -329,7 +332,9 @@ class Follower:
         if self.way.meets_start(frames, at):
             self.restart()
         elif self.stage is Stage.APPLYING and self.kernel.stopped is None:
-            if self.dispute is None:
+            if self.violations.halting and (report := self.violations.first_in(at, len(frames))) is not None:
+                self._meet_report(frames, at, report)
+            elif self.dispute is None:
                 self._apply(frames, at)
             else:
                 self._recompute(self.dispute, frames, at)
@@ -372,6 +377,20 @@ class Follower:
         if (restart := self.takeover.read(kernel, frames, at)) is not None:
             self.restart(restart)
 
+    def _meet_report(self, frames: bytes, at: Position, report: Position) -> None:
+        """Apply the log up to the report of a violated invariant, and halt there if it concerns this kernel."""
+        kernel, subscriptions, before = self.kernel, self._reader.subscriptions, report - at
+        self.read(frames[:before], at)
+        if self.kernel is not kernel or self._reader.subscriptions != subscriptions:
+            return
+        if self.stage is Stage.APPLYING and kernel.stopped is None:
+            if (error := self.violations.error_at(kernel, self._settings.name)) is None:
+                self.violations.halting.pop(report)
+            else:
+                kernel.stopped = error
+                self._on_stop()
+        self.read(frames[before:], report)
+
     def _on_stop(self) -> None:
         kernel = self.kernel
         self.stage, self._retraced = Stage.APPLYING, None
@@ -412,7 +431,12 @@ class Follower:
             self.ahead.read(frames, at)
         if self.dispute is not None:
             self.dispute.read(self.kernel, frames, at)
-        if self.stops.read_ahead(self.kernel, frames, at):
+        if self.violations.is_accepted(self.kernel.stopped):
+            # The state is whole, so the same kernel goes on.
+            self.kernel.stopped, self.front, self.ahead = None, None, None
+            self.stops.restarted(self.kernel, is_resolved=True)
+            self._reader.subscribe(self.kernel.position)
+        elif self.stops.read_ahead(self.kernel, frames, at):
             # A later snapshot may include an input that is skipped now.
             restart, overtaken_at = self.takeover.restart, self.kernel.skipping.overtaken_at
             is_earlier = overtaken_at is not None and (restart.upto is None or overtaken_at < restart.upto)

@@ -36,6 +36,7 @@ from sequencer.service._duties import Duties
 from sequencer.service._follower import Follower, Listener
 from sequencer.service._handler_watch import HandlerWatch
 from sequencer.service._identity import Identity
+from sequencer.service._invariant_watch import InvariantWatch
 from sequencer.service._leader._fence import watch_fence
 from sequencer.service._leader._history_request import HistoryRequest
 from sequencer.service._leader._leader import Leader
@@ -101,6 +102,7 @@ class Host(ReplicaView):
         exporter: Exports of its state.
         switches: Its part in switches of versions.
         watch: Stops the replica if a handler does not return.
+        invariants: Checks of its state.
         timing: Processing times of messages.
         sending: Queue of outputs.
         bad_inputs: Inputs that reached no handler.
@@ -182,6 +184,7 @@ class Host(ReplicaView):
         self.rest = Rest(native, settings.service, self.reads, self._clock)
         self.queries = QueryQueue(native, self.kernel, clock=environment.clock.monotonic)
         self.watch = HandlerWatch(self, self._follower, self.queries, environment)
+        self.invariants = InvariantWatch(leader, settings, self._follower, environment)
         self.exporter = Exporter(leader, settings, keeper, environment)
         self.tables = HeldTables(python_machines(machines), environment)
         self.switches = Switches(
@@ -356,6 +359,7 @@ class Host(ReplicaView):
         """End the copies of the process that export or rehearse."""
         self.exporter.close()
         self.watch.close()
+        self.invariants.close()
         if self.canary is not None:
             self.canary.close()
 
@@ -424,6 +428,7 @@ class Host(ReplicaView):
         if self.snapshots.code.is_new:
             self._acceptance.read(frames, at)
         if records := read_records(frames, at, service=self.settings.service):
+            self._follower.violations.read(records)
             self.rest.end()
             self._duties_due_s = -math.inf
         if records or self.switches.is_pending:

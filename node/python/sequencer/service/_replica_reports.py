@@ -61,6 +61,7 @@ class ReplicaReports:
             self._is_ready,
             host.exporter.is_converting,
             host.exporter.rehearsed_for,
+            host.invariants.violated,
         )
         if now_s < self._due_s and news == self._news and canary is self._canary:
             return
@@ -121,6 +122,7 @@ class ReplicaReports:
             rehearsed_for=host.exporter.rehearsed_for,
             tables_at=host.tables.position,
             halt=self._halts.halt,
+            violated=host.invariants.violated,
         )
 
     @property

@@ -90,4 +90,4 @@ class Rest:
 
 def _first_timer_ns(kernel: Kernel | NativeKernel) -> int | None:
     """Return the log time of the first timer; None for a state machine in Rust that was built before 0.4.0."""
-    return kernel._native.first_timer_ns() if kernel.newest_rules else None
+    return kernel.first_timer_ns

@@ -25,6 +25,7 @@ from sequencer.node.service_status import HaltCode
 from sequencer.service._halt_report import HaltReport
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
+from sequencer.service._violations import ViolationError
 from sequencer.state_machine import HandoverError, Kernel, StoppedError
 from sequencer.state_machine._errors import is_timeout
 from sequencer.state_machine.inputs import AT, CAUSE, EPOCH, KIND, PAYLOAD
@@ -144,6 +145,10 @@ class StopResolver:
             why = f"{NO_SKIP}: {cause}"
             lacks_code = problem_of(error).code == HaltCode.CODE_MISSING
             code = HaltCode.CODE_MISSING if lacks_code else HaltCode.HANDOVER_FAILED
+        elif isinstance(error, ViolationError):
+            status = Step("{command} has the steps", "service status", (name,))
+            text = f"stopped at a violated invariant: {status.render()}"
+            why, code = f"{NO_SKIP}: {cause}", HaltCode.INVARIANT_VIOLATED
         elif self.passed_to is not None and (kernel.is_in_charge or _is_observer(kernel)):
             text = "stopped at an input that other replicas have handled: run the same code as they did"
             why = f"{NO_SKIP}, because other replicas have handled the input: {cause}"

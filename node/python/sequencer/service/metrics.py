@@ -100,6 +100,11 @@ class ServiceCollector(Collector):
             "Whether the last attempt to save a snapshot, or another file of the state directory, has failed.",
             bool(host.snapshots.failures.why),
         )
+        yield self._gauge(
+            "violated_invariants",
+            "Number of invariants that the state of an active replica violates, accepted or not.",
+            len(host.invariants.violated),
+        )
         yield self._gauge("queries_waiting", "Pending unsequenced queries.", len(host.queries))
         since_ns = oldest_request_ns(kernel)
         yield self._gauge(

@@ -1,6 +1,7 @@
 """Runs the methods marked with `@invariant`, on copies of the attributes that they read.
 
-Invariant: nothing that such a method does reaches the state. A method that cannot run counts as violated.
+Invariant: nothing that such a method does reaches the state. A method that cannot run counts as violated,
+unless the host lacks memory.
 """
 
 import inspect
@@ -63,6 +64,8 @@ def find_violations(
                     why = _judge(cls, name, copies, moment)
                 except _guard.LeakError as error:
                     why = f"it used {error.name}, which differs between replicas"
+                except MemoryError:
+                    raise
                 except Exception as error:  # noqa: BLE001  # whatever it was, the rule was not shown to hold
                     why = f"it raised {type(error).__name__}{f': {error}' if str(error) else ''}"
                 finally:

@@ -246,8 +246,9 @@ def invariant(method: Rule) -> Rule:
     The rule is violated if the method returns False or raises an exception, so it may also use `assert` and return
     nothing. With a second parameter, it gets a `Moment`, and can read other state machines through `view`.
 
-    `MemoryLog` runs the method after each frame, and replays and canaries run it regularly. An active replica never
-    does. The method runs on a copy of the attributes that it reads, so it cannot change the state.
+    `MemoryLog` runs the method after each frame, and replays and canaries run it regularly. Active replicas run it in
+    the background, and halt at a violation. The method runs on a copy of the attributes that it reads, so it cannot
+    change the state.
     """
     _marker(Mark("invariant", None))(method)
     return method

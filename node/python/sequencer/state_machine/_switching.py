@@ -1,5 +1,6 @@
 """The part of a kernel that passes its state to another version, or continues the state of one."""
 
+import decimal
 from collections.abc import Callable, Collection, Iterable, Sequence
 from types import MappingProxyType
 from typing import Any, Self, cast
@@ -132,7 +133,8 @@ class Switching(Applying):
         It takes and updates earlier results, returns all tables of that version's export, and raises `HandoverError`.
         """
         version, position, tables = self.acting.version, self.position, self._machines.tables()
-        is_exact = self._is_exact
+        # Another thread has a context of its own, without the rounding and the traps that the code has set.
+        is_exact, decimals = self._is_exact, decimal.getcontext().copy()
         classes = self._machines.classes if for_version < version else ()
         found = {
             (cls._spec.name, name): it
@@ -141,7 +143,10 @@ class Switching(Applying):
         }
 
         def lower(known: Lowered) -> Tables:
-            with converting(version, for_version, position, has_guard=self._has_guard, is_exact=is_exact):
+            with (
+                decimal.localcontext(decimals),
+                converting(version, for_version, position, has_guard=self._has_guard, is_exact=is_exact),
+            ):
                 rows = {key: it.lower_rows(tables[key], known)[0].found for key, it in found.items()}
             return tables | {
                 key: it.down.target.keep(cast(BaseTable, rows[key])) for key, it in found.items()

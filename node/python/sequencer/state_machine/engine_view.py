@@ -190,6 +190,11 @@ class EngineView:
         rules, *rest = self._native.skipping() if self.newest_rules else (0, 0, None, 0)
         return Skipping(rules >= Rules.STRICT, *rest)
 
+    @property
+    def first_timer_ns(self) -> int | None:
+        """Due time of the first timer; None for a state machine in Rust that was built before release 0.4.0."""
+        return int(self._native.first_timer_ns()) if self.newest_rules else None
+
     def pass_over(self, upto: Position) -> None:
         """Continue at a later position, because the log has no frames before it."""
         self._native.apply(b"", upto)

@@ -1,11 +1,11 @@
-"""Problems with inputs that a service does not handle: skips that need consent, dropped messages, and old rules."""
+"""Problems of a running service: skips that need consent, dropped messages, violated invariants, and old rules."""
 
 import shlex
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from sequencer._problems import Problem, Step
 from sequencer._records._rules import Rules
-from sequencer.node.service_view import ServiceView
+from sequencer.node.service_view import HaltingViolation, ServiceView
 from sequencer.node.status import ServiceStatus
 from sequencer.verdict._values import ReplicaReport, UnhandledInputs
 from sequencer.verdict.service_facts import (
@@ -76,6 +76,7 @@ def find_warnings(service: ServiceStatus) -> list[Problem]:
     found = [
         _describe(service, (one.dropped for one in (*active, *earlier)), code="inputs_dropped"),
         _describe(service, (one.unhandled for one in active), code="inputs_unhandled"),
+        _describe_violated(service, active),
         _describe_rules(service),
         find_waiting_code(service),
     ]
@@ -139,6 +140,41 @@ def _describe(
     # A person skips an input minutes or hours after it.
     within = ("--within", "86400") if found.reason == "skipped" else ()
     return Problem(code, text, facts, (Step("To see it", "trace", (str(found.position), *within)),))
+
+
+def check_consent(service: ServiceView, accepted: Collection[str]) -> Problem | None:
+    """Return why a service cannot go on behind a violation with this consent; None if it can."""
+    if (violation := service.violation) is None:
+        text = (
+            f"Service {service.name} has not halted at a violated invariant, so there is nothing to accept."
+        )
+        steps = (Step("To see its state", "service status", (service.name,)),)
+        return Problem("nothing_to_accept", text, {"service": service.name}, steps)
+    if set(accepted) == set(violation.invariants):
+        return None
+    text = f"Service {service.name} has halted because it violates {' and '.join(violation.invariants)}."
+    facts = {"service": service.name, "invariants": list(violation.invariants)}
+    return Problem("violation_needs_consent", text, facts, (resume_step(service, violation),))
+
+
+def resume_step(service: ServiceStatus, violation: HaltingViolation) -> Step:
+    """Return the step that accepts a violation."""
+    consent = "".join(f" --accept {shlex.quote(name)}" for name in violation.invariants)
+    purpose = "To let messages correct the state, once the code is right"
+    return step(service, purpose, f"resume NAME{consent}")
+
+
+def _describe_violated(service: ServiceStatus, active: Iterable[ReplicaReport]) -> Problem | None:
+    """A service that has halted at the violation names it as the reason of its halt."""
+    names = sorted({name for one in active if one.halted_at is None for name in one.violated})
+    if not names:
+        return None
+    text = f"The state of service {service.name} violates {' and '.join(names)}, and the service goes on."
+    steps = (
+        Step("To find the first state that violates it", "replay", (service.name,)),
+        Step("Correct the code first, and then the state, with messages or in a migration."),
+    )
+    return Problem("invariant_violated", text, {"service": service.name, "invariants": names}, steps)
 
 
 def _describe_rules(service: ServiceStatus) -> Problem | None:

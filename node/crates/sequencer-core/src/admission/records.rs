@@ -33,6 +33,8 @@ impl Core {
             Record::Objection(objection) => self.admit_objection(service, &objection, now),
             Record::Withdrawal(withdrawal) => self.admit_withdrawal(service, &withdrawal, now),
             Record::Image(image) => self.admit_image(service, &image, now),
+            Record::InvariantsChecked(check) => self.admit_check(service, &check, now),
+            Record::ViolationAccepted(consent) => self.admit_acceptance(service, consent, now),
             Record::StoreAdded(name) => self.admit_store(name, now),
             Record::Stored(stored) => self.admit_stored(stored, now),
             Record::StoreReleased(name) => self.admit_store_release(name, now),

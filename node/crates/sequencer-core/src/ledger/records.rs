@@ -99,6 +99,8 @@ impl ServiceState {
                 self.versions_mut().allow(it.version, it.image.0)
             }
             Record::Withdrawal(it) => self.versions_mut().withdraw(it.version, it.image.0),
+            Record::InvariantsChecked(it) => self.note_check(at, &it),
+            Record::ViolationAccepted(it) => self.note_acceptance(it.report)?,
             Record::Image(it) => self.versions_mut().image = it.image.0.into(),
             _ => unreachable!("the caller passes only typed records that change the ledger"),
         }

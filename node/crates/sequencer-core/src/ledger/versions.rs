@@ -152,6 +152,8 @@ pub struct Versions {
     pub start: Option<sequencer_wire::ServiceStart>,
     /// Number and rules of the first epoch and of those that have not ended, except for lenient ones. Empty before cluster version 5.
     pub rules: Vec<(u32, sequencer_wire::Rules)>,
+    /// The newest report on its invariants. `None` before cluster version 6.
+    pub invariants: Option<super::violations::InvariantReport>,
     /// Position and timer of the newest skips in strict epochs, oldest first. A replica that starts knows them before it meets their inputs.
     pub final_skips: Vec<(Position, u64)>,
 }

@@ -5,6 +5,7 @@
 use crate::kit::desk::{LeaderRequests, output};
 use sequencer_core::{Ledger, Outcome, Progress, Refusal, ReplicaBuild, Request, Snapshot};
 use sequencer_wire::{ClusterVersion, LogEnd, Position, Rules, Term};
+use sequencer_wire::{InvariantsChecked, Record, Text, ViolationAccepted};
 
 const BANK: u32 = 7;
 
@@ -76,6 +77,35 @@ fn an_epoch_gets_the_newest_rules_that_the_cluster_and_its_replicas_have() {
     let mut desk = serving(5, &[(1, 6)]);
     admitted(desk.get(Request::Finalize(ClusterVersion(6))));
     assert_eq!(rules(&desk), [(1, Strict)]);
+}
+
+#[test]
+fn the_log_gets_each_change_of_the_violated_invariants_once() {
+    let mut desk = serving(6, &[(1, 6)]);
+    let inputs = [1, 2, 3].map(|sequence| desk.send(1, 1, sequence));
+    let send = |desk: &mut LeaderRequests, record: Record<'_>| {
+        let outcome =
+            desk.get(Request::Record { service: BANK, replica: 1, envelope: &record.encode().body });
+        rules(desk);
+        let halts = desk.node.core.ledger().service(BANK).is_some_and(|it| it.halting_report().is_some());
+        (if let Ok(Outcome::Admitted { at, .. }) = outcome { Some(at) } else { None }, halts)
+    };
+    let check = |index: usize, names| {
+        let (position, held_at, violated) = (inputs[index], Position(0), Text(names));
+        Record::InvariantsChecked(InvariantsChecked { position, held_at, epoch: 1, halts: 0, violated })
+    };
+    let accept = |report| Record::ViolationAccepted(ViolationAccepted { report });
+    assert_eq!(send(&mut desk, check(0, "")), (None, false));
+    let (Some(report), true) = send(&mut desk, check(1, "a")) else { panic!("it does not halt") };
+    for ignored in [check(2, ""), check(2, "a,b"), accept(inputs[0])] {
+        assert_eq!(send(&mut desk, ignored), (None, true));
+    }
+    assert!(matches!(send(&mut desk, accept(report)), (Some(_), false)));
+    for ignored in [accept(report), check(2, "a"), check(0, "b")] {
+        assert_eq!(send(&mut desk, ignored), (None, false));
+    }
+    assert!(matches!(send(&mut desk, check(2, "")), (Some(_), false)));
+    assert!(matches!(send(&mut desk, check(2, "a")), (Some(_), true)), "the consent has ended");
 }
 
 #[test]

@@ -108,6 +108,9 @@ pub(crate) fn view(core: &Core, id: u32, shares: &Shares, queries: &Queries, now
     view["history"] = versions.history.iter().map(|entry| describe(entry)).collect();
     view["builds"] = core.ledger().builds(PartKind::Service, id).iter().map(describe_build).collect();
     view["objections"] = json!(versions.objections);
+    view["violation"] = json!(state.halting_report().map(|it| {
+        json!({"at": it.at, "position": it.position, "held_at": it.held_at, "invariants": it.open().collect::<Value>()})
+    }));
     view["withdrawn"] = json!(versions.withdrawn);
     view["schemas"] = core.ledger().schemas().map(schema).collect();
     view["reports"] = core.admits().then(|| queries.reports(id, now)).into();

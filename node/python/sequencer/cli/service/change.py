@@ -1,4 +1,4 @@
-"""`sequencer service force-promote|rewind|cancel|take-over|skip|snapshot|delete`: an operator changes a service."""
+"""`sequencer service force-promote|rewind|cancel|take-over|skip|resume|snapshot|delete`: changes of a service."""
 
 import contextlib
 from functools import partial
@@ -177,6 +177,28 @@ def skip(
     service = options.service(names[0] if names else name)
     done = service.skip(int(last), timer=timer)
     _print(done, _describe_skip(options, service, int(last), timer), output)
+
+
+def resume(
+    *,
+    name: NameArgument,
+    accept: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--accept", metavar="INVARIANT", help="Go on although this invariant is violated. Repeatable."
+        ),
+    ] = None,
+    options: ServiceOptions,
+    output: RefusableOption = Output.TEXT,
+) -> None:
+    """Let a service go on that has halted at a violated invariant, so that messages can correct its state.
+
+    Promote corrected code first. `doctor` fails until the invariant holds again.
+
+    Example: sequencer service resume ledger --accept ledger.adds_up
+    """
+    done = options.service(name).resume(accept=accept or ())
+    _print(done, f"Service {name} goes on. Correct its state now.", output)
 
 
 def _describe_skip(options: ServiceOptions, service: "Service", position: int, timer: int | None) -> str:

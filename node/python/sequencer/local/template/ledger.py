@@ -106,5 +106,5 @@ class Ledger(StateMachine, name="ledger", atomic=True):
 
     @invariant
     def adds_up(self) -> bool:
-        """No transfer creates or destroys money. Tests, replays and canaries check this."""
+        """No transfer creates or destroys money. Tests check this, and a running service halts if it fails."""
         return sum(self.balances.values()) == CAPITAL

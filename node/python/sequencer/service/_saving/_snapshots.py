@@ -191,6 +191,11 @@ class ReplicaSnapshots:
         return self._budget.is_rested and not self._is_put_off and not self._writer.is_copying
 
     @property
+    def is_copying(self) -> bool:
+        """Whether a copy of the process encodes the state."""
+        return self._writer.is_copying
+
+    @property
     def copy_share(self) -> float:
         """See `SnapshotWriter.copy_share`."""
         return self._writer.copy_share

@@ -3,6 +3,7 @@
 Invariant: only the thread of `executor` touches the tables, because links change them in place.
 """
 
+import decimal
 from collections.abc import Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass
@@ -46,6 +47,8 @@ class HeldTables:
     def __init__(self, classes: Sequence[type[StateMachine]], environment: Environment) -> None:
         self._classes, self._environment = classes, environment
         self.executor = environment.executor("rehearsals", 1)
+        self._decimals = decimal.getcontext()
+        """Rounding and traps that the code has set. Another thread has a context of its own."""
         self._held = _Held()
         self._dropped: list[tuple[float, _Held]] = []
 
@@ -92,7 +95,8 @@ class HeldTables:
         # fault: row-is-migrated-twice-at-the-switch/1
         loaded = in_background(export.unpack, is_round)(data, known)
         # This does not give way: the log grows meanwhile, and the standby must convert those changes too.
-        loaded = loaded.read_ahead(self._classes, {} if known is None else known[1])
+        with decimal.localcontext(self._decimals):
+            loaded = loaded.read_ahead(self._classes, {} if known is None else known[1])
         if is_head:
             held.newest, held.position = (export.record, _copies(loaded.running)), loaded.position
         elif not is_round:

@@ -1,6 +1,6 @@
 //! The part of the core's snapshot that follows each service since cluster version 5: its strict epochs, its skips in them, and the digest of its last output.
 //!
-//! Since version 6, the number of its rules follows each epoch.
+//! Since version 6, the number of its rules follows each epoch, and the newest report on invariants stands at the end.
 
 use std::sync::Arc;
 
@@ -9,6 +9,7 @@ use sequencer_wire::{ClusterVersion, Position, Rules};
 use crate::bytes::{Reader, Writer};
 use crate::ledger::ServiceState;
 use crate::ledger::services::FINAL_SKIPS_MAX;
+use crate::ledger::violations::InvariantReport;
 
 pub(super) fn put_strict(writer: &mut Writer<'_>, service: &ServiceState, version: ClusterVersion) {
     let versions = &service.versions;
@@ -25,6 +26,15 @@ pub(super) fn put_strict(writer: &mut Writer<'_>, service: &ServiceState, versio
     for (position, timer) in &versions.final_skips {
         writer.u64(position.0);
         writer.u64(*timer);
+    }
+    if version >= ClusterVersion::FENCE {
+        writer.varint(versions.invariants.is_some().into());
+        if let Some(report) = &versions.invariants {
+            [report.at, report.position, report.held_at].iter().for_each(|position| writer.u64(position.0));
+            writer.u32(report.epoch);
+            writer.bytes(report.violated.as_bytes());
+            writer.bytes(report.accepted.as_bytes());
+        }
     }
 }
 
@@ -44,5 +54,15 @@ pub(super) fn take_strict(
     let count = reader.count(16).filter(|count| *count <= FINAL_SKIPS_MAX)?;
     versions.final_skips =
         (0..count).map(|_| Some((Position(reader.u64()?), reader.u64()?))).collect::<Option<_>>()?;
+    if version >= ClusterVersion::FENCE && reader.count(1).filter(|count| *count <= 1)? == 1 {
+        versions.invariants = Some(InvariantReport {
+            at: Position(reader.u64()?),
+            position: Position(reader.u64()?),
+            held_at: Position(reader.u64()?),
+            epoch: reader.u32()?,
+            violated: reader.text()?.into(),
+            accepted: reader.text()?.into(),
+        });
+    }
     Some(())
 }

@@ -97,6 +97,7 @@ pub(super) fn take_versions(reader: &mut Reader<'_>, service: &mut ServiceState)
     service.versions = Arc::new(Versions {
         start: None,
         rules: Vec::new(),
+        invariants: None,
         final_skips: Vec::new(),
         history: take_list(reader, HISTORY_MAX, take_entry)?,
         described: take_list(reader, 1, |reader| Some((take_position(reader)?, take_entry(reader)?)))?.pop(),

@@ -129,6 +129,14 @@ pub(crate) fn records() -> Vec<Record<'static>> {
             asked_ns: 1_700_000_000_000_000_000,
             skipped: store,
         }),
+        Record::InvariantsChecked(sequencer_wire::InvariantsChecked {
+            position: request,
+            held_at: at,
+            epoch: 1,
+            halts: 1,
+            violated: Text("bank.adds_up"),
+        }),
+        Record::ViolationAccepted(sequencer_wire::ViolationAccepted { report: request }),
         Record::Unknown(RecordEnvelope { record_type: u32::MAX, needs: 255, body: b"fields" }),
     ]
 }
