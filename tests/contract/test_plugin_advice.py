@@ -209,7 +209,7 @@ def test_doctor_spells_the_remedies_of_a_service_from_their_steps():
     assert replaced.advice == as_sentences(advice().by_code()["learner"])
 
 
-@pytest.mark.parametrize("path", sorted(CHECKS.keys() - {"gateway"}))
+@pytest.mark.parametrize("path", sorted(CHECKS.keys() - {"gateway run"}))
 def test_a_refused_command_is_never_advised_without_the_step_before_it(path):
     for said in (f"Run `sequencer {path} risk --version 1`", f"Then: sequencer {path} risk --version 1"):
         if "`" in said or path.startswith("service "):

@@ -88,7 +88,7 @@ def fault(command: str, *, is_whole: bool) -> str:
     while hasattr(parser, "commands") and words and not words[0].startswith("-"):
         if words[0] in parser.commands:
             name = words.pop(0)
-        elif parser.name == "service" and ":" in words[0]:
+        elif parser.name == "gateway" or (parser.name == "service" and ":" in words[0]):
             name = "run"
         elif _PLACEHOLDER.search(words[0]):
             return ""

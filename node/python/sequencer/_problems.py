@@ -19,6 +19,7 @@ GROUPS: Final = frozenset(
     {
         "service",
         "service canary",
+        "gateway",
         "reader",
         "leader",
         "member",

@@ -129,9 +129,12 @@ impl CoreState {
         })
     }
 
-    /// Return the cursor of each named reader, by the id of its role group.
+    /// Return the cursor of each named reader, by the id of its role group. A gateway group has snapshots in its place.
     fn cursors(&self) -> BTreeMap<u32, u64> {
-        self.with(|state| state.ledger.readers().map(|(group, reader)| (group, reader.cursor.0)).collect())
+        self.with(|state| {
+            let readers = state.ledger.readers().filter(|(_, reader)| !reader.is_gateway());
+            readers.map(|(group, reader)| (group, reader.cursor.0)).collect()
+        })
     }
 
     /// Return id, name and the first position that the state depends on, for each service that is announced, or registered and not deleted.

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING, Any
-from urllib.parse import urlencode
+from urllib.parse import quote, urlencode
 from uuid import UUID, uuid4
 
 from sequencer import _native
@@ -12,6 +12,7 @@ from sequencer._problems import Problem, Step
 from sequencer._records._starts import announcements
 from sequencer.admin._cluster_status import ClusterStatus
 from sequencer.admin._connection import Connection
+from sequencer.admin._gateway_holds import gateway_hold_steps
 from sequencer.admin._leadership import LeadershipTransfer, choose_successor, follow_transfer
 from sequencer.admin._nodes import STATUS_TIMEOUT_S, Nodes
 from sequencer.admin._reader import ReaderAdmin
@@ -329,17 +330,40 @@ class Admin:
         return Change(outcome="admitted" if "admitted" in sent else "already_admitted")
 
     def trim(self, floor: int, *, take_lease: bool = False) -> Change:
-        """Delete the log before a position, on all nodes. Refused while a service, reader or archive needs it."""
+        """Delete the log before a position, on all nodes. Refused while a program or a store needs it."""
         leader, endpoint = self._nodes.leader(LEADER_WAIT_S)
         try:
             return _send(endpoint, "POST", "/v1/trim", {"floor": floor}, take_lease=take_lease)
         except RefusedError as error:
+            if (group := error.body.get("facts", {}).get("gateway_group")) and floor <= leader.positions.end:
+                text, facts = f"The log is not trimmed: {error}.", error.body["facts"]
+                problem = Problem("trim_held", text, facts, gateway_hold_steps(group))
+                raise problem.error(RefusedError, body=error.body) from error
             if error.kind != "trim_held" or floor <= (end := leader.positions.end):
                 raise
             text = f"The log ends at position {end}, before {floor}. Besides, {error}."
             step = Step("Name the first position to keep; {command} prints the newest ones.", "log tail")
             problem = Problem("beyond_log", text, {"position": floor, "end": end}, (step,))
             raise problem.error(RefusedError, body=error.body) from error
+
+    def delete_gateway_group(self, group: str) -> Change:
+        """Free the log that a gateway group holds. A gateway of the group that becomes active holds it again.
+
+        Raises:
+            FailedError: That is the name of a reader, or a gateway of the group is active.
+        """
+        if any(one.name == group for one in self.leader().readers):
+            step = Step("To forget its cursor, run {command}.", "reader delete", (group,))
+            problem = Problem("not_a_gateway_group", f"{group} is a reader.", {"reader": group}, (step,))
+            raise problem.error(FailedError)
+        path = f"/v1/readers/{quote(group, safe='')}/orders"
+        try:
+            return self.change("POST", path, {"kind": "delete", "position": 0})
+        except RefusedError as error:
+            if error.kind != "reader_active":
+                raise
+            text, step = f"A gateway of the group {group} is active.", Step("Stop all its gateways first.")
+            raise Problem("gateway_active", text, {"group": group}, (step,)).error(FailedError) from error
 
     def finalize(self, version: int | None = None, *, take_lease: bool = False) -> Finalization:
         """Finalize an upgrade, once all members run the new release. They cannot be downgraded afterwards.

@@ -24,11 +24,12 @@ from sequencer.errors import SequencerError
 _COMMANDS = (
     *("new", "manifests", "plan"),
     *("node", "dev", "status", "doctor", "publish", "subscribe", "top", "trace", "console", "query"),
-    *("gateway", "http", "lint", "bench", "stat", "trim", "finalize", "replay", "analyze"),
+    *("http", "lint", "bench", "stat", "trim", "finalize", "replay", "analyze"),
 )
 """Commands without subcommands, in the order of the help text."""
 _GROUPS = {
     "service": "service.app",
+    "gateway": "gateway",
     "reader": "reader.app",
     "wait": "wait",
     "leader": "leader",

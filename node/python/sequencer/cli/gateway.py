@@ -1,6 +1,7 @@
-"""`sequencer gateway`: runs one gateway of a group."""
+"""`sequencer gateway`: runs one gateway of a group, or frees the log that a group holds."""
 
 import sys
+from dataclasses import asdict
 from pathlib import Path
 from typing import Annotated
 
@@ -10,9 +11,11 @@ from sequencer._project import (
     listed_entry,
 )
 from sequencer.cli.connection import ConnectionOptions
+from sequencer.cli.exits import EPILOG
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.old_spellings import OldFlag
-from sequencer.cli.option_groups import StdinOption
+from sequencer.cli.option_groups import Commands, RunByDefault, StdinOption
+from sequencer.cli.output import Output, RefusableOption, print_json, print_text
 from sequencer.cli.secondary_option import SecondaryOption, wait_at_secondary
 from sequencer.node.logs import LogLevel, logging_failure, start_logging
 
@@ -20,7 +23,7 @@ _MIB = 1 << 20
 
 
 @logging_failure()
-def gateway(
+def run(
     *,
     gateway: Annotated[
         str,
@@ -180,7 +183,7 @@ def gateway(
 
     On SIGUSR1 it transfers its role and continues as a warm gateway.
 
-    Example: sequencer gateway desk:DeskGateway --group desk --name a --public 10.0.0.7:8080
+    Example: sequencer gateway run desk:DeskGateway --group desk --name a --public 10.0.0.7:8080
     """
     listed = None
     if (entry := listed_entry(gateway, "gateway")) is not None:
@@ -233,3 +236,32 @@ def gateway(
         check_port=check_port,
         stdin=sys.stdin.fileno() if stop_with_stdin else None,
     )
+
+
+def delete(
+    group: Annotated[str, typer.Argument(metavar="GROUP", help="Name of the group.")],
+    options: ConnectionOptions,
+    output: RefusableOption = Output.TEXT,
+) -> None:
+    """Free the log that a gateway group holds, so that it can be trimmed. Stop all its gateways first.
+
+    After a trim, a gateway of the group starts only from a snapshot that the remaining log continues.
+
+    Example: sequencer gateway delete desk
+    """
+    done = options.admin(changes=True).delete_gateway_group(group)
+    if output is Output.JSON:
+        print_json({"ok": True, **asdict(done)})
+    elif done.outcome == "already_admitted":
+        print_text(f"No gateway group {group} holds log, so nothing has changed.")
+    else:
+        print_text(f"Gateway group {group} holds no log any more.")
+
+
+app = Commands(
+    cls=RunByDefault,
+    no_args_is_help=True,
+    help="Run a gateway with `sequencer gateway module:Class`, or free the log that its group holds.",
+)
+app.command(epilog=EPILOG)(run)
+app.command(epilog=EPILOG)(delete)

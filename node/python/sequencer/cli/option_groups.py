@@ -16,6 +16,7 @@ from functools import wraps
 from typing import Annotated, Any, Protocol, get_args, get_type_hints, runtime_checkable
 
 import typer
+from typer.core import TyperGroup
 
 from sequencer._text._printable import printable
 from sequencer.cli.failures import reporting_failure
@@ -86,6 +87,18 @@ class Commands(typer.Typer):
     def old_group(self, group: typer.Typer, name: str, *, now: str) -> None:
         """Add a group of commands under a hidden old name. `now` is the whole present command."""
         self.add_typer(group, name=name, hidden=True, help=old_help(now))
+
+
+class RunByDefault(TyperGroup):
+    """Command group in which `run` is the default: `sequencer gateway module:Class` runs a gateway."""
+
+    default_command = "run"
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:  # noqa: ANN401  # typer does not name its context
+        """Put the default command before arguments that name no other."""
+        if args and args[0] not in self.commands and args[0] not in ctx.help_option_names:
+            args = [self.default_command, *args]
+        return super().parse_args(ctx, args)
 
 
 def narrowed(app: typer.Typer, words: Sequence[str]) -> typer.Typer:

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from sequencer._problems import Step
 from sequencer.admin import ClusterStatus, ServiceHealth
+from sequencer.admin._gateway_holds import gateway_hold_steps
 from sequencer.admin._service_views import read_health
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.output import (
@@ -114,6 +115,9 @@ def headlines(cluster: ClusterStatus, options: str = "") -> list[str]:
         lines.append(
             "This cluster refuses all messages: a restored one has replaced it, or it is being deleted."
         )
+    elif (fenced := next((one.retention for one in statuses if one.retention.fence), None)) is not None:
+        problem = fenced.fenced()
+        lines.append(" ".join([problem.text, *(as_advice(step, options) for step in problem.steps)]))
     elif (
         copy := next((one.retention for one in statuses if one.retention.are_gateways_off), None)
     ) is not None:
@@ -127,8 +131,9 @@ def headlines(cluster: ClusterStatus, options: str = "") -> list[str]:
         for found in statuses
         if (tls := found.tls) is not None and (tls.plain_members or tls.plain_programs)
     ]
-    if leader is not None and leader.retention.holder is not None:
-        lines.append(describe_holder(leader.retention.holder))
+    if leader is not None and (holder := leader.retention.holder) is not None:
+        steps = gateway_hold_steps(holder.name or "") if holder.kind == "gateway" else ()
+        lines.append(" ".join((describe_holder(holder), *(as_advice(one, options) for one in steps))))
     lines += [
         f"Service {one.name} is announced at position {one.position}, and has not registered. "
         + as_advice(

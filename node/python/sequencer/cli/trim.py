@@ -26,7 +26,7 @@ def trim(
     ] = False,
     output: RefusableOption = Output.TEXT,
 ) -> None:
-    """Delete the log before a position, on all nodes. Refused while a service or reader needs it.
+    """Delete the log before a position, on all nodes. Refused while a service, reader or gateway group needs it.
 
     If a version of a service has begun with a state that lies in a store, name that store with --store. The command is
     refused if the state is lost there, because the log is then its last source besides the replicas.

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from prometheus_client.core import Metric
 
     from sequencer.gateway._services import Services
+    from sequencer.object_store import ObjectStore
 
 _TYPED_STATE = "_sequencer_typed_state"
 
@@ -67,6 +68,10 @@ class Link(Protocol):
     @property
     def _services(self) -> "Services":
         """Answers of the leader about services, for the protocols of this package."""
+
+    @property
+    def _cluster_version(self) -> int:
+        """Newest cluster version whose finalization the gateway has read."""
 
     @property
     def state(self) -> GatewayState:
@@ -229,6 +234,9 @@ class Gateway:
     request_kind: ClassVar[str] = ""
     _uncompared: ClassVar[tuple[str, ...]] = ()
     """Fields of the snapshot that a canary does not compare, because gateways of earlier releases lack them."""
+
+    _stores: "Sequence[tuple[ObjectStore, str, int]]" = ()
+    """Each store of the gateway, with its cluster and the id of its group; set before `on_start`."""
 
     link: Link
     config_path: Path | None = None

@@ -25,7 +25,7 @@ class GroupStart(NamedTuple):
     cluster_version: int
 
 
-async def find_group_start(client: Client, group: str) -> GroupStart | None:
+async def find_group_start(client: Client, group: str, *, uses_stores: bool = True) -> GroupStart | None:
     """Return the start of a group; None if the log lacks its first grant, or the leader's release cannot tell."""
     # Readers and gateways share the role groups, so this topic describes the role of a gateway too.
     if (found := await client._facts().lookup("reader", group)) is None:
@@ -33,7 +33,8 @@ async def find_group_start(client: Client, group: str) -> GroupStart | None:
     created: Position | None = found["end"]
     if found["role_epoch"]:
         created = await _first_grant(client, group_id(group), found["end"], uses_stores=False)
-        created = created or await _first_grant(client, group_id(group), found["end"], uses_stores=True)
+        if created is None and uses_stores:
+            created = await _first_grant(client, group_id(group), found["end"], uses_stores=True)
     if created is None:
         return None
     restores = [one["start"] for one in found["restores"] if one["start"] <= created]

@@ -34,6 +34,7 @@ from sequencer.gateway._canary import GatewayCanary
 from sequencer.gateway._decoding import Decoder, HaltError
 from sequencer.gateway._gateway import Gateway, LogMessage
 from sequencer.gateway._group_start import find_group_start
+from sequencer.gateway._hold import GroupHold
 from sequencer.gateway._hours import Hours
 from sequencer.gateway._leaving import Leaving
 from sequencer.gateway._lifeline import Lifeline
@@ -138,6 +139,9 @@ class GatewayHost:
             step_back=lambda: self._leaving.step_back(self._admission.prove),
         )
         self._requests = Requests(settings.group, settings.name, gateway, self.member, self.spawn)
+        self._hold = GroupHold(
+            settings.group, self._client, self.member, self._role, keeper, spawn=self.spawn
+        )
         self._lifeline, self._is_stopping = Lifeline(settings), False
         self.relay = Relay(settings, self._role, self.member, spawn=self.spawn, clock=now_s)
         self._start: Anchor | None = None
@@ -164,6 +168,10 @@ class GatewayHost:
     def sees_restores(self) -> bool:
         """Whether the log records restores."""
         return self._role.cluster_version >= _RECORDS_RESTORES
+
+    @property
+    def _cluster_version(self) -> int:
+        return self._role.cluster_version
 
     @property
     def directory(self) -> Path | None:
@@ -360,7 +368,7 @@ class GatewayHost:
     async def _start_with_group(self) -> None:
         if (start := await find_group_start(self._client, self.settings.group)) is not None:
             self._reader.position, self._role.cluster_version = start
-            self._began_with_group = True
+            self._began_with_group, self._hold.beginning = True, start.position
             _LOG.info("starting where the group was created", extra={"facts": {"position": self.position}})
 
     async def _catch_up(self, reference: Reference | None) -> None:
@@ -423,6 +431,7 @@ class GatewayHost:
     def _look(self) -> None:
         self.member.look()
         self.relay.look()
+        self._hold.look()
 
     def _on_frame(self, found: Input) -> None:
         """Process a message of a gateway's host, a record, or a frame about sessions and roles."""
@@ -435,6 +444,8 @@ class GatewayHost:
                 self._requests.read(source, epoch, found[PAYLOAD])
         elif kind == FrameKind.CLUSTER_VERSION:
             role.cluster_version = max(role.cluster_version, epoch)
+            if self._is_live:
+                self.member.on_record(found[PAYLOAD], epoch)
             if (restore := restore_in(found[AT], found[PAYLOAD], found[TIMESTAMP_NS])) is not None:
                 self.gateway.on_cluster_restored(restore)
                 self.gateway._on_restore(partial(is_lossless, self._client, restore))

@@ -8,6 +8,7 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
+from sequencer._native import CLUSTER_VERSION
 from sequencer.catalogue.declaring import service_part
 from sequencer.errors import NotActiveError
 from sequencer.gateway._decoding import Decoder, encode_for_group
@@ -74,6 +75,7 @@ class MemoryLink:
     """
 
     sees_restores = True
+    _cluster_version = CLUSTER_VERSION
 
     def __init__(self, group: Group, gateway: Gateway) -> None:
         self._group, self._gateway = group, gateway

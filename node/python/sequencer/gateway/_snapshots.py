@@ -130,6 +130,7 @@ class GatewaySnapshots:
         if directory is not None:
             owner = StateOwner(group_id(settings.group), settings.group, self._version)
             self._saved = SavedState(settings, owner, directory, environment=environment)
+            gateway._stores = [(one, settings.cluster, owner.id) for one in self._saved.stores]
         self.failures = FailedSaves(environment.clock) if self._saved is None else self._saved.failures
         self._executor = environment.executor("snapshots", 1)
         self._listings = environment.executor("listings", 1)
@@ -210,6 +211,13 @@ class GatewaySnapshots:
     def are_shared(self) -> bool:
         """Whether the gateway can start from the snapshots of the others."""
         return self._has_snapshots and self.uploads is not None
+
+    async def oldest(self) -> Position:
+        """Return the position of the oldest snapshot in the directory; 0 without one."""
+        if self._saved is not None:
+            with suppress(OSError):
+                return min(await self._unguarded(self._saved.directory.positions), default=Position(0))
+        return Position(0)
 
     def begin(self, start: Start | None, role: RoleView) -> Position:
         """Restore the snapshot that `find` has chosen, and return its position; 0 without one.

@@ -12,7 +12,7 @@ import msgspec
 from msgspec import Meta
 
 from sequencer._problems import problem_of
-from sequencer._records._reader_records import READER_NAME_BYTES_MAX, encode_order, reader_group
+from sequencer._records._reader_records import encode_order, reader_group
 from sequencer._records._secondary_status import SecondaryStatus
 from sequencer._records._starts import announcements
 from sequencer.errors import ConfigError, UnavailableError
@@ -61,8 +61,14 @@ from sequencer.performance.samples import Samples
 TEXT: Final = "text/plain; charset=utf-8"
 
 MemberId = Annotated[int, Meta(ge=1, le=NODE_ID_MAX, description="Id of the member.")]
+_GROUP_BYTES_MAX = 62
 ReaderName = Annotated[
-    str, Meta(min_length=1, max_length=READER_NAME_BYTES_MAX, description="Name of the reader.")
+    str,
+    Meta(
+        min_length=1,
+        max_length=_GROUP_BYTES_MAX,
+        description="Name of the reader; for `delete`, also of a gateway group.",
+    ),
 ]
 
 

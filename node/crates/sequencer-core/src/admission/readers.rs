@@ -5,6 +5,7 @@
 //! 3. Every admitted report is a new frame, whose position is the fencing token of the instance. Reports and orders are admitted on a full disk too,
 //!    because they release log.
 //! 4. A reader is deleted or retired only while no instance is active.
+//! 5. The hold of a gateway group takes no order but `delete`, and never replaces the cursor of a reader, nor the reverse.
 //!
 //! Invariant: after an instance has lost the role, or after a `rewind` that it has not seen, it moves no cursor.
 
@@ -22,10 +23,13 @@ use crate::ledger::{READERS_MAX, ReaderEntry};
 use crate::refusal::Refusal;
 use crate::reply::Outcome;
 
+/// The name of a gateway's session is that of its group, a slash, and at least one more byte.
+const GATEWAY_GROUP_BYTES_MAX: usize = 62;
+
 impl Core {
     pub(super) fn admit_cursor(&mut self, group: u32, report: &ReaderCursor<'_>, now: Now) -> Ruling {
         check_range("bytes of the reader's data", report.data.len() as u64, 0, READER_DATA_BYTES_MAX as u64)?;
-        let known = self.find_reader(group, report.name.0)?;
+        let known = self.find_reader(group, report.name.0, ReaderEntry::is_gateway_data(report.data))?;
         if self.is_inactive() {
             return Err(Refusal::ReadersOff);
         }
@@ -49,7 +53,9 @@ impl Core {
     /// The answer to a repeated `expect` names the cursor.
     pub(super) fn admit_order(&mut self, group: u32, order: &ReaderOrder<'_>, now: Now) -> Ruling {
         let current = self.ledger.version();
-        match (order.kind, self.find_reader(group, order.name.0)?) {
+        let is_gateway =
+            order.kind == OrderKind::Delete && self.ledger.reader(group).is_none_or(ReaderEntry::is_gateway);
+        match (order.kind, self.find_reader(group, order.name.0, is_gateway)?) {
             (OrderKind::Expect, Some(known)) => return Ok(Outcome::AlreadyAdmitted { last: known.cursor.0 }),
             (OrderKind::Expect, None) => self.check_new_reader()?,
             (OrderKind::Retire, _) if current < ClusterVersion::STRICT => {
@@ -76,12 +82,15 @@ impl Core {
         self.append_record(group, &Record::ReaderOrder(*order), false, now)
     }
 
-    fn find_reader(&self, group: u32, name: &str) -> Result<Option<&ReaderEntry>, Refusal> {
-        check_range("bytes of the reader's name", name.len() as u64, 1, READER_NAME_BYTES_MAX as u64)?;
+    fn find_reader(&self, group: u32, name: &str, is_gateway: bool) -> Result<Option<&ReaderEntry>, Refusal> {
+        let bytes_max = if is_gateway { GATEWAY_GROUP_BYTES_MAX } else { READER_NAME_BYTES_MAX };
+        check_range("bytes of the reader's name", name.len() as u64, 1, bytes_max as u64)?;
         let own = group_id(name).into();
         check_range("the group of the reader", group.into(), own, own)?;
         match self.ledger.reader(group) {
-            Some(known) if *known.name != *name => Err(Refusal::ReaderTaken { group }),
+            Some(known) if *known.name != *name || known.is_gateway() != is_gateway => {
+                Err(Refusal::ReaderTaken { group })
+            }
             known => Ok(known),
         }
     }

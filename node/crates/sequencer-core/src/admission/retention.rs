@@ -11,7 +11,7 @@
 //! 4. Each store holds the part of the log that it lacks (`stores`). Below cluster version 4, all stores share one hold. Stores hold the log also for
 //!    those services whose replicas read archived log: they find everything else there. A replica declares this with a request that changes nothing else.
 //! 5. A pin holds the log from its position on, up to its limit in bytes. Two reserved pins hold nothing: see [`PinId`].
-//! 6. A reader holds the log from its cursor on. Stores hold it for a reader that reads archived log, as for services.
+//! 6. A reader or a gateway group holds the log from its cursor on. Stores hold it for one that reads archived log, as for services.
 //!
 //! Invariant: the trim floor never rises above a position that a hold needs. Only the leader enforces this rule. Followers apply every floor in the log,
 //! whatever rules the release had that wrote it.

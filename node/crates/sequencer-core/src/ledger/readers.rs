@@ -1,4 +1,6 @@
 //! Readers: their cursors, the orders of administrators, and their holds. The ledger has them since cluster version 4.
+//!
+//! From version 6 on, a gateway group holds the log with a cursor too. Its entry differs only in its data.
 
 use std::sync::Arc;
 
@@ -13,7 +15,10 @@ pub const READERS_MAX: usize = 256;
 /// Number of skipped positions that the ledger remembers for a reader. After a rewind, the reader stops again at an older one.
 pub const READER_SKIPS_MAX: usize = 64;
 
-/// One reader, under the id of its role group.
+/// A gateway group begins its data with these bytes.
+const GATEWAY: &[u8] = b"gateway:";
+
+/// One reader, or the hold of a gateway group, under the id of its role group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReaderEntry {
     /// Name of the reader.
@@ -51,6 +56,21 @@ pub struct ReaderEntry {
 }
 
 impl ReaderEntry {
+    /// Whether the data of a cursor is that of a gateway group.
+    pub fn is_gateway_data(data: &[u8]) -> bool {
+        data.starts_with(GATEWAY)
+    }
+
+    /// Whether this is the hold of a gateway group, and no reader.
+    pub fn is_gateway(&self) -> bool {
+        Self::is_gateway_data(&self.data)
+    }
+
+    /// What a sentence calls it, in front of its name.
+    pub fn title(&self) -> &'static str {
+        if self.is_gateway() { "gateway group" } else { "reader" }
+    }
+
     /// A reader without reports and orders.
     pub fn new(name: &str, cursor: Position) -> Self {
         Self {

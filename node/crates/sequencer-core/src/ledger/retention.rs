@@ -88,7 +88,7 @@ pub enum Holder {
     Store(u32),
     /// A service, whose state can be recomputed only from that position on.
     Service(u32),
-    /// A reader, by its role group.
+    /// A reader or a gateway group, by its role group.
     Reader(u32),
     /// A pin.
     Pin(u64),

@@ -138,6 +138,24 @@ fn a_report_that_was_on_its_way_does_not_undo_a_rewind() {
 }
 
 #[test]
+fn the_hold_of_a_gateway_group_and_the_cursor_of_a_reader_never_replace_each_other() {
+    let (mut desk, at) = finalized();
+    start(&mut desk, "report/a");
+    let hold = ReaderCursor { data: b"gateway:beginning", ..current(&desk, at[2]) };
+    place(store(&mut desk, hold));
+    assert_eq!(desk.node.core.trim_limit(), (at[2], Holder::Reader(group_id(NAME))));
+    assert_eq!(kind(advance(&mut desk, at[3])), "reader_taken");
+    assert_eq!(kind(order(&mut desk, OrderKind::Rewind, at[3])), "reader_taken");
+    stop(&mut desk);
+    place(order(&mut desk, OrderKind::Delete, Position(0)));
+
+    start(&mut desk, "report/b");
+    place(advance(&mut desk, at[3]));
+    let hold = ReaderCursor { data: b"gateway:beginning", ..current(&desk, at[2]) };
+    assert_eq!(kind(store(&mut desk, hold)), "reader_taken");
+}
+
+#[test]
 fn a_reader_holds_the_log_from_its_cursor_unless_a_store_does_or_it_is_deleted() {
     let (mut desk, at) = finalized();
     let holder = Holder::Reader(group_id(NAME));

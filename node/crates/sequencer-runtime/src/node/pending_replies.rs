@@ -193,8 +193,9 @@ fn add_names(refusal: &Refusal, core: &Core, message: &mut String, facts: &mut M
     match *refusal {
         Refusal::TrimHeld { holder: Holder::Reader(group), .. } => {
             if let Some(reader) = core.ledger().reader(group) {
-                *message = message.replace(&format!("reader {group}"), &format!("reader {}", reader.name));
-                facts.insert("reader".into(), (*reader.name).into());
+                let holder = format!("{} {}", reader.title(), reader.name);
+                *message = message.replace(&format!("reader {group}"), &holder);
+                facts.insert(reader.title().replace(' ', "_"), (*reader.name).into());
             }
         }
         Refusal::LogFull | Refusal::TrimHeld { holder: Holder::Store(_), .. } => {
@@ -204,8 +205,8 @@ fn add_names(refusal: &Refusal, core: &Core, message: &mut String, facts: &mut M
             } else if let Some((_, Holder::Reader(group))) = core.oldest_hold()
                 && let Some(reader) = core.ledger().reader(group)
             {
-                *message = format!("{message}; the reader {} holds the log", reader.name);
-                facts.insert("reader".into(), (*reader.name).into());
+                *message = format!("{message}; the {} {} holds the log", reader.title(), reader.name);
+                facts.insert(reader.title().replace(' ', "_"), (*reader.name).into());
             }
         }
         Refusal::NotOwner { owner: SchemaOwner::Service(id), .. }

@@ -19,7 +19,7 @@ pub(crate) fn status(core: &Core) -> Value {
         view["held_bytes"] = held_from.map_or(0, |from| status.commit.0.saturating_sub(from.0)).into();
         view
     };
-    core.ledger().readers().map(one).collect()
+    core.ledger().readers().filter(|(_, reader)| !reader.is_gateway()).map(one).collect()
 }
 
 /// Everything that an instance of a reader must know, also if the reader has no record yet.

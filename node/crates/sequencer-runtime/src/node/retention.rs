@@ -1,6 +1,6 @@
 //! Retention part of a node's status: the hold that keeps the log from being trimmed, and whether the log will outgrow the disk.
 
-use sequencer_core::{Core, Holder, Restore};
+use sequencer_core::{Core, Holder, ReaderEntry, Restore};
 use sequencer_wire::Position;
 use serde_json::{Value, json};
 
@@ -13,6 +13,9 @@ pub(crate) fn status(core: &Core) -> Value {
             Holder::Snapshot => ("snapshot", 0),
             Holder::Archive | Holder::Store(_) => ("archive", 0),
             Holder::Service(id) => ("service", u64::from(id)),
+            Holder::Reader(group) if core.ledger().reader(group).is_some_and(ReaderEntry::is_gateway) => {
+                ("gateway", u64::from(group))
+            }
             Holder::Reader(group) => ("reader", u64::from(group)),
             Holder::Pin(id) => ("pin", id),
         };

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 from msgspec.structs import replace
 
 from sequencer._problems import Step, in_shell, respell
+from sequencer.admin._gateway_holds import GIVE_STORES
 from sequencer.errors import FailedError
 from sequencer.kubernetes._calls import on_kubernetes, with_suffix
 from sequencer.kubernetes._ownership import Ownership
@@ -144,6 +145,7 @@ class Advice:
             _disks.CHECK_ARCHIVER: f"{runs}.",
             _disks.CHECK_STORE: f"{runs}, and reaches this store.",
             _disks.START_ARCHIVER: "To let the archive keep this log instead, set `spec.backup`.",
+            GIVE_STORES: "To let the archive keep this log instead, set `spec.backup`.",
         }
 
     def adapt(self, text: str) -> str:

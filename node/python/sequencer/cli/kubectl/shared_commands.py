@@ -65,7 +65,7 @@ CHECKS: dict[str, Callable[[Ownership, Values], None]] = {
     "secondary status": lambda owner, _: owner.refuse_secondary(),
     "secondary switchover": lambda owner, _: owner.refuse_secondary(),
     "secondary failover": lambda owner, _: owner.refuse_secondary(),
-    "gateway": lambda owner, given: owner.check_replica(owner.gateway(given["group"])),
+    "gateway run": lambda owner, given: owner.check_replica(owner.gateway(given["group"])),
     "reader run": lambda owner, given: owner.check_replica(owner.reader(given["name"])),
     "reader delete": lambda owner, given: owner.check_reader_deletion(owner.reader(given["name"])),
     "service run": lambda owner, given: owner.check_replica(_service(owner, given)),

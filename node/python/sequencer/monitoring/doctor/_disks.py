@@ -5,6 +5,7 @@ from typing import Final
 
 from sequencer._problems import Step
 from sequencer._text._units import size_text, span_text
+from sequencer.admin._gateway_holds import gateway_hold_steps
 from sequencer.admin._verdicts import node_verdicts
 from sequencer.monitoring.doctor._findings import Finding, Verdict, advised, nodes_text
 from sequencer.monitoring.doctor._observations import Observations
@@ -138,6 +139,8 @@ def _release_steps(holder: Holder) -> tuple[Step, ...]:
                 (name,),
             ),
         )
+    if holder.kind == "gateway":
+        return gateway_hold_steps(holder.name or "")
     if holder.kind == "reader":
         name = holder.name or ""
         return (
