@@ -334,7 +334,14 @@ class History(PeerSteps):
     async def _begin_again(self, name):
         write_config(self.ground, {one: it for one, it in self.terms.items() if one != name})
         await asyncio.sleep(1.5)
+        book = self.books.get(name)
         await self.request(lambda _: RemoveSession(name))
+        if book is not None and self.terms[name]["cancels"]:
+            require(
+                book.cancelled_logon == book.logons,
+                "one cancel after the grace",
+                f"{name} has left the file, and its orders are not cancelled",
+            )
         write_config(self.ground, self.terms)
 
     async def _one_sided_reset(self, dice):

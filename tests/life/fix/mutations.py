@@ -32,6 +32,7 @@ MUTATIONS = {
     "cancel-has-no-grace": Mutation(returns(True), hint=focused_seed("absence", 0)),
     "cancel-is-repeated": Mutation(omit(), hint=focused_seed("absence", 0)),
     "cancel-never-comes": Mutation(returns(None), hint=focused_seed("absence", 0)),
+    "session-that-leaves-the-file-keeps-its-orders": Mutation(always(None), hint=focused_seed("removal", 0)),
     "connection-outlives-an-interlude": Mutation(always(False), hint=focused_seed("interlude", 0)),
     "warm-gateway-counts-records-in-flight": Mutation(omit(), hint=focused_seed("lease", 4)),
     "stop-of-the-gateway-counts-as-a-burst": Mutation(
@@ -67,6 +68,7 @@ MUTATIONS = {
         replace("_[session.name]", "session.next_out"),
         hint=focused_seed("end of a period", 1),
     ),
+    "long-absence-loses-reports": Mutation(always(True, 1), hint=focused_seed("absent reset", 1)),
     "logon-counts-as-a-resend": Mutation(
         borrow("_(number)"),
         insert("delivered = number", "_ >= delivered"),

@@ -71,6 +71,8 @@ def _adapted(ground):
             patch("sequencer.fix._day_files.PART_BYTES", setting.part_bytes),
             patch("sequencer.fix._repair.PART_BYTES", setting.part_bytes),
             patch("sequencer.fix._repair._MESSAGES_PER_STEP", 1 if setting.part_bytes == 1 else 64),
+            # The limit of earlier releases would drop a report in most histories.
+            patch("sequencer.fix._unsent.KEPT_BYTES", 64),
             patch("sequencer.fix._publisher.RECORDS_PER_SESSION_MAX", setting.records),
         ):
             yield

@@ -123,6 +123,7 @@ FOCUSED = {
     "late terms": ("late terms", {"gateways": 1, "peers": 1, "period_s": 4}),
     "trimmed notices": ("notices, trim, restore", {"gateways": 1, "peers": 1}),
     "breaks": ("burst" + ", break" * 6, {"gateways": 1, "peers": 1}),
+    "removal": ("burst, wait, removal", {"gateways": 1, "peers": 1}),
 }
 """Short histories for the mutations. Each has `VARIANTS` negative seeds, which differ in their dice."""
 VARIANTS = 100

@@ -4,6 +4,7 @@ The tests share one cluster, and each has counterparties of its own. A restore i
 """
 
 import contextlib
+import json
 import re
 import shutil
 import ssl
@@ -109,7 +110,7 @@ def expect_shown(venue, why):
 
 
 def trim(venue):
-    """Delete the service, and let all nodes trim the log that they have now."""
+    """Free all holds, and let all nodes trim the log that they have now."""
     admin = Admin(Connection(admin_endpoints=[one.admin for one in venue.cluster.configs.values()]))
     venue.replica.kill()
     admin.service("desk").delete()
@@ -118,11 +119,20 @@ def trim(venue):
 
         def look():
             filler.publish_many([bytes(100_000)] * 5)
-            if (floor := admin.leader().positions.snapshot) > end:
-                admin.trim(floor)
-            return all(one.positions.start > end for one in admin.status().statuses) or None
+            return floor if (floor := admin.leader().positions.snapshot) > end + (2 << 20) else None
 
-        wait_for(look, "a trim")
+        floor = wait_for(look, "a snapshot of the core in a later segment")
+    gateways = [warm(venue), venue.active()]
+    # A gateway that is in line again has read the whole log, so its last snapshot lies behind the floor.
+    assert gateways[0].stop() == 0
+    venue.restart(gateways[0])
+    session(venue, "steady")
+    assert [one.stop() for one in gateways] == [0, 0]
+    admin.delete_gateway_group("fix")
+    admin.trim(floor)
+    wait_for(lambda: admin.leader().positions.start > end or None, "a trim")
+    for one in reversed(gateways):
+        venue.restart(one)
 
 
 def test_counterparties_are_added_changed_and_dropped_while_the_others_stay_connected(venue):
@@ -200,7 +210,9 @@ def test_a_renamed_counterparty_gets_no_new_numbers_until_its_old_session_is_rem
 
     assert is_refused(venue, "named", next_out=3)
     expect_shown(venue, administration(venue).sessions().ignored["named-prod"])
-    assert fix(venue, "remove", "named").code == 0
+    refused = json.loads(fix(venue, "remove", "named", "-o", "json").out)
+    assert refused["problem"]["code"] == "session_undelivered"
+    assert fix(venue, "remove", "named", "--discard-reports").code == 0
     wait_for_session(venue, "named-prod", lambda _: True, "has begun")
     log_out(log_on(venue, "named"))
     assert metric(venue, "config_is_ignored") == 0

@@ -71,6 +71,8 @@ def certificate(age_days=1):
         pytest.param('drop_copy_of = ["acme"]', id="drop copy of itself"),
         pytest.param('drop_copy_of = ["first"]\ncancel_on_disconnect_s = 5', id="drop copy that cancels"),
         pytest.param("message_bytes_max = 100", id="small messages"),
+        pytest.param("cancel_on_disconnect_s = 5", id="cancel without a command"),
+        pytest.param("cancel_on_disconnect_s = 5\nheartbeat_s_max = 0", id="cancel without heartbeats"),
         pytest.param("cancel_on_disconnect_s = nan", id="NaN"),
         pytest.param("mapping = 2", id="mapping"),
         pytest.param('certificate_name = "acme.example"', id="certificate_name without CA"),

@@ -71,8 +71,10 @@ def test_a_loss_is_named_only_where_it_matters(gateway, lost, times):
     assert (found(gateway, 42), found(gateway, None, 12)) == ([42, 51], [11])
 
 
-@pytest.mark.parametrize(("keep_days", "left"), [(1, [40, 50]), (45, [20, 30, 40, 50]), (51, list(DAYS))])
-def test_days_expire_by_time_except_the_last_two(gateway, keep_days, left):
+@pytest.mark.parametrize(
+    ("keep_days", "left"), [(1, [40, 50]), (45, [20, 30, 40, 50]), (51, list(DAYS)), (None, list(DAYS))]
+)
+def test_days_expire_only_by_a_limit_except_the_last_two(gateway, keep_days, left):
     for path in gateway.folder.glob("*/*"):
         os.utime(path, (0, time.time() - (60 - int(path.parent.name)) * 86_400))
     gateway.store.expire(keep_days)
@@ -99,7 +101,7 @@ def test_a_day_in_doubt_has_a_remark_until_corrected_code_completes_it(gateway):
 
 
 def test_kept_files_of_a_removed_session_say_where_they_end(gateway, tmp_path):
-    gateway.store.remove("acme", keeps_files=True)
+    gateway.store.remove("acme")
     gateway.store.expire(1)
     gateway.store.tick()
     assert [one.time_ns for one in read_day(tmp_path, "acme", MessageFilter(until_ns=60))] == [

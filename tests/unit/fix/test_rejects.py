@@ -102,10 +102,10 @@ def test_the_notice_for_another_client_leaves_no_reject_and_no_trace_in_the_stat
         fix.log.publish(Place("acme", "foreign", 101))
         assert acme.take() == []
         state = fix._gateway.snapshot()
-        # A canary compares these fields with those of release 0.3.0.
         assert msgspec.msgpack.decode(state).keys() == set(Facts.__struct_fields__) - {
             "notices",
             "earlier_skip",
+            "graces",
         }
 
 

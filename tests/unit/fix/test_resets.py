@@ -7,7 +7,7 @@ from life.fix.desk import gateway_class
 from sequencer.fix import Counterparty, FixMessage
 from sequencer.fix._dictionary import pack
 from sequencer.fix._facts import Facts, SessionState
-from sequencer.fix._records import Agreed, NewDay, Remainder, Step, encode_record
+from sequencer.fix._records import Agreed, Check, NewDay, Remainder, Step, encode_record
 from sequencer.fix._reset_guard import ResetGuard, logon_obstacle
 from sequencer.fix._state import FixState
 from sequencer.fix._terms import Terms
@@ -44,7 +44,7 @@ def test_only_a_possible_duplicate_may_have_run_before():
     assert not guard.is_old(FixMessage("D", SendingTime=RESET))
 
 
-def test_discarded_reports_are_counted_until_the_end_of_a_day_with_a_logon():
+def test_only_the_log_of_an_earlier_release_discards_reports():
     class Deaf:
         on_day = on_entry = on_record = staticmethod(lambda *_: None)
 
@@ -67,3 +67,8 @@ def test_discarded_reports_are_counted_until_the_end_of_a_day_with_a_logon():
     assert apply(new_day) == 1
     assert apply(large, new_day) == 2
     assert apply(Step("acme", 1, "logon", 1, 2, b"", ()), new_day) == 0
+
+    assert apply(Check(0, {}, keeps_all_unsent=True), large, large, large, new_day) == 0
+    assert state.sessions["acme"].next_out == 5
+    # A gateway of the earlier release has taken over.
+    assert apply(Check(0, {}), large, new_day) == 4

@@ -1,4 +1,4 @@
-"""The limit on unsent messages, which no history of `make life-fix` reaches."""
+"""The limit on unsent messages under which earlier releases have written their log."""
 
 from sequencer.fix._unsent import KEPT_BYTES, Unsent
 
@@ -8,7 +8,7 @@ COUNT = 5000
 def filled():
     unsent = Unsent()
     for number in range(1, COUNT + 1):
-        unsent.add((number, 1, 0, b"8", b"58=%01000d\x01" % number))
+        unsent.add((number, 1, 0, b"8", b"58=%01000d\x01" % number), keeps_all=False)
     return unsent
 
 
@@ -31,6 +31,6 @@ def test_dropped_messages_count_until_all_of_them_were_sent():
 
 def test_a_reject_loses_the_number_of_its_cause_and_is_flagged_once():
     unsent = Unsent()
-    unsent.add((1, 1, 0, b"j", b"45=7\x01372=D\x01"))
-    unsent.add((2, 1, 0, b"j", b"97=Y\x01145=7\x0145=7\x01"))
+    unsent.add((1, 1, 0, b"j", b"45=7\x01372=D\x01"), keeps_all=True)
+    unsent.add((2, 1, 0, b"j", b"97=Y\x01145=7\x0145=7\x01"), keeps_all=True)
     assert unsent.again() == ((b"j", b"97=Y\x01372=D\x01"), (b"j", b"97=Y\x01145=7\x01"))

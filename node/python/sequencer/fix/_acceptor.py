@@ -106,7 +106,7 @@ class Acceptor:
         """Let the connection of a session follow a record."""
         self.publisher.on_record(record)
         if isinstance(record, Removed):
-            self.store.remove(record.name, keeps_files=self.setup.config.keep_days is not None)
+            self.store.remove(record.name)
             self.delivered_below.pop(record.name, None)
         elif isinstance(record, Agreed) and self.link.may_speak:
             _LOG.info("FIX session %s: has new terms, with mapping %d", record.name, record.terms.mapping)
@@ -214,7 +214,7 @@ class Acceptor:
         link, steady_ns = self.link, self.clocks()[1]
         self.store.tick()
         if link.state is not GatewayState.STARTING:
-            self.store.expire(self.setup.config.keep_days or 1)
+            self.store.expire(self.setup.config.keep_days)
         if (self._repairing is None or self.store.has_dropped) and link.state is not GatewayState.STARTING:
             self.store.has_dropped = False
             self.repair()

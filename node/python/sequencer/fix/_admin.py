@@ -7,6 +7,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
+from sequencer._problems import Problem, Step
 from sequencer.admin import Admin, Connection
 from sequencer.errors import ConfigError, TimedOutError
 from sequencer.fix._history import LoggedMessage, MessageFilter
@@ -150,12 +151,28 @@ class FixAdmin:
         request = ResetSession(seen.name, seen.day, seen.next_in)
         return self._run(lambda asker: _change(asker, request, [seen.name]))
 
-    def remove(self, name: str) -> bool:
-        """Delete the numbers and messages of a session that the configuration no longer has.
+    def remove(self, name: str, *, discards_reports: bool = False) -> bool:
+        """End a session that the configuration no longer has. Its messages stay in the files and the stores.
+
+        Args:
+            discards_reports: Also do so if the counterparty has not confirmed all its reports.
 
         Returns:
             False if there was no such session.
         """
+        for one in () if discards_reports else self.sessions().sessions:
+            if one.name == name and one.undelivered and not one.is_configured:
+                text = f"The FIX session {name} has not confirmed {one.undelivered} of its reports."
+                steps = (
+                    Step("To deliver them, put it back into the file, and let it log on."),
+                    Step(
+                        "Or send them by other means, and run {command}.",
+                        "fix remove",
+                        (name, "--discard-reports", "--group", self._group),
+                    ),
+                )
+                facts = {"session": name, "undelivered": one.undelivered}
+                raise refusal("undelivered", Problem("session_undelivered", text, facts, steps))
         return bool(self._run(lambda asker: _ask(asker, RemoveSession(name), Changed))[0].names)
 
     def _run(self, work: Callable[[Asker], Awaitable[T]]) -> T:

@@ -45,6 +45,10 @@ def plan(change: Change, session: SessionStatus) -> Hold | NewDay | Removed | No
                 )
                 raise refusal("configured", Problem("session_configured", text, {"session": name}, steps))
             session.check_absent()
+            if session.is_cancel_due:
+                text = f"The orders of the FIX session {name} are not cancelled yet."
+                step = Step("Repeat the command after its `cancel_on_disconnect_s`.")
+                raise refusal("cancel_due", Problem("session_cancel_due", text, {"session": name}, (step,)))
             return Removed(name)
         case _:
             assert_never(change)

@@ -80,14 +80,20 @@ class CounterpartyConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     """`lenient` accepts fields of the header in the body, and any order behind the first field of a group's entry."""
     order_age_s_max: Annotated[float, msgspec.Meta(ge=1, le=86_400)] | None = None
     """An application message that was first sent longer ago gets a BusinessMessageReject, unless it is a cancel."""
-    heartbeat_s_min: Annotated[int, msgspec.Meta(ge=0, le=86_400)] = 0
-    """Lowest HeartBtInt of its Logon. With a HeartBtInt of 0, nobody notices a dead line."""
+    heartbeat_s_min: Annotated[int, msgspec.Meta(ge=0, le=86_400)] | None = None
+    """Lowest HeartBtInt of its Logon; by default 0, which hides a dead line, and 1 with `cancel_on_disconnect_s`."""
     heartbeat_s_max: Annotated[int, msgspec.Meta(ge=0, le=86_400)] = 86_400
     """Highest HeartBtInt."""
     allow_reset: bool = True
     """Whether its Logon may have ResetSeqNumFlag. Reports that it has not confirmed then follow our Logon."""
     confirm_every_s: Annotated[int, msgspec.Meta(ge=1, le=3600)] = 5
     """Time between the TestRequests whose answers confirm its reports. A reset repeats unconfirmed reports."""
+
+    @property
+    def lowest_heartbeat_s(self) -> int:
+        """Lowest HeartBtInt that its Logon may have."""
+        default_s = 0 if self.cancel_on_disconnect_s is None else 1
+        return default_s if self.heartbeat_s_min is None else self.heartbeat_s_min
 
     def __repr__(self) -> str:
         """Leave out the password."""
@@ -106,6 +112,6 @@ class FixConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     tls: TlsConfig | None = None
     """TLS for all connections."""
     keep_days: Annotated[int, msgspec.Meta(ge=1, le=36_500)] | None = None
-    """Days for which the gateway keeps all messages, at least. By default one, and none after `fix remove`."""
+    """Days after which the gateway may delete messages, from its disk and its stores. By default it deletes none."""
     counterparties: dict[str, CounterpartyConfig] = {}
     """Sessions by name. A name has up to 64 letters, digits, dots, dashes and underscores."""

@@ -91,7 +91,7 @@ class Connection(asyncio.Protocol):
             config.confirm_every_s * 10**9,
             (config.our_sub_id, config.sub_id),
             config.field_order == "lenient",
-            (config.heartbeat_s_min, config.heartbeat_s_max),
+            (config.lowest_heartbeat_s, config.heartbeat_s_max),
         )
         self._dictionary = acceptor.state.dictionary(state.terms)
         self._session = FixSession(settings, self._dictionary, state.next_in, state.next_out, self._clocks())

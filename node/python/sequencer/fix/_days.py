@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from sequencer.fix._day_files import list_parts, part_path
 from sequencer.fix._entries import Point, decode_entries
 
-_LINK: Final = "after"
+LINK: Final = "after"
 
 
 class Link(NamedTuple):
@@ -43,7 +43,7 @@ def write_link(directory: Path, link: Link) -> None:
     """Note what lies in front of a day. If the disk fails, a search says that it may lack messages there."""
     with contextlib.suppress(OSError):
         directory.mkdir(parents=True, exist_ok=True)
-        (directory / "-".join(map(str, (_LINK, *link)))).touch()
+        (directory / "-".join(map(str, (LINK, *link)))).touch()
 
 
 def list_days(folder: Path) -> list[int]:
@@ -99,7 +99,7 @@ def pieces_since(
 
 
 def _read_link(directory: Path) -> Link | None:
-    names = (one.name.split("-")[1:] for one in directory.glob(f"{_LINK}-*"))
+    names = (one.name.split("-")[1:] for one in directory.glob(f"{LINK}-*"))
     return max(
         (Link(*map(int, one)) for one in names if len(one) == 3 and all(map(str.isdecimal, one))),
         default=None,

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from sequencer._problems import Step
+from sequencer._records._starts import FENCE_CLUSTER_VERSION
 from sequencer.client import Restore
 from sequencer.fix._dictionary import dropped
 from sequencer.fix._facts import SessionState
@@ -81,14 +82,16 @@ class Duties:
         return ask(self._restore)
 
     def has_terms(self, party: Party, session: SessionState) -> bool:
-        """Return whether a counterparty may log on: the log has its ids, and no change of its terms is due."""
-        is_same = party.terms.identity == session.terms.identity
+        """Return whether a counterparty may log on: the log has its ids and grace, and no new terms are due."""
+        is_same = party.terms.identity == session.terms.identity and not self._lacks_grace(party)
         return is_same and (session.name in self.ignored or not self._is_news(party, session))
 
     def run(self) -> None:
         """Publish what is due."""
         acceptor = self._acceptor
         wall_ns, steady_ns = acceptor.clocks()
+        if self._is_limited or self._new_graces():
+            self.check()
         for name, session in acceptor.state.sessions.items():
             connection = acceptor.connections.get(name)
             if session.is_held_by_restore:
@@ -107,6 +110,26 @@ class Duties:
         self.agree()
         if steady_ns >= self._checked_ns + CHECK_EVERY_NS:
             self.check()
+
+    @property
+    def _states_more(self) -> bool:
+        """Release 0.4.0 refuses a snapshot with facts that it does not know, so they wait for the finalization."""
+        return self._acceptor.link._cluster_version >= FENCE_CLUSTER_VERSION
+
+    @property
+    def _is_limited(self) -> bool:
+        """Whether a check must first lift the limit on unsent messages; see `Unsent`."""
+        return self._acceptor.state.facts.keeps_all_unsent is not True and self._states_more
+
+    def _new_graces(self) -> dict[str, float | None]:
+        parties = self._acceptor.setup.parties
+        return {
+            name: one.config.cancel_on_disconnect_s for name, one in parties.items() if self._lacks_grace(one)
+        }
+
+    def _lacks_grace(self, party: Party) -> bool:
+        logged = (self._acceptor.state.facts.graces or {}).get(party.counterparty.name)
+        return party.config.cancel_on_disconnect_s != logged and self._states_more
 
     def _resume(self, name: str) -> None:
         restore, publisher = self._restore, self._acceptor.publisher
@@ -212,18 +235,25 @@ class Duties:
             acceptor.publisher.probe(steady_ns)
         return False
 
+    def pending_grace_s(self, session: SessionState) -> float | None:
+        """Return the grace of the cancel that a session gets unless it is connected; None if it gets none."""
+        name, left_ns = session.name, session.left_ns
+        is_settled = left_ns is None or self._failed_cancels.get(name) == left_ns
+        if session.terms.dialect.copies or (is_settled and not session.is_logged_on):
+            return None
+        if (party := self._acceptor.setup.parties.get(name)) is not None:
+            return party.config.cancel_on_disconnect_s
+        # fault: session-that-leaves-the-file-keeps-its-orders
+        return (self._acceptor.state.facts.graces or {}).get(name)
+
     def _see_off(self, session: SessionState) -> None:
         acceptor, name = self._acceptor, session.name
-        party = acceptor.setup.parties.get(name)
-        grace_s = None if party is None else party.config.cancel_on_disconnect_s
         if session.is_logged_on:
             if acceptor.publisher.is_idle(name):
                 acceptor.publisher.publish(Left(name))
         elif (
-            grace_s is not None
-            and not session.terms.dialect.copies
+            (grace_s := self.pending_grace_s(session)) is not None
             and session.left_ns is not None
-            and self._failed_cancels.get(name) != session.left_ns
             and self._has_come(session.left_ns + int(grace_s * 1e9))
             and acceptor.publisher.is_idle(name)
         ):
@@ -253,12 +283,16 @@ class Duties:
         return is_sure and bool(entries) and acceptor.delivered_below[name] > entries[0][0]
 
     def check(self) -> None:
-        """Publish the checksums and the proofs that the log lacks, unless a check is on its way."""
+        """Publish the checksums, proofs and graces that the log lacks, unless a check is on its way."""
         if not self._acceptor.publisher.is_idle(""):
             return
         state, self._checked_ns = self._acceptor.state, self._acceptor.clocks()[1]
         sure = [one for name, one in state.sessions.items() if name not in state.doubts]
         sent = {one.name: self._acceptor.delivered_below[one.name] for one in sure if self.has_new_proof(one)}
-        if sent or any(one.is_unconfirmed or one.digest != one.checked_digest for one in sure):
+        has_news = any(one.is_unconfirmed or one.digest != one.checked_digest for one in sure)
+        graces = self._new_graces()
+        if sent or has_news or graces or self._is_limited:
             digests = {one.name: one.checked_digest for one in sure if one.is_unconfirmed}
-            self._acceptor.publisher.publish(Check(state.facts.checked_at, digests, sent))
+            self._acceptor.publisher.publish(
+                Check(state.facts.checked_at, digests, sent, self._states_more, graces)
+            )

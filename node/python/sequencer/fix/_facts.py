@@ -125,6 +125,10 @@ class Facts(msgspec.Struct, kw_only=True):
     """The notices that no step has settled, oldest first. Without any, a snapshot equals that of release 0.3.0."""
     earlier_skip: int | msgspec.UnsetType = msgspec.UNSET
     """See the function of that name. Records repeat it, because release 0.3.0 has numbered its log without."""
+    keeps_all_unsent: bool | msgspec.UnsetType = msgspec.UNSET
+    """As the last `Check` has stated it."""
+    graces: dict[str, float] | msgspec.UnsetType = msgspec.UNSET
+    """Each session's last `cancel_on_disconnect_s`, so that its orders are also cancelled when it leaves the file."""
 
 
 def earlier_skip(restore: Restore) -> int:

@@ -15,6 +15,8 @@ from sequencer.client import Restore
 from sequencer.errors import ConfigError
 from sequencer.fix._acceptor import Acceptor
 from sequencer.fix._answers import answer
+from sequencer.fix._archive import Archive
+from sequencer.fix._archiving import Archiving, finish
 from sequencer.fix._config import FixConfig
 from sequencer.fix._facts import Facts
 from sequencer.fix._handshake import Handshake
@@ -46,7 +48,7 @@ class FixGateway(Gateway):
     needs_history = False
     config_type = FixConfig
     request_kind = KIND
-    _uncompared = ("notices", "earlier_skip")
+    _uncompared = ("notices", "earlier_skip", "keeps_all_unsent", "graces")
     _translators: ClassVar[dict[int, Translator]] = {}
 
     def __init_subclass__(cls) -> None:
@@ -67,6 +69,8 @@ class FixGateway(Gateway):
         self._stamps: Stamps = {}
         self._temporary: tempfile.TemporaryDirectory[str] | None = None
         self._unsent: dict[str, int] = {}
+        self._copies: list[Archiving] = []
+        self._was_active = False
         self._sampled_ns = self._reloads = 0
         self.config_trouble = ""
 
@@ -96,6 +100,9 @@ class FixGateway(Gateway):
         )
         if self.config_path is not None:
             self.link.spawn(self._keep_reloading())
+        for store, cluster, group in self._stores:
+            self._copies.append(Archiving(self._acceptor, Archive(store, cluster, group)))
+            self.link.spawn(self._copies[-1].keep_copying())
 
     def on_log_message(self, message: LogMessage) -> None:
         """Apply a record, a command, an output or a notice."""
@@ -115,6 +122,7 @@ class FixGateway(Gateway):
 
     def on_promote(self, role_epoch: int) -> None:
         """Accept logons, and continue the connections that have outlasted an election."""
+        self._was_active = True
         self._acceptor.on_promote(role_epoch)
 
     def on_demote(self, reason: DemoteReason) -> None:
@@ -137,6 +145,8 @@ class FixGateway(Gateway):
         """Close the port, and write the remaining messages."""
         self._server.close()
         self._acceptor.close_all("The gateway stops.")
+        if self._was_active and self._copies:
+            await finish(self._copies)
         if self._temporary is None:
             self._acceptor.store.flush()
         else:

@@ -1,19 +1,25 @@
 """Reads the messages of a session from a gateway's files, for people. It never changes a file."""
 
 import re
-from collections.abc import Iterator
+import tempfile
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final, Literal
 
 import msgspec
 
 from sequencer.errors import ConfigError, FailedError
+from sequencer.fix._archive import Archive, fetch
 from sequencer.fix._day_files import BEGINNING, list_parts, part_path
 from sequencer.fix._days import Piece, last_time_ns, list_days, pieces_of_day, pieces_since
 from sequencer.fix._entries import Entry, Point, decode_entries
+from sequencer.gateway._settings import group_id
+from sequencer.object_store import ObjectStore
 
 _ENTRIES_PER_STEP: Final = 128
-_EARLIER: Final = "These files do not vouch for the time before. Try another gateway, and check keep_days."
+_EARLIER: Final = (
+    "These files do not vouch for the time before. Try --stored or another gateway, and check keep_days."
+)
 _NUMBER: Final = re.compile(rb"\x0134=(\d{1,18})\x01")
 _TYPE: Final = re.compile(rb"\x0135=([^\x01]*)")
 _SECRET: Final = re.compile(rb"(?<=\x01)(554|925)=[^\x01]*")
@@ -159,10 +165,36 @@ def read_day(
             f"It has those of {', '.join(names)}" if names else "Name the --state directory of a FIX gateway"
         )
         raise ConfigError(f"{state} has no messages of the FIX session {name}. {others}.", path="state")
-    folder, wanted = root / name, wanted or MessageFilter()
+    yield from _read_folder(root / name, str(state), wanted or MessageFilter(), previous=previous)
+
+
+def read_stored(
+    stores: Sequence[str], cluster: str, group: str, name: str, wanted: MessageFilter, *, previous: bool
+) -> Iterator[LoggedMessage]:
+    """As `read_day`, from the objects of all stores together. They end up to five minutes before the gateway's files.
+
+    Raises:
+        ConfigError: No store has messages of this session.
+        FailedError: They have none of the previous day.
+    """
+    archives = [Archive(ObjectStore(url, must_exist=True), cluster, group_id(group)) for url in stores]
+    names = sorted({one for archive in archives for one in archive.sessions()})
+    if name not in names:
+        others = f"They have those of {', '.join(names)}" if names else "Check --store, --cluster and --group"
+        text = f"The stores have no messages of the FIX session {name} in cluster {cluster}. {others}."
+        raise ConfigError(text, path="store")
+    times = (None, None) if previous else (wanted.since_ns, wanted.until_ns)
+    with tempfile.TemporaryDirectory(prefix="sequencer-fix-") as folder:
+        fetch(archives, name, Path(folder), *times)
+        yield from _read_folder(Path(folder), "The store", wanted, previous=previous)
+
+
+def _read_folder(
+    folder: Path, source: str, wanted: MessageFilter, *, previous: bool
+) -> Iterator[LoggedMessage]:
     days = [day for day in list_days(folder) if list_parts(folder / str(day))] or list_days(folder)[-1:]
     if previous and len(days) < 2:
-        raise FailedError(f"{state} has only one day of the FIX session {name}. Omit --previous-day.")
+        raise FailedError(f"{source} has only one day of this FIX session. Omit --previous-day.")
     for piece in reversed(pieces_for(folder, days[-1 - previous], wanted, None, previous=previous)):
         yield from (found[1] for found in scan(folder, piece, wanted) if found is not None)
     if not previous and last_time_ns(folder, days[-1]) < (wanted.until_ns or wanted.since_ns or 0):

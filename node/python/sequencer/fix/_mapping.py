@@ -171,6 +171,11 @@ class Translator:
         """Return the command for a counterparty that stays away."""
         return self._command(self._mapping.on_disconnect(counterparty))
 
+    @property
+    def can_cancel(self) -> bool:
+        """Whether the mapping has an `on_disconnect` of its own."""
+        return type(self._mapping).on_disconnect is not Mapping.on_disconnect
+
     def schema_id(self, command: msgspec.Struct) -> int:
         """Return the schema id of a command that this mapping has returned."""
         return self.commands[type(command)]

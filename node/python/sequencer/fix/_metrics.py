@@ -48,8 +48,12 @@ _FAMILIES: Final = {
         "Outgoing numbers that wait for the connection, also in a resend. Only at the active gateway.",
         "session",
     ),
+    "unconfirmed_bytes": _gauge(
+        "Reports that wait in memory until the counterparty confirms them. Only at the active gateway.",
+        "session",
+    ),
     "discarded_messages": _gauge(
-        "Old reports that got no new number at the last reset, at most; else absent. Only at the active gateway.",
+        "Reports that releases up to 0.4.0 have dropped, at most; else absent. Only at the active gateway.",
         "session",
     ),
     "messages": _counter(
@@ -154,6 +158,7 @@ def read_values(
         yield "is_expected", (name,), name in setup.parties and is_open(session, wall_ns)
         yield "is_held", (name,), session.is_held
         yield "unsent_messages", (name,), unsent.get(name, 0)
+        yield "unconfirmed_bytes", (name,), session.unsent.size
         if session.discarded:
             yield "discarded_messages", (name,), session.discarded
         yield "messages", (name, "in"), session.next_in - 1

@@ -119,6 +119,10 @@ class Check(_Record, frozen=True, tag=8):
     digests: dict[str, int]
     sent_below: dict[str, int] = {}
     """The counterparties of these sessions have the application messages below this number."""
+    keeps_all_unsent: bool = False
+    """Whether the sessions keep all unsent messages from here on. Releases up to 0.4.0 do not."""
+    graces: dict[str, float | None] = {}
+    """`cancel_on_disconnect_s` of the sessions for which the log has another value."""
 
 
 class Probe(_Record, frozen=True, tag=9):

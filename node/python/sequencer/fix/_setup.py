@@ -153,8 +153,17 @@ class Setup:
             )
         if one.certificate_name and not (self.config.tls and self.config.tls.client_ca):
             raise ValueError("certificate_name needs tls.client_ca")
-        if one.heartbeat_s_min > one.heartbeat_s_max:
+        if (one.heartbeat_s_min or 0) > one.heartbeat_s_max:
             raise ValueError("heartbeat_s_min must not be above heartbeat_s_max")
+        if one.lowest_heartbeat_s > one.heartbeat_s_max:
+            raise ValueError("cancel_on_disconnect_s needs heartbeats; raise heartbeat_s_max")
+        usable = (it for version, it in self._translators.items() if one.mapping in (None, version))
+        if (
+            one.cancel_on_disconnect_s is not None
+            and not one.drop_copy_of
+            and not any(it.can_cancel for it in usable)
+        ):
+            raise ValueError("cancel_on_disconnect_s needs a mapping with `on_disconnect`")
         if one.schedule is not None:
             one.schedule.check()
         files = tuple(

@@ -259,6 +259,7 @@ class FixState:
             case Removed():
                 self.facts.removed_ns = time_ns
                 del self.sessions[session.name]
+                self._set_graces({session.name: None})
                 self.doubts.pop(session.name, None)
                 self._routes = None
             case _:
@@ -411,6 +412,13 @@ class FixState:
             session.is_unconfirmed = session.digest != session.checked_digest
             session.checked_digest = session.digest
         self.facts.checked_at = position
+        self.facts.keeps_all_unsent = record.keeps_all_unsent or msgspec.UNSET
+        self._set_graces(record.graces)
+
+    def _set_graces(self, changed: Mapping[str, float | None]) -> None:
+        if changed:
+            graces = {**(self.facts.graces or {}), **changed}
+            self.facts.graces = {name: it for name, it in graces.items() if it is not None} or msgspec.UNSET
 
     def _add(
         self, session: SessionState, count: int, code: bytes, body: bytes, position: Position, time_ns: int
@@ -421,7 +429,7 @@ class FixState:
             session.next_out += count
             session.last_position = position
             if code not in SESSION_CODES and self._keeps_unsent:
-                session.unsent.add(entry)
+                session.unsent.add(entry, keeps_all=self.facts.keeps_all_unsent is True)
             self._listener.on_entry(session, entry, data, position)
 
     def _check_mapping(self, session: SessionState) -> None:

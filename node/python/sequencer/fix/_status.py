@@ -56,8 +56,10 @@ class SessionStatus(msgspec.Struct, frozen=True, kw_only=True):
     """What shows that the counterparty has not reset its numbers, if the gateway holds it for that."""
     undelivered: int = 0
     """Reports that the counterparty has not confirmed. A reset gives them new numbers."""
+    is_cancel_due: bool = False
+    """Whether it has no connection, and its cancel on disconnect is still to come."""
     discarded: int = 0
-    """At most this many old reports were never sent, because they had found no room when the numbers changed."""
+    """At most this many old reports were never sent, because releases up to 0.4.0 had no room for them."""
     doubt: str
     """Why this gateway cannot compute its messages; empty if it can."""
     unavailable: str
@@ -139,7 +141,8 @@ def status_of(acceptor: "Acceptor", session: SessionState) -> SessionStatus:
         unsent=0 if connection is None else connection.unsent,
         held_by=holder if session.is_held else "",
         held_for=session.held_for,
-        undelivered=sum(one[0] >= acceptor.delivered_below[name] for one in session.unsent.entries),
+        undelivered=session.unsent.count_from(acceptor.delivered_below[name]),
+        is_cancel_due=connection is None and acceptor.duties.pending_grace_s(session) is not None,
         discarded=session.discarded,
         doubt=acceptor.state.doubts.get(name, "")[:TEXT_MAX],
         unavailable=files.trouble,

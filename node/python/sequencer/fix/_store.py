@@ -1,7 +1,7 @@
 """The days of all sessions on this gateway's disk: `DIRECTORY/SESSION/POSITION OF THE RESET/PART`.
 
-Earlier days are kept for people to read: the last one, and those with messages of the last `keep_days`. Entries that
-cannot be written stay in memory, up to a limit, and the gateway goes on; see `hosting.failed_saves`.
+Earlier days are kept for people to read. Invariant: only `keep_days` deletes any, and never the last two of a session.
+Entries that cannot be written stay in memory, up to a limit, and the gateway goes on; see `hosting.failed_saves`.
 """
 
 import contextlib
@@ -67,19 +67,16 @@ class Store:
         end = (0, 0) if before is None or was_in_doubt else before.head[1:]
         write_link(files.directory, Link(session.previous_day, *end))
 
-    def remove(self, name: str, *, keeps_files: bool) -> None:
-        """End a session. Its days are deleted now, or when they expire."""
+    def remove(self, name: str) -> None:
+        """End a session. Its days stay until they expire."""
         self._kept_from.pop(name, None)
-        if (files := self.days.pop(name, None)) is not None and not keeps_files:
-            files.unwritten.clear()
-            # If the log is read again, later days belong to a session that gets this name later.
-            with storage_errors(folder := files.directory.parent):
-                for day in list_days(folder):
-                    if day <= int(files.directory.name):
-                        self._discard(folder / str(day), math.inf)
+        self.days.pop(name, None)
 
-    def expire(self, keep_days: int) -> None:
+    def expire(self, keep_days: int | None) -> None:
         """Look for old days of one session. Each has its turn once a minute."""
+        if keep_days is None:
+            self._trash.clear()
+            return
         with contextlib.suppress(OSError):
             if not self._unswept and time.monotonic() >= self._sweep_s:
                 self._sweep_s = time.monotonic() + _SWEEP_EVERY_S

@@ -3,6 +3,9 @@
 1. The state keeps each one that gets a number.
 2. A connection obtains proofs. The active gateway publishes them with each check and reset.
 3. A reset numbers the others again. They get PossResend, because they may have arrived without a proof.
+
+Invariant: only a proof takes a message out of the state. Releases up to 0.4.0 kept only the newest ones, and their log
+must keep its numbers. So their limit applies unless the last `Check` has lifted it.
 """
 
 import bisect
@@ -15,7 +18,7 @@ from sequencer.fix._entries import Entry
 from sequencer.fix._mapping import Encoded
 
 KEPT_BYTES: Final = 1 << 20
-"""At least this much of the newest messages is kept for each session, and at most twice as much."""
+"""Under that limit, a session keeps at least this much of its newest messages, and at most twice as much."""
 _ENTRY_BYTES: Final = 32
 _REF_SEQ_NUM: Final = re.compile(rb"(?:^|(?<=\x01))45=\d+\x01")
 
@@ -39,11 +42,12 @@ class Unsent(msgspec.Struct, array_like=True):
     """How many older ones have found no room."""
     dropped_below: int = 0
 
-    def add(self, entry: Entry) -> None:
+    def add(self, entry: Entry, *, keeps_all: bool) -> None:
         """Keep a message."""
         self.entries.append(entry)
         self.size += len(entry[4]) + _ENTRY_BYTES
-        if self.size > 2 * KEPT_BYTES:
+        # fault: long-absence-loses-reports
+        if not keeps_all and self.size > 2 * KEPT_BYTES:
             count = 0
             while (rest := self.size - len(self.entries[count][4]) - _ENTRY_BYTES) >= KEPT_BYTES:
                 self.size, self.dropped_below, count = rest, self.entries[count][0] + 1, count + 1
@@ -57,6 +61,10 @@ class Unsent(msgspec.Struct, array_like=True):
         del self.entries[:count]
         if sent_below >= self.dropped_below:
             self.dropped = self.dropped_below = 0
+
+    def count_from(self, number: int) -> int:
+        """Return how many of the messages have this number or a higher one."""
+        return len(self.entries) - bisect.bisect_left(self.entries, (number,))
 
     def last_below(self, number: int) -> int:
         """Return the highest number below this one that is kept; 0 for none."""

@@ -123,17 +123,20 @@ def reset(
 def remove(
     *,
     name: NameArgument,
+    discards_reports: Annotated[
+        bool, typer.Option("--discard-reports", help="Give up the reports that it has not confirmed.")
+    ] = False,
     gateways: GroupOptions,
     options: ConnectionOptions,
     output: RefusableOption = Output.TEXT,
 ) -> None:
-    """Delete the numbers and the messages of a session that the configuration no longer has.
+    """End a session that the configuration no longer has. Its messages stay, for `fix log --state` and `--stored`.
 
     Until then its reports get numbers, so that it can return to the file without a loss.
 
     Example: sequencer fix remove acme
     """
-    was_there = gateways.admin(options, changes=True).remove(name)
+    was_there = gateways.admin(options, changes=True).remove(name, discards_reports=discards_reports)
     if output is Output.JSON:
         print_json({"ok": True, "changed": [name] if was_there else []})
     else:

@@ -18,7 +18,7 @@ from sequencer.cli.output import ItemsOption, Output, print_json, print_note
 from sequencer.errors import RefusedError
 
 if TYPE_CHECKING:
-    from sequencer.fix import LoggedMessage
+    from sequencer.fix import LoggedMessage, MessageFilter
 
 _LAST = 100
 _FIX_TIME = re.compile(r"(\d{4})(\d\d)(\d\d)-(\d\d:[\d:.]+)")
@@ -79,7 +79,7 @@ def log(
             metavar="COUNT",
             help="Only the newest ones.",
             min=1,
-            show_default=f"{_LAST}; all with --state",
+            show_default=f"{_LAST}; all with --state or --stored",
         ),
     ] = None,
     state: Annotated[
@@ -90,6 +90,13 @@ def log(
             help="Read the files of a gateway on this host, instead of asking the active one. It need not run.",
         ),
     ] = None,
+    stored: Annotated[
+        bool,
+        typer.Option(
+            "--stored",
+            help="Read what the gateways of --group have copied to the stores. With --cluster, no node need run.",
+        ),
+    ] = False,
     gateways: GroupOptions,
     options: ConnectionOptions,
     output: ItemsOption = Output.TEXT,
@@ -103,6 +110,8 @@ def log(
     """
     from sequencer.fix import MessageFilter, read_day
 
+    if stored and (state is not None or not gateways.group):
+        raise typer.BadParameter("--stored needs --group, and excludes --state.")
     if first is not None and end is not None and first > end:
         raise typer.BadParameter(f"--from-number {first} lies after --to-number {end}.")
     for one in types or ():
@@ -123,8 +132,12 @@ def log(
         text=text,
     )
     messages: Iterable[LoggedMessage]
-    if state is not None:
-        messages = read_day(state, name, wanted, previous=previous)
+    if state is not None or stored:
+        messages = (
+            _read_stored(options, gateways.group, name, wanted, previous=previous)
+            if state is None
+            else read_day(state, name, wanted, previous=previous)
+        )
         messages = messages if last is None else deque(messages, last)
     else:
         try:
@@ -139,8 +152,17 @@ def log(
         print_json(message) if output is Output.JSON else typer.echo(_line(message))
     if not count:
         print_note(f"No message of that {'time' if since or until else 'day'} matches.")
-    elif state is None and last is None and count == _LAST:
+    elif state is None and not stored and last is None and count == _LAST:
         print_note(f"These are the newest {_LAST}. For more, use --last or --state.")
+
+
+def _read_stored(
+    options: ConnectionOptions, group: str, name: str, wanted: "MessageFilter", *, previous: bool
+) -> "Iterable[LoggedMessage]":
+    from sequencer.fix._history import read_stored
+
+    cluster = options.cluster or options.admin().resolved().cluster
+    return read_stored(options.stores(), cluster, group, name, wanted, previous=previous)
 
 
 def _line(message: "LoggedMessage") -> str:
