@@ -143,8 +143,12 @@ class Cluster:
         self.synced().start()
         self.is_up = True
         self.turn()
-        while not self._status()["admits"]:
+        while not (status := self._status())["admits"]:
             self._keep_house()
+        # The history plays the archiver.
+        if fence := status["retention"]["fence"]:
+            report = {"fence": fence["position"], "asked_ns": fence["time_ns"], "skipped": ""}
+            self.hand().command(FrameKind.CLUSTER_VERSION, _native.encode_record("fence_lifted", **report)[2])
 
     # A full log.
 

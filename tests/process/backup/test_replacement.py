@@ -71,8 +71,7 @@ def test_only_one_of_two_clusters_acts_on_the_outside_world(tmp_path: Path, s3: 
             status = successor.status(successor.leader())
             assert status is not None and not status.retention.are_gateways_off
         done = run_backup(old, "activate", "--store", s3.url)
-        assert done.returncode == ExitCode.OK, done.stderr
-        wait_for(lambda: publish(client) == "" or None, "an acknowledgement")
+        assert (done.returncode, publish(client)) == (ExitCode.CONFIGURATION, "replaced"), done.stderr
         copying.kill()
 
 

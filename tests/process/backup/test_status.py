@@ -12,7 +12,8 @@ from sequencer import _native
 from sequencer.admin import Admin, Connection
 from sequencer.archiving import Archiver, CommitWatch
 from sequencer.archiving.monitoring import BackupMonitor
-from sequencer.backup import LogArchive, restore_cluster
+from sequencer.backup import LogArchive
+from sequencer.backup._replacement import replace_cluster
 from sequencer.cli.exits import ExitCode
 from sequencer.cli.status import headlines
 from sequencer.client.blocking import Client
@@ -70,7 +71,7 @@ def test_a_cluster_is_closed_while_a_store_is_down_and_opened_only_with_its_stor
                 "an outage",
             )
 
-        restore_cluster([ObjectStore(str(second))], cluster=str(uuid4()), is_replacement=True)
+        replace_cluster(ObjectStore(str(second)), cluster.name, by=str(uuid4()))
         wait_for(lambda: is_closed() or None, "a closed cluster")
         status = Admin(Connection(admin_endpoints=[cluster.admin(cluster.leader()).url])).status()
         expect(headlines(status)[1])

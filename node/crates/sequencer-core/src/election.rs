@@ -171,7 +171,9 @@ impl Core {
         self.set_role(Role::Leader, effects);
         let is_fence_due = self.follows_silence();
         // Only the fence may end a silence: a crash can leave the first frame without the second.
-        let timestamp_ns = if is_fence_due { self.last_frame_ns } else { self.clock.stamp(now) };
+        // One microsecond later, the first frame is no part of a restore to the time of the last one.
+        let latest_ns = if is_fence_due { self.last_frame_ns.saturating_add(1000) } else { u64::MAX };
+        let timestamp_ns = self.clock.stamp(now).min(latest_ns);
         self.append_new_term(timestamp_ns);
         self.record_restore(now);
         self.start_leadership();
