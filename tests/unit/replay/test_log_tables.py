@@ -15,6 +15,7 @@ from sequencer.cli.app import run
 from sequencer.errors import RejectedError
 from sequencer.replay import RecordedLog
 from sequencer.replay._columns import Columns
+from sequencer.replay.catalogues import require_known
 from sequencer.state_machine import message, upcast
 from sequencer.types import FrameKind, Position, Term
 from support.expected import expect
@@ -152,6 +153,16 @@ def test_a_missing_value_fails_the_export_and_the_advice_leaves_out_only_that_me
     for option, fact, rows in (("--to", "position", 2), ("--from", "end", 0)):
         assert run([*words, option, str(problem["facts"][fact])]) == 0
         assert len(pq.read_table(file)) == rows
+
+
+def test_an_export_of_all_messages_needs_a_class_for_each_schema(log):
+    schemas = {one.schema_id for part in log.stream(Position(0)) for one in part.decode()} - {0}
+    require_known(log, schemas, Position(0), None)
+    for missing in schemas:
+        with pytest.raises(RejectedError) as raised:
+            require_known(log, schemas - {missing}, Position(0), None)
+        assert problem_of(raised.value).facts["schema"] == missing
+    assert {1, 2} <= schemas
 
 
 def test_a_message_from_before_a_new_field_gets_its_default(tmp_path):

@@ -120,16 +120,16 @@ def _joining(
     joined: type[Struct], choices: list[tuple[Callable[[bytes], Struct], dict[str, str]]]
 ) -> Callable[[bytes], Struct]:
     def join(payload: bytes) -> Struct:
-        found = []
+        reasons = []
         for decode, names in choices:
             try:
                 decoded = decode(payload)
-                found.append(joined(**{column: getattr(decoded, name) for name, column in names.items()}))
                 check_nothing_ignored(msgspec.msgpack.decode(payload), decoded)
-            except _ERRORS:
-                continue
-            return found[-1]
-        return found[0]
+            except _ERRORS as error:
+                reasons.append(str(error))
+            else:
+                return joined(**{column: getattr(decoded, name) for name, column in names.items()})
+        raise msgspec.ValidationError(reasons[0])
 
     return join
 

@@ -22,6 +22,7 @@ from sequencer.cli.output import Output, OutputOption, print_json, print_text
 from sequencer.cli.typed_messages import TypesOption, load_types, with_catalogue
 from sequencer.errors import FailedError
 from sequencer.hosting.garbage_collection import collect_rarely
+from sequencer.types import Position
 
 
 def export(
@@ -73,7 +74,12 @@ def export(
             f"schema {schemas[structs.index(None)]} has no known class. Name it with --types."
         )
     collect_rarely()
-    begin = from_position or 0
+    begin = Position(from_position or 0)
+    if not (types or classes):
+        # The import loads the SDK, which other commands do not need.
+        from sequencer.replay.catalogues import require_known
+
+        require_known(history, known.classes, begin, None if to_position is None else Position(to_position))
     try:
         rows = history.to_parquet(
             file, *filter(None, structs), begin=begin, until=to_position, decimal_places=places
