@@ -12,7 +12,7 @@ MUTATIONS = {
         replace("reject = made", "reject = made; write((next_out, 1, clocks()[0], *reject), clocks())"),
         hint=focused_seed("orders", 0),
     ),
-    "gateway-speaks-without-its-lease": Mutation(always(False, 3), hint=focused_seed("lease", 0)),
+    "gateway-speaks-without-its-lease": Mutation(always(False, 3), hint=focused_seed("lease", 1)),
     "absent-counterparty-gets-no-numbers": Mutation(
         borrow("_.is_logged_on, _ = False, _"),
         insert("if not session.is_logged_on: return", "session.changes[-1]"),
@@ -42,7 +42,7 @@ MUTATIONS = {
     "notice-gets-no-reject": Mutation(returns(None), hint=focused_seed("notices", 0)),
     "next-gateway-repeats-a-reject": Mutation(always(False), hint=focused_seed("notices", 0)),
     "reject-in-flight-is-repeated": Mutation(omit(), hint=focused_seed("slow notices", 2)),
-    "dropped-reject-counts-as-published": Mutation(returns(None), hint=focused_seed("notices", 6)),
+    "dropped-reject-counts-as-published": Mutation(returns(None), hint=focused_seed("notices", 14)),
     "any-service-rejects-an-order": Mutation(
         replace("answering(_, schema, answers)", "answering({}, schema, answers)"),
         hint=focused_seed("notices", 0),
@@ -59,7 +59,7 @@ MUTATIONS = {
         replace("None if _ else saved", "saved"), hint=focused_seed("failing mapping", 1)
     ),
     "state-depends-on-the-classes-of-the-code": Mutation(
-        borrow("time = stamp"), insert("time = stamp"), hint=focused_seed("old code", 0)
+        borrow("time = stamp"), insert("time = stamp"), hint=focused_seed("old code", 1)
     ),
     # A reset loses no report, and lets no order run again.
     "order-runs-behind-the-logout": Mutation(omit(), hint=focused_seed("logout", 1)),
@@ -77,7 +77,7 @@ MUTATIONS = {
     "one-sided-reset-is-not-noticed": Mutation(returns(None), hint=focused_seed("one-sided reset", 0)),
     "late-reset-needs-a-person": Mutation(always(True, 2, 2), hint=focused_seed("one-sided reset", 0)),
     "skipped-reports-are-not-noticed": Mutation(returns(None), hint=focused_seed("one-sided reset", 3)),
-    "gap-fill-counts-before-the-hold": Mutation(always(False), hint=focused_seed("crowded reset", 0)),
+    "gap-fill-counts-before-the-hold": Mutation(always(False), hint=focused_seed("crowded reset", 3)),
     "resend-precedes-its-request-in-the-log": Mutation(always(False), hint=focused_seed("cut resend", 5)),
     "request-for-unsent-reports-is-forgotten": Mutation(
         always(False, 3, 3), hint=focused_seed("cut resend", 5)
@@ -137,7 +137,7 @@ MUTATIONS = {
     "repair-stops-at-a-lost-history": Mutation(always(True, 2, 1), hint=focused_seed("lost history", 1)),
     # A slow counterparty has a cursor, not a queue.
     "slow-reader-gets-a-queue": Mutation(returns(None), hint=focused_seed("slow reader", 0)),
-    "reset-socket-gets-bytes": Mutation(always(False, 2), hint=focused_seed("breaks", 4)),
+    "reset-socket-gets-bytes": Mutation(always(False, 2), hint=focused_seed("breaks", 1)),
     # Passwords and failed logons never enter the log.
     "password-enters-the-log": Mutation(
         borrow("_.publish(step(name, own, kind, _, _, _, _))"),
