@@ -1,7 +1,7 @@
 """The smallest service, for the guides to canaries and backups."""
 
 import msgspec
-from sequencer.state_machine import Context, StateMachine, handles, message
+from sequencer.state_machine import Context, StateMachine, Table, handles, message
 
 
 @message(schema=101)
@@ -20,13 +20,10 @@ class Balance(msgspec.Struct, frozen=True):
     cents: int
 
 
-class Accounts(StateMachine):
+class Accounts(StateMachine, atomic=True):
     """Keeps balances."""
 
-    balances: dict[str, int]
-
-    def __init__(self) -> None:
-        self.balances = {}
+    balances: Table[str, int]
 
     @handles(Deposit)
     def deposit(self, deposit: Deposit, ctx: Context) -> None:

@@ -1,11 +1,7 @@
 """`sequencer service`: assembles the commands that run and change services."""
 
-from typing import Any
-
-from typer.core import TyperGroup
-
 from sequencer.cli.exits import EPILOG
-from sequencer.cli.option_groups import Commands
+from sequencer.cli.option_groups import Commands, RunByDefault
 from sequencer.cli.service import canary, change, expect, history, run, status
 
 _RUN = "run"
@@ -18,20 +14,8 @@ promoted. Start an older version in the same way to roll back to it. Without --p
 Example: sequencer service canary start ledger:Ledger --version 2 --replica 2
 """
 
-
-class _RunByDefault(TyperGroup):
-    """Command group in which `run` is the default: `sequencer service module:Class` runs a state machine."""
-
-    default_command = _RUN
-
-    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:  # noqa: ANN401  # typer does not name its context
-        if args and args[0] not in self.commands and args[0] not in ctx.help_option_names:
-            args = [self.default_command, *args]
-        return super().parse_args(ctx, args)
-
-
 app = Commands(
-    cls=_RunByDefault,
+    cls=RunByDefault,
     no_args_is_help=True,
     help="Run a replica of a service with `sequencer service module:Class`, or change a service.",
     epilog=EPILOG,
