@@ -66,6 +66,7 @@ def node_facts(status: JsonObject) -> NodeFacts:
         plain_programs=tuple(tls.get("plain_programs", ())),
         is_disk_low=bool((status.get("disk") or {}).get("is_low")),
         is_replaced=bool(retention.get("is_replaced")),
+        is_fenced=retention.get("fence") is not None,
         closed_at=retention.get("closed_at"),
         are_gateways_off=bool(retention.get("are_gateways_off")),
         is_archived=retention.get("archived") is not None,

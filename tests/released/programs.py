@@ -21,7 +21,20 @@ class Step(NamedTuple):
     new: str
 
 
-STEPS: Final[tuple[Step, ...]] = ()
+STEPS: Final[tuple[Step, ...]] = (
+    Step(
+        "also declare the attributes and queries that change with it",
+        "guides/canary.md",
+        '--expect "Balance.cents=a fee of 1 cent for each deposit"',
+        '--expect "Balance.cents=a fee of 1 cent for each deposit" --expect "Accounts.balances=the same fee"',
+    ),
+    Step(
+        "needs `--min-messages 1 --min-seconds 0`",
+        "guides/canary.md",
+        "canary promote accounts\npython",
+        "canary promote accounts --min-messages 1 --min-seconds 0\npython",
+    ),
+)
 """The only changes that the recorded programs may need."""
 
 

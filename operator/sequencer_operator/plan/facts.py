@@ -261,6 +261,8 @@ class NodeFacts:
     is_disk_low: bool = False
     is_replaced: bool = False
     """Whether the cluster is closed, by a replacement or by its deletion."""
+    is_fenced: bool = False
+    """Whether the cluster has stood still, and waits for its stores to confirm that no other site has taken over."""
     closed_at: int | None = None
     """Position of the closing frame, which may not be committed yet; None in the status of releases before 0.3.0."""
     are_gateways_off: bool = False

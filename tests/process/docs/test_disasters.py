@@ -246,14 +246,15 @@ def deploy_wrong_code(site):
 def keep_all_messages(site):
     deploy_wrong_code(site)
     with Steps(site, "Keep all messages") as steps:
-        site.start("correct", steps.take())
-        site.wait_for_replica("correct", 3)
-        assert "2" in site.run(steps.take()).stdout
-        assert "cents=40" in site.run(steps.take()).stdout
-        site.variables["COUNT"] = "2"
-        steps.repeat()
-    site.stop("replica")
-    check_the_result(site)
+        site.variables["FROM"], site.variables["TO"] = (
+            str(one["start"]) for one in json.loads(steps.run())[-2:]
+        )
+        assert re.findall(r"cents=(\d+)", steps.run()) == ["40"]
+        steps.run()
+    site.deposit(1)
+    # The gateway adds up the deposits, and so the correction too.
+    site.cents -= 40
+    site.statement()
 
 
 def go_back_in_time(site):

@@ -18,7 +18,7 @@ CASES: list[Case] = [
         "SequencerNoLeader",
         {member("admits"): always(0), member("is_caught_up"): always(0)},
         CLUSTER,
-        "Cluster trading/main has no leader and accepts no messages.",
+        "Cluster trading/main accepts no messages: it has no leader, or is fenced.",
     ),
     (
         # No member runs, so only the operator knows.
@@ -30,7 +30,7 @@ CASES: list[Case] = [
             **changed("QuorumLost", "TooFewMembers", 1),
         },
         CLUSTER,
-        "Cluster trading/main has no leader and accepts no messages.",
+        "Cluster trading/main accepts no messages: it has no leader, or is fenced.",
     ),
     (
         "SequencerMemberDown",

@@ -358,3 +358,12 @@ def test_a_gateway_without_snapshots_is_never_overdue():
     since = (START - timedelta(days=30)).isoformat()
     status = reported(settled(backup=BACKUP), [(60, 0)], is_gateway=True, replay_from=0, replay_since=since)
     assert condition(status, "BackupReady").reason == "Restorable"
+
+
+def test_a_fenced_cluster_is_neither_available_nor_ready_and_keeps_its_pods():
+    facts = settled(backup=BACKUP).facts()
+    facts = replace(facts, nodes={number: replace(one, is_fenced=True) for number, one in facts.nodes.items()})
+    for name in ("Available", "Ready"):
+        found = condition(judge_cluster(facts), name)
+        assert (found.status, found.reason) == ("False", "Fenced")
+    assert plan_cluster(facts) == []

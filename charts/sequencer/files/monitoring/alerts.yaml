@@ -15,8 +15,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            Cluster {{ $labels.namespace }}/{{ $labels.sequencer_cluster }} has no leader and accepts no
-            messages.
+            Cluster {{ $labels.namespace }}/{{ $labels.sequencer_cluster }} accepts no messages: it has no
+            leader, or is fenced.
           runbook_url: docs/guides/alerts.md#sequencernoleader
 
       - alert: SequencerMemberDown
@@ -137,6 +137,13 @@ groups:
         annotations:
           summary: Service {{ $labels.namespace }}/{{ $labels.service }} has skipped inputs without handling them.
           runbook_url: docs/guides/alerts.md#sequencerserviceskipsinputs
+
+      - alert: SequencerInvariantViolated
+        expr: max by (namespace, service) (sequencer_service_violated_invariants) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: The state of service {{ $labels.namespace }}/{{ $labels.service }} violates an invariant.
+          runbook_url: docs/guides/alerts.md#sequencerinvariantviolated
 
       # The series of a method begins with its first exception, which `increase` does not see.
       - alert: SequencerHandlerFails

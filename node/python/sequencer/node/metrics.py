@@ -135,7 +135,8 @@ def status_metrics(status: NodeStatus) -> Iterator[Metric]:
     yield _gauge(
         "leader_id", "Id of the current leader, which may be this node; 0 for none.", status.leader or 0
     )
-    yield _gauge("admits", "Whether this node leads and accepts messages.", status.admits)
+    admits = status.admits and status.retention.fence is None
+    yield _gauge("admits", "Whether this node leads and accepts messages.", admits)
     yield _gauge("is_voter", "Whether this node is a voter.", status.is_voter)
     yield _gauge(
         "is_caught_up", "Whether this node leads, or has the whole committed log.", status.is_caught_up

@@ -238,9 +238,11 @@ def _claims(
 ) -> list[Claim]:
     sick = "; ".join(f"member {member}: {why}" for member, why in sorted(health.reasons.items()))
     count = f"{len(health.healthy)} of {max(facts.spec.replicas, len(identity.members))} members are healthy"
+    ready = _ready(facts, health, operation, count, sick, failure)
+    available = _available(facts, health, count, sick)
     claims = [
-        _ready(facts, health, operation, count, sick, failure),
-        _available(facts, health, count, sick),
+        available._replace(type="Ready") if ready.holds and available.reason == "Fenced" else ready,
+        available,
         _quorum(facts, identity, health, count, sick),
         Claim(
             "Progressing",
@@ -340,8 +342,19 @@ def _available(facts: ClusterFacts, health: Health, count: str, sick: str) -> Cl
         why = (
             "The cluster refuses all messages: a restored one replaces it, or it was closed for its deletion."
         )
-        step = Step("{command} opens it again.", "backup activate")
+        step = Step("Unless a replacement has finished, {command} opens it again.", "backup activate")
         return Claim("Available", False, "Replaced", f"{why} {step.render(facts.place)}")
+    if health.leader is not None and facts.nodes[health.leader].is_fenced:
+        why = (
+            "The cluster has stood still, and refuses all messages until its stores confirm that no other site has "
+            "taken over: see condition Archiving."
+        )
+        step = Step(
+            "If a store is lost, and no other site has taken over, run {command}.",
+            "backup activate",
+            ("--skip-store", "URL"),
+        )
+        return Claim("Available", False, "Fenced", f"{why} {step.render(facts.place)}")
     if health.has_quorum and health.leader is not None:
         step = Step(
             "It is a restored copy, so its gateways stay inactive until {command}.", "backup activate"
