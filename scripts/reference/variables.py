@@ -36,7 +36,10 @@ _WITHOUT_OPTION = {
         "all processes",
         "`1` makes a process on Linux [work as on macOS](../guides/laptop.md), for tests. It needs `psutil`.",
     ),
-    "SEQUENCER_TEST_FIRST_VERSION": ("nodes", "Lets a new cluster begin at an older cluster version, for tests."),
+    "SEQUENCER_TEST_FIRST_VERSION": (
+        "nodes",
+        "Lets a new cluster begin at an older cluster version, for tests.",
+    ),
     "SEQUENCER_PUBLISH": (
         "replicas, gateways",
         "Schema ids that the code may send, separated by commas; the operator sets it from `spec.publish`. The process "

@@ -125,6 +125,7 @@ class World:
             limits=_LIMITS,
             change=lambda config: listen_at(config, hosts),
             wrap=lambda node: hosts[node].wrap,
+            version=1 if released else None,
         )
         current = Path(sys.executable)
         builds = [released or current, current]

@@ -68,6 +68,11 @@ class Scene:
         self.backup.wait_for_hold("regular", upto or self.cluster.log.end)
         self.backup.program.kill()
 
+    def free_group(self):
+        """Give up the log that the stopped gateway group holds."""
+        self.cluster.run(10)
+        Admin(self.cluster.connection, self.cluster.environment).delete_gateway_group("doors")
+
     def trim(self):
         floor = self.cluster.end_segment()
         self.store(floor)
@@ -235,6 +240,7 @@ def test_a_new_group_starts_where_it_is_created_and_so_does_each_later_gateway(s
 def test_an_existing_group_needs_the_log_from_its_creation_on(scene, has_later_grant):
     start_group(scene).stack.close()
     scene.deposit(3)
+    scene.free_group()
     start = scene.trim()
     if has_later_grant:
         start_group(scene, "regular").stack.close()

@@ -34,7 +34,7 @@ HOLD_EVERYWHERE = {
         "claim",
         "clocks_unclear",
         "command_release",
-        "fenced",
+        "site_fenced",
     ),
     *("host_clock", "insecure", "log_clock", "member_lags", "no_leader", "no_leader_status", "no_log_limit"),
     *(

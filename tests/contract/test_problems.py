@@ -88,7 +88,8 @@ def codes_in(name, tree):
         named = re.match(r"\w*", ast.unparse(one))[0] in CODE_NAMES
         is_passed_on = isinstance(one, ast.Attribute) and one.attr in ("code", "kind")
         assert isinstance(one, ast.Constant) or named or is_passed_on, f"{name}:{one.lineno}: a computed code"
-    for node in ast.walk(tree):
+    members = {one for kind in ast.walk(tree) if isinstance(kind, ast.ClassDef) for one in kind.body}
+    for node in set(ast.walk(tree)) - members:
         match node:
             case (
                 ast.keyword(arg=key, value=value)

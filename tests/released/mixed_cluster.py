@@ -40,7 +40,9 @@ class MixedCluster(Cluster):
         self.builds = dict(builds)
         self._start = start
         # Each member formats its data directory with its own build.
-        super().__init__(directory, limits=limits, environment={"SEQUENCER_INIT": "1"}, options=options)
+        super().__init__(
+            directory, limits=limits, environment={"SEQUENCER_INIT": "1"}, options=options, version=1
+        )
 
     def __enter__(self) -> Self:
         try:

@@ -287,7 +287,7 @@ class History(Operations):
         require(rivals or not is_off, "advice works", f"{cluster} cannot be activated: {result.text}")
 
     def regret(self, what, dice):
-        """Try to open the cluster that `main` has replaced. Unless that is the `only` wish, maybe go back as advised."""
+        """Try to open the cluster that `main` has replaced. Unless `what` is `only`, maybe go back as advised."""
         if (old := self.previous) is None:
             return
         self.heal()

@@ -7,7 +7,7 @@ from support.fix.wire import Peer, order
 
 
 def test_sessions_begin_after_the_finalization_and_continue_from_a_snapshot(tmp_path):
-    with run_venue(tmp_path, counterparties(Terms("ACME")), nodes=1, names=("a",), finalizes=False) as venue:
+    with run_venue(tmp_path, counterparties(Terms("ACME")), nodes=1, names=("a",), version=1) as venue:
         gateway = venue.active()
         with Peer(venue.port, "ACME") as peer:
             assert peer.log_on() is None

@@ -28,7 +28,7 @@ def test_both_gateways_of_a_new_group_start_in_a_trimmed_log_and_agree_on_the_nu
                 return all((one := cluster.status(node)) and one.positions.start for node in cluster.configs)
 
             wait_for(lambda: is_trimmed() or None, "a trimmed log")
-        with Venue(cluster, counterparties(Terms("ACME")), finalizes=False) as venue:
+        with Venue(cluster, counterparties(Terms("ACME"))) as venue:
             first = venue.active()
             with Peer(venue.port, "ACME") as peer:
                 assert peer.log_on().type == "A"

@@ -68,7 +68,7 @@ def test_all_commands_go_on_under_one_lease_whoever_leads(tmp_path: Path) -> Non
             reports = await NodeAdmin(session).read_all(admin, token="")
             assert reports[first].cluster_version == CLUSTER_VERSION
 
-    with Cluster(tmp_path, change=with_patient_leader) as cluster:
+    with Cluster(tmp_path, change=with_patient_leader, version=1) as cluster:
         asyncio.run(story(cluster))
 
 
@@ -92,6 +92,6 @@ def test_commands_go_on_after_the_lease_has_expired_in_a_quiet_time(
             await orders.finalize(leader=leader, version=2)
             assert (await NodeAdmin(session).read_all(admin, token=""))[leader].cluster_version == 2
 
-    with Cluster(tmp_path, nodes=1) as cluster:
+    with Cluster(tmp_path, nodes=1, version=1) as cluster:
         cluster.wait_until_all_agree()
         asyncio.run(story(cluster))

@@ -1,4 +1,4 @@
-"""With permissions, a replica may announce its project, and only until its service is registered. The nodes are real."""
+"""With permissions, a replica may announce its project, and only until its service is registered."""
 
 from sequencer._records._bodies import service_body
 from sequencer._records._reader_records import OrderKind, encode_order, reader_group

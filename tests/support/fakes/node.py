@@ -67,6 +67,7 @@ def status_tree(**changes: Any) -> dict[str, Any]:  # any field of the status
             "restores": [],
             "is_replaced": False,
             "closed_at": None,
+            "fence": None,
             "are_gateways_off": False,
         },
         "unverified": None,

@@ -69,10 +69,9 @@ class Venue:
         stores: Sequence[str] = (),
         ports: Mapping[str, int] | None = None,
         pythons: Mapping[str, str | Path] | None = None,
-        finalizes: bool = True,
     ) -> None:
         self._pythons = pythons or {}
-        self.cluster, self._finalizes, self._machine = cluster, finalizes, machine
+        self.cluster, self._machine = cluster, machine
         self.counterparties = {name: dict(terms) for name, terms in counterparties.items()}
         self.gateways: dict[str, GatewayProcess] = {}
         self.ports = dict(zip(names, free_ports(len(names)), strict=True)) | dict(ports or {})
@@ -84,8 +83,6 @@ class Venue:
 
     def __enter__(self) -> Self:
         with self._stack as stack:
-            if self._finalizes:
-                self.cluster.finalize()
             self.replica = stack.enter_context(
                 ReplicaProcess(
                     self.cluster, "desk", 0, *self._stores, machine=self._machine, schemas=(PLACE,)
@@ -185,11 +182,16 @@ def cluster_with_lifelines(directory: Path, **options: object) -> Cluster:
 
 @contextlib.contextmanager
 def run_venue(
-    directory: Path, counterparties: Mapping[str, Mapping[str, object]], *, nodes: int = 3, **options
+    directory: Path,
+    counterparties: Mapping[str, Mapping[str, object]],
+    *,
+    nodes: int = 3,
+    version=None,
+    **options,
 ) -> Iterator[Venue]:
     """Run a new cluster with a `Venue`."""
     with (
-        cluster_with_lifelines(directory, nodes=nodes) as cluster,
+        cluster_with_lifelines(directory, nodes=nodes, version=version) as cluster,
         Venue(cluster, counterparties, **options) as venue,
     ):
         yield venue

@@ -88,7 +88,7 @@ class Cluster:
         directory: Path,
         *,
         nodes: int = 3,
-        version: int | None = 1,
+        version: int | None = None,
         limits: Limits | None = None,
         durability: Durability = Durability.FSYNC,
         change: Callable[[NodeConfig], NodeConfig] | None = None,

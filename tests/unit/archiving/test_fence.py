@@ -85,7 +85,7 @@ def test_a_site_that_returns_right_behind_its_replacement_does_not_act(site):
     stores = [ObjectStore(site.url(one), environment=site.cluster.environment) for one in STORES]
     restore_cluster(stores, cluster=str(uuid4()), is_replacement=True, assume_dead=True, wait_s=0)
     come_back(site, 0)
-    assert (refusal(site), query_refusal(site)) == ("fenced", "fenced")
+    assert (refusal(site), query_refusal(site)) == ("site_fenced", "site_fenced")
     with pytest.raises(ConfigError) as raised:
         activate(site, *STORES)
     assert problem_of(raised.value).code == "replacement_finished"
@@ -98,7 +98,7 @@ def test_one_silent_store_keeps_the_fence_up_until_it_answers(site):
     come_back(site)
     with outage(Path(site.directory / "two")):
         site.start(*STORES)
-        assert refusal(site) == "fenced"
+        assert refusal(site) == "site_fenced"
     site.cluster.run_until(lambda: site.cluster.status().retention.fence is None)
     site.publish()
 
@@ -109,13 +109,13 @@ def test_only_a_logged_consent_goes_on_without_a_store_and_it_counts_once(site, 
     come_back(site)
     shutil.rmtree(site.directory / "two" / "clusters")
     site.start("one")
-    assert refusal(site) == "fenced"
+    assert refusal(site) == "site_fenced"
     with pytest.raises(UnavailableError):
         Admin(cluster.connection, cluster.environment).backup.release_hold(lost)
     with pytest.raises(ConfigError):
         activate(site, "one", *["two"] * is_emptied)
     found = diagnose(cluster.connection, checks=list(Check), timeout_s=60, environment=cluster.environment)
-    assert "fenced" in [one.code for one in found.findings]
+    assert "site_fenced" in [one.code for one in found.findings]
     step = cluster.status().retention.fenced().steps[-1]
     assert (step.command, step.arguments[0]) == ("backup activate", "--skip-store")
     activate(site, "one", skipped=[lost])
@@ -123,4 +123,4 @@ def test_only_a_logged_consent_goes_on_without_a_store_and_it_counts_once(site, 
     assert consents(site) == [lost]
     cluster.kill_node()
     come_back(site)
-    assert refusal(site) == "fenced"
+    assert refusal(site) == "site_fenced"

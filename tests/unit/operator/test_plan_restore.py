@@ -362,7 +362,9 @@ def test_a_gateway_without_snapshots_is_never_overdue():
 
 def test_a_fenced_cluster_is_neither_available_nor_ready_and_keeps_its_pods():
     facts = settled(backup=BACKUP).facts()
-    facts = replace(facts, nodes={number: replace(one, is_fenced=True) for number, one in facts.nodes.items()})
+    facts = replace(
+        facts, nodes={number: replace(one, is_fenced=True) for number, one in facts.nodes.items()}
+    )
     for name in ("Available", "Ready"):
         found = condition(judge_cluster(facts), name)
         assert (found.status, found.reason) == ("False", "Fenced")

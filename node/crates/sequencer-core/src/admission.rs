@@ -164,7 +164,7 @@ impl Core {
             return Err(Refusal::Closed);
         }
         // An output never waits: its replica may have to report about the stores on the same connection.
-        self.ledger.fence().map_or(Ok(()), |_| Err(Refusal::Fenced))
+        self.ledger.fence().map_or(Ok(()), |_| Err(Refusal::SiteFenced))
     }
 
     /// Checks that no other cluster has replaced this one, before an order about versions. The replacement would lack that order.

@@ -100,7 +100,7 @@ impl Core {
         match self.ledger.fence() {
             None => Ok(()),
             Some(_) if self.awaits_stores() => Err(Refusal::NotReady { term: self.term }),
-            Some(_) => Err(Refusal::Fenced),
+            Some(_) => Err(Refusal::SiteFenced),
         }
     }
 
@@ -114,7 +114,7 @@ impl Core {
         }
         self.fence_silence(now)?;
         self.check_not_replaced()?;
-        self.ledger.fence().map_or(Ok(()), |_| Err(Refusal::Fenced))
+        self.ledger.fence().map_or(Ok(()), |_| Err(Refusal::SiteFenced))
     }
 
     pub(crate) fn admit_fence_report(&mut self, report: FenceReport<'_>, now: Now) -> Ruling {

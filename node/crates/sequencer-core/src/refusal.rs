@@ -33,7 +33,7 @@ pub enum Refusal {
     #[error(
         "this cluster has stood still, and waits until its stores confirm that no other one has replaced it; start its archiver, and see `sequencer status`"
     )]
-    Fenced,
+    SiteFenced,
     #[error("the report about the stores is older than the fence, or than 10 s; read the stores again")]
     ReportOutdated,
 
@@ -318,7 +318,7 @@ impl Refusal {
                 | Self::HandingOver { .. }
                 | Self::Backpressure { .. }
                 | Self::LogFull
-                | Self::Fenced
+                | Self::SiteFenced
                 | Self::ReportOutdated
                 | Self::Closed
                 | Self::TooManySessions { .. }

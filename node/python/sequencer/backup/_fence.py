@@ -105,5 +105,5 @@ def _require_unreplaced(hold: _Hold, stores: Sequence[ObjectStore], cluster: str
                 ("--skip-store", hold.store),
             ),
         )
-        raise Problem("fenced", text, {"store": hold.store}, steps).error(ConfigError, path="store")
+        raise Problem("site_fenced", text, {"store": hold.store}, steps).error(ConfigError, path="store")
     return store

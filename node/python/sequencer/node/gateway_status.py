@@ -12,7 +12,8 @@ class GatewayGroup(Struct, frozen=True, kw_only=True):
 
     name: str
     silent_ns: Annotated[
-        int | None, Meta(description="Time since the newest report of any process; null for none in this term.")
+        int | None,
+        Meta(description="Time since the newest report of any process; null for none in this term."),
     ] = None
 
 

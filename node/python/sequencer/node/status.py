@@ -261,7 +261,7 @@ class Retention(Struct, frozen=True, kw_only=True):
                 ("--skip-store", names[0] if len(names) == 1 else "URL"),
             ),
         )
-        return Problem("fenced", text, {"stores": names}, steps)
+        return Problem("site_fenced", text, {"stores": names}, steps)
 
 
 class TlsStatus(Struct, frozen=True, kw_only=True):

@@ -45,7 +45,9 @@ def describe_halt(facts: ServiceFacts, halt: Halt) -> str:
     if is_disputed(halt):
         return describe_divergence(facts, f" {halt.cause[:_ERROR_MAX]}".rstrip())
     if halt.code == "invariant_violated":
-        way = service_step(facts, "Correct the code first; {command} then names the way on.", "service status")
+        way = service_step(
+            facts, "Correct the code first; {command} then names the way on.", "service status"
+        )
         return f"Version {log.version} has stopped: {halt.error[:_ERROR_MAX].rstrip('.')}. {way}"
     needs_code = halt.code != "input_failed"
     if halt.code == "code_missing":

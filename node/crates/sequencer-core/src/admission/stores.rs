@@ -64,7 +64,7 @@ impl Core {
 
     /// A fence waits for the stores that have a hold. A release is about disk space, and no consent to act without a store's answer.
     pub(super) fn check_stores_dispensable(&self) -> Result<(), Refusal> {
-        self.ledger.fence().map_or(Ok(()), |_| Err(Refusal::Fenced))
+        self.ledger.fence().map_or(Ok(()), |_| Err(Refusal::SiteFenced))
     }
 
     fn check_new_store(&self, name: &str) -> Result<(), Refusal> {

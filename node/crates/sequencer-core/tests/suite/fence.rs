@@ -59,17 +59,17 @@ fn a_site_that_has_stood_still_does_nothing_until_the_report() {
     let gateway = Request::Open(Open { group: 5, timeout_ns: HOUR_NS, ..open("gateway") });
     assert!(matches!(publish(&mut desk), Err(Refusal::NotReady { .. })), "callers wait for a moment");
     assert!(matches!(desk.get(gateway), Err(Refusal::NotReady { .. })));
-    assert_eq!(desk.get(Request::Output(output(7, 1, 1, cause))), Err(Refusal::Fenced));
-    assert_eq!(desk.node.core.check_current(at(desk.now_ms)), Err(Refusal::Fenced));
+    assert_eq!(desk.get(Request::Output(output(7, 1, 1, cause))), Err(Refusal::SiteFenced));
+    assert_eq!(desk.node.core.check_current(at(desk.now_ms)), Err(Refusal::SiteFenced));
     let (first, end) = (fence(&desk), desk.node.core.log_end());
     desk.wait(2 * SILENCE_MS);
     assert_eq!(desk.node.core.log_end(), end, "no tick fires a timer");
-    assert_eq!(publish(&mut desk), Err(Refusal::Fenced));
+    assert_eq!(publish(&mut desk), Err(Refusal::SiteFenced));
     assert_eq!(
         send(&mut desk, Record::StoreReleased(StoreName { store: Text(STORE) })),
-        Err(Refusal::Fenced)
+        Err(Refusal::SiteFenced)
     );
-    assert_eq!(desk.get(Request::Retain(Retention::ARCHIVE_ENDED)), Err(Refusal::Fenced));
+    assert_eq!(desk.get(Request::Retain(Retention::ARCHIVE_ENDED)), Err(Refusal::SiteFenced));
     desk.get(gateway).expect("a gateway may stand by");
     desk.get(Request::Open(Open { class: SessionOpen::LEASE_CLASS, ..open("lease") })).expect("it is free");
     desk.get(Request::Message(Message { schema_id: 0, ..message(3, 1, 1) })).expect("members can be changed");

@@ -185,7 +185,7 @@ def resume(
     accept: Annotated[
         list[str] | None,
         typer.Option(
-            "--accept", metavar="INVARIANT", help="Go on although this invariant is violated. Repeatable."
+            "--accept", metavar="NAME", help="Go on although this invariant is violated. Repeatable."
         ),
     ] = None,
     options: ServiceOptions,

@@ -183,7 +183,7 @@ def _membership(seen: Observations, down: list[int], silent: Sequence[PortProbe]
         )
     elif newest.retention.fence is not None:
         problem = newest.retention.fenced()
-        yield advised(Verdict.FAILED, "fenced", problem.text, problem.steps, options=seen.options)
+        yield advised(Verdict.FAILED, "site_fenced", problem.text, problem.steps, options=seen.options)
     if newest.insecure:
         yield Finding(
             Verdict.NOTE,

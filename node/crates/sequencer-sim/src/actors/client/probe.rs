@@ -103,7 +103,7 @@ pub(in crate::actors) fn is_for_messages(refusal: &Refusal) -> bool {
             | Refusal::Backpressure { .. }
             | Refusal::LogFull
             | Refusal::Replaced
-            | Refusal::Fenced
+            | Refusal::SiteFenced
             | Refusal::UnknownSession { .. }
             | Refusal::StaleEpoch { .. }
             | Refusal::SessionExpired { .. }
