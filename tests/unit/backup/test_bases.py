@@ -86,7 +86,6 @@ def test_a_lost_export_is_a_refusal_whose_advice_works(tmp_path, fault):
     with switched(tmp_path, BULKY) as till:
         till.deposit(5)
         till.archive()
-        # The quick check reads an export only once in a process, so later damage escapes it.
         assert not stored(till).obstacle(state_at(till, till.cluster.log.end))
         (export,) = tmp_path.glob("store/**/exports/*")
         export.unlink() if fault == "missing" else damage(export)
@@ -94,7 +93,7 @@ def test_a_lost_export_is_a_refusal_whose_advice_works(tmp_path, fault):
         with expect_error(StorageError) as raised:
             stored(till).state_at(LogPoint())
         assert re.findall(r"\d+", str(raised.value))[-1] == str(converted_at)
-        assert bool(stored(till).obstacle(state_at(till, till.cluster.log.end))) == (fault == "missing")
+        assert stored(till).obstacle(state_at(till, till.cluster.log.end))
         expect(stores.verify().logs[0].error)
         assert stored(till).state_at(LogPoint(position=converted_at)).position == converted_at
         end = till.cluster.log.end

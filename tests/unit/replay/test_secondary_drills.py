@@ -96,7 +96,10 @@ def test_the_primarys_build_is_not_drilled_again_for_a_little_log(sites):
 
 
 @pytest.mark.parametrize(
-    ("sites", "is_trusted"), [(CLUSTER_VERSION, True), (UNNAMED, False)], indirect=["sites"]
+    ("sites", "is_trusted"),
+    [(CLUSTER_VERSION, True), (UNNAMED, False)],
+    indirect=["sites"],
+    ids=["newest", "unnamed"],
 )
 def test_a_build_that_only_a_drill_proves_is_drilled_again_for_any_new_log(sites, is_trusted):
     look = sites.wait(FragileTill, is_trusted=is_trusted)

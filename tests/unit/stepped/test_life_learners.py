@@ -135,7 +135,7 @@ def test_a_learner_survives_the_record_but_not_its_disk(cluster):
 
 def test_a_learner_whose_id_a_member_overtakes_gets_another(cluster):
     cluster.play("learners:more")
-    cluster.history._operator.writes_left = 2
+    cluster.history._operator.writes_left = 3
     cluster.play("wait:one")
     assert cluster.facts().identity.highest_id == 5 and 5 not in cluster.log.roster
     cluster.play("add_node add_node add_node scale:5 settle")

@@ -83,7 +83,7 @@ def play(directory, seed):
         deposit(4)
         cluster.jump(30 * 86_400)
         canaries = [start_replica(bank, stack, number, 2, {1: [Till]}) for number in (3, 4)]
-        cluster.run_until(lambda: all(host.canary.report for host in canaries))
+        cluster.run_until(lambda: all(host.canary.report and host.canary.report.rounds for host in canaries))
         deposit(5, 6)
         canary = admin.service("till", service_id=SERVICE).canary()
         cluster.run_until(lambda: not canary.status(brief()).unmet)

@@ -344,7 +344,7 @@ def _available(facts: ClusterFacts, health: Health, count: str, sick: str) -> Cl
         )
         step = Step("Unless a replacement has finished, {command} opens it again.", "backup activate")
         return Claim("Available", False, "Replaced", f"{why} {step.render(facts.place)}")
-    if health.leader is not None and facts.nodes[health.leader].is_fenced:
+    if any(node.is_fenced for node in facts.nodes.values() if node.id == health.leader):
         why = (
             "The cluster has stood still, and refuses all messages until its stores confirm that no other site has "
             "taken over: see condition Archiving."
