@@ -49,6 +49,7 @@ class InvariantWatch:
         """The result on which the leader has ruled, and the newest record at that time."""
         self._epoch = 0
         """Epoch of the last check."""
+        self._has_failed = False
         self._pause_s = 0.0
         self._due_s = self._send_s = -math.inf
 
@@ -59,6 +60,12 @@ class InvariantWatch:
         if isinstance(halt := follower.halt, ViolationError):
             return halt.violated
         return result.names if result is not None and follower.kernel.is_in_charge else ()
+
+    @property
+    def is_failing(self) -> bool:
+        """Whether the last check of the active state has given no result."""
+        kernel = self._follower.kernel
+        return self._has_failed and kernel.is_in_charge and kernel.has_invariants
 
     def turn(self, now_s: float, *, may_check: bool) -> None:
         """Take the result of a check, begin the next one if it is due, and report news.
@@ -95,7 +102,7 @@ class InvariantWatch:
 
         if self._environment.forks and kernel.has_invariants:
             if not self._copies.run(kernel.position, work):
-                self._checked = None
+                self._checked, self._has_failed = None, True
             self._pause_s = self._environment.clock.monotonic() - now_s
         else:
             work(outcome := CopyOutcome(position=kernel.position))
@@ -103,8 +110,8 @@ class InvariantWatch:
 
     def _finish(self, outcome: CopyOutcome, now_s: float) -> None:
         rest_s = max(_EVERY_S_MIN, _REST * outcome.cpu_s, _PAUSE_REST * self._pause_s)
-        self._due_s = now_s + rest_s
-        if not outcome.result:
+        self._due_s, self._has_failed = now_s + rest_s, not outcome.result
+        if self._has_failed:
             self._checked, self._due_s = None, now_s + max(rest_s, _FAILED_S)
             _LOG.warning("the invariants could not be checked", extra={"facts": {"why": outcome.failure}})
             return
