@@ -123,6 +123,7 @@ class ReplicaReports:
             tables_at=host.tables.position,
             halt=self._halts.halt,
             violated=host.invariants.violated,
+            has_unchecked_invariants=host.invariants.is_failing,
         )
 
     @property

@@ -109,6 +109,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
         tables_at: Position of the tables that it holds as a standby; None for none.
         halt: Its halt, once the log has no way out; None before release 0.4.0. The leader copies it into its status.
         violated: Invariants that its state violates while it is active, each as `Machine.method`.
+        has_unchecked_invariants: Whether its last check of the invariants has given no result.
     """
 
     version: int
@@ -148,6 +149,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
     tables_at: int | None = None
     halt: Halt | None = None
     violated: tuple[str, ...] = ()
+    has_unchecked_invariants: bool = False
 
 
 class Terms(msgspec.Struct, frozen=True, kw_only=True):
