@@ -20,8 +20,9 @@ spec:
     # Any other difference between the outputs or the states of the two versions prevents the switch.
     expected:
     - {message: Paid, field: balance, reason: a fee of one cent for each payment}
-    - {message: Bank, field: balance, reason: the same fee}
-    - {message: Bank, field: paid, reason: the same fee}
+    # Attributes go by the name of their state machine.
+    - {message: bank, field: balance, reason: the same fee}
+    - {message: bank, field: paid, reason: the same fee}
     # The gate is open while the query returns no series. It is closed while Prometheus does not answer.
     gates:
     - name: no-critical-alert

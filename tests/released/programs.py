@@ -29,6 +29,15 @@ STEPS: Final[tuple[Step, ...]] = (
         '--expect "Balance.cents=a fee of 1 cent for each deposit" --expect "Accounts.balances=the same fee"',
     ),
     Step(
+        "also declare the attributes and queries that change with it",
+        "manifests/canary.yaml",
+        "    expected:\n",
+        "    expected:\n"
+        + "".join(
+            f"    - {{message: bank, field: {one}, reason: the same fee}}\n" for one in ("balance", "paid")
+        ),
+    ),
+    Step(
         "needs `--min-messages 1 --min-seconds 0`",
         "guides/canary.md",
         "canary promote accounts\npython",

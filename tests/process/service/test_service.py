@@ -3,6 +3,7 @@
 Input: messages of a client that checks the log. Processes, loopback sockets and files are real. Replicas are killed,
 paused, slowed down, and restarted with and without their state; the leader is killed; one replica computes other
 outputs; some messages cannot be handled or decoded. Every wait is for a condition, with a time limit.
+The clusters have version 1, like those of an older release; tests on the stepped cluster cover the newer rules.
 """
 
 import json
@@ -29,14 +30,14 @@ pytestmark = pytest.mark.essential
 @pytest.fixture
 def lone(tmp_path: Path) -> Iterator[Cluster]:
     """Run one node, for tests in which only replicas matter."""
-    with Cluster(tmp_path, nodes=1) as cluster:
+    with Cluster(tmp_path, nodes=1, version=1) as cluster:
         yield cluster
 
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
     """Run three nodes."""
-    with Cluster(tmp_path) as cluster:
+    with Cluster(tmp_path, version=1) as cluster:
         yield cluster
 
 

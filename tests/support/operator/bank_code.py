@@ -98,7 +98,7 @@ TOGETHER = {"startsWith": {"services": ["bank", "audit"], "readers": ["report"]}
 SPEC = {"clusterRef": "main", "entrypoints": ["bank:Bank"], "clientSchemas": [101]}
 EXPECTED = [
     {"message": message, "field": field, "reason": "another fee"}
-    for message, field in (("Paid", "balance"), ("Bank", "balance"), ("Bank", "paid"))
+    for message, field in (("Paid", "balance"), ("bank", "balance"), ("bank", "paid"))
 ]
 
 

@@ -63,7 +63,7 @@ fn records_of_the_future_are_refused() {
         let crc = crc32c::crc32c_append(crc32c::crc32c(&sector[..8]), &sector[12..]);
         sector[8..12].copy_from_slice(&crc.to_le_bytes());
         disk.set_file_bytes(name, &bytes);
-        let supported = if name == "hardstate" { 5 } else { 1 };
+        let supported = if name == "hardstate" { 6 } else { 1 };
         let expected = StorageError::UnsupportedFormat { file: name.into(), version: 9, supported };
         assert_eq!(refusal(&disk), expected);
     }
