@@ -173,8 +173,6 @@ class Sink(Reader, Generic[Effect]):
     effects: list[Effect]
     delivery: Delivery
 
-    _is_exact: ClassVar[bool] = False
-    """Whether its handlers compute decimals as those of a service do."""
     _normal_effects: ClassVar[Callable[[Sequence[Any]], bytes] | None] = None
     """With this function, the host compares the effects of changed code; see `reading/_samples.py`."""
 

@@ -11,6 +11,7 @@ from functools import partial
 from queue import SimpleQueue
 from typing import Any, Final, TypeAlias
 
+from sequencer._decimals import exact_decimals
 from sequencer._system._interruptions import is_interruption
 from sequencer._system._stop_requests import EXECUTOR_THREAD
 
@@ -22,7 +23,7 @@ class Caller:
     """Runs coroutines in the event loop, and all plain methods one after another in the same thread.
 
     The thread lasts as long as this object, because a connection such as that of `sqlite3` is bound to its thread. A
-    method that hangs does not keep the process alive.
+    method that hangs does not keep the process alive. Decimals are exact in that thread, and in each handler.
 
     Attributes:
         unfinished: The calls that run or wait for the thread, oldest first. A cancellation does not end a plain one.
@@ -50,6 +51,11 @@ class Caller:
         result = await asyncio.wrap_future(future)
         # A decorator may hide a coroutine in a plain function.
         return await self._awaited(call, result) if inspect.isawaitable(result) else result
+
+    async def handle(self, handler: Callable[..., Any], *args: object) -> Any:  # noqa: ANN401  # the user's
+        """Call a handler, and return its result."""
+        with exact_decimals():
+            return await self(handler, *args)
 
     async def _awaited(self, call: partial[Any], work: Awaitable[Any]) -> Any:  # noqa: ANN401  # the user's
         """Wait for a method. It fails like any other if it exits, or if something that it awaits is cancelled."""
@@ -81,10 +87,11 @@ def _ordinary(error: BaseException) -> Exception:
 
 
 def _work(calls: _Calls) -> None:
-    while (task := calls.get()) is not None:
-        run_into(*task)
-        # The reader may refer to its caller, whose end this thread waits for.
-        del task
+    with exact_decimals():
+        while (task := calls.get()) is not None:
+            run_into(*task)
+            # The reader may refer to its caller, whose end this thread waits for.
+            del task
 
 
 def run_into(future: Future[Any], call: Callable[[], object]) -> None:

@@ -120,7 +120,7 @@ class Pass:
         # fault: effects-of-a-failed-batch-stay
         sink.effects = []
         ends = []
-        with exact_decimals(sink._is_exact):
+        with exact_decimals():
             for handler, message, sink.delivery in self.calls(inputs):  # the sink is not iterated
                 handler(message, sink.delivery)
                 ends.append(len(sink.effects))

@@ -184,7 +184,7 @@ class _Flight:
                 break
             try:
                 async with asyncio.timeout(self._reader.timeout_s):
-                    return call.checked(await self._caller(handler, request, delivery))
+                    return call.checked(await self._caller.handle(handler, request, delivery))
             except StopReading:
                 raise
             except Exception as error:  # noqa: BLE001  # the handler is the user's

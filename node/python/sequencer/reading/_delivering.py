@@ -227,7 +227,7 @@ class Deliverer:
     async def _call_handlers(self, run: Pass, inputs: list[Input]) -> None:
         for handler, message, delivery in run.calls(inputs):
             async with asyncio.timeout(self._reader.timeout_s):
-                await self._call(handler, message, delivery)
+                await self._call.handle(handler, message, delivery)
 
     async def _blame(self, turn: Turn, failure: _Failed) -> None:
         """Narrow a failure down to one message, and name that if it keeps failing."""

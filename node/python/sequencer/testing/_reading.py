@@ -123,7 +123,7 @@ class TestedReader:
                 if self._calls:
                     await self._call_out(self._calls[delivery.schema_id], handler, message, delivery)
                 else:
-                    await self._call(handler, message, delivery)
+                    await self._call.handle(handler, message, delivery)
         new = run.after(item[:3])
         if isinstance(reader, Sink):
             await self._call(reader.commit, reader.effects, self._stored, new)
@@ -139,7 +139,7 @@ class TestedReader:
             and self._inputs[-1][TIMESTAMP_NS] < delivery.timestamp_ns + call.deadline_ns
         ):
             with contextlib.suppress(Retry, OSError):
-                results = [(call.checked(await self._call(handler, request, delivery)), at)] * 2
+                results = [(call.checked(await self._call.handle(handler, request, delivery)), at)] * 2
         if self._late is not None:
             self._late += results
         self._results += results if results and self._late is None else [(call.unknown_for(request), at)]

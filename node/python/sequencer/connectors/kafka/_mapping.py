@@ -5,6 +5,7 @@ The host limits each call in that thread. So a batch takes many short calls, and
 
 import functools
 import logging
+import re
 import time
 from collections import deque
 from collections.abc import Callable, Collection
@@ -12,6 +13,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from sequencer._decimals import describe_long_decimal
+from sequencer._native import DECIMAL_DIGITS_MAX
 from sequencer.connectors.kafka._marks import Mark, Run
 from sequencer.connectors.kafka._obstacles import Place, bad_record
 from sequencer.reader import StopReading
@@ -23,6 +26,9 @@ if TYPE_CHECKING:
 _LOG = logging.getLogger(__name__)
 _CALL_S: Final = 0.1
 """Time after which a call begins no further record."""
+_encode: Final = msgspec.msgpack.Encoder().encode
+_LONG_NUMBER: Final = re.compile(rb"[0-9.]{%d}" % (DECIMAL_DIGITS_MAX + 1))
+"""A decimal is text in a payload. This search is much faster than one through the fields."""
 
 
 class Outage(Exception):
@@ -86,12 +92,24 @@ class Mapper:
                         raise StopReading(
                             f"it has returned a {type(command).__name__}, not a message or None"
                         )
+                    _check_decimals(command)
                     commands.append(command)
                     run.offsets.append(offset)
             except Exception as failure:  # noqa: BLE001  # the mapping is the user's
                 return _blame(Place(*place), failure)
             run.end = offset + 1
         return None
+
+
+def _check_decimals(command: msgspec.Struct) -> None:
+    """A service would answer a decimal with too many digits by a notice, which no source reads."""
+    try:
+        payload = _encode(command)
+    except (msgspec.EncodeError, TypeError, ValueError, OverflowError, RecursionError):
+        # The session refuses this command.
+        return
+    if _LONG_NUMBER.search(payload) and (why := describe_long_decimal(command, type(command).__qualname__)):
+        raise StopReading(why)
 
 
 def _blame(place: Place, failure: Exception) -> Exception:

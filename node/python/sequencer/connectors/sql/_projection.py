@@ -62,7 +62,6 @@ class Projection(Sink[Effect]):
     config: ProjectionConfig
     start = "beginning"
     can_clear = True
-    _is_exact = True
     _normal_effects = normal_effects
 
     _database: Database | None = None
