@@ -4,6 +4,7 @@ import contextlib
 import sqlite3
 
 from sequencer.connectors.sql import Projection, Table
+from sequencer.monitoring import Check, Verdict, diagnose
 from sequencer.reader import Reader, handles
 from support.expected import expect
 from support.kafka.connectors import Received, Sent
@@ -130,3 +131,28 @@ def test_a_projection_stops_if_it_writes_other_rows_but_not_at_a_harmless_change
         scene.publish([Sent(7)])
         with scene.reader(Old, "report", database=f"sqlite:///{path}"):
             wait_for_rows(path, 2, 4, 6, 7)
+
+
+def test_doctor_names_a_file_with_the_rules_of_sqlite_until_its_rebuild(tmp_path):
+    class Released(Old):
+        portable = False
+
+    def notes():
+        found = diagnose(scene.cluster.connection, checks=[Check.READERS]).findings
+        return [one for one in found if one.code == "tables_not_portable"]
+
+    path = tmp_path / "report.db"
+    with running_scene(tmp_path / "cluster") as scene:
+        scene.allow(3701, 3702)
+        scene.publish([Sent(1)])
+        with scene.reader(Released, "report", database=f"sqlite:///{path}"):
+            wait_for_rows(path, 1)
+        assert not notes()
+        with scene.reader(Old, "report", database=f"sqlite:///{path}"):
+            problem = scene.problem("report", "tables_not_portable", "running")
+            (note,) = notes()
+            assert note.verdict is Verdict.NOTE and "reader rebuild report" in note.advice
+            scene.follow(problem, "rebuild", "--yes")
+            scene.publish([Sent(2)])
+            wait_for_rows(path, 1, 2)
+        assert not notes()

@@ -50,6 +50,15 @@ class ReaderHealth(Struct, frozen=True, kw_only=True):
     problem: Problem | None = None
     status: ReaderStatus
 
+    @property
+    def note(self) -> Problem | None:
+        """What a reader that runs has to say about its target, with steps; None for nothing."""
+        status = self.status
+        if status.state != "running" or not status.problem or status.is_retired:
+            return None
+        note = decode_problem(status.problem, "")
+        return replace(note, text=f"Reader {self.name}: {note.text}")
+
 
 def judge_readers(leader: NodeStatus) -> list[ReaderHealth]:
     """Judge all readers, in the order of their names. A node that does not lead has no evidence, and gives none."""

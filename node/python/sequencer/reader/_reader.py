@@ -7,6 +7,7 @@ from typing import Any, ClassVar, Final, Generic, Literal, TypeVar
 
 import msgspec
 
+from sequencer._problems import Problem
 from sequencer.reader._checkpoint import Checkpoint
 from sequencer.state_machine import MisuseError
 from sequencer.state_machine import handles as mark_handler
@@ -173,6 +174,8 @@ class Sink(Reader, Generic[Effect]):
     effects: list[Effect]
     delivery: Delivery
 
+    _target_note: Problem | None = None
+    """What the user should know of the target, although it works. The host reads this after its first commit."""
     _normal_effects: ClassVar[Callable[[Sequence[Any]], bytes] | None] = None
     """With this function, the host compares the effects of changed code; see `reading/_samples.py`."""
 

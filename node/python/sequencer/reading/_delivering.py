@@ -22,6 +22,7 @@ from msgspec.structs import replace
 
 from sequencer._problems import Problem, Step
 from sequencer._records._anchors import Anchor
+from sequencer._records._reader_problems import encode_problem
 from sequencer.client import Batch
 from sequencer.client.refusals import NotStoredError
 from sequencer.errors import SubscriptionEndedError, UndecodableError
@@ -127,6 +128,7 @@ class Deliverer:
         if sink is not None:
             async with asyncio.timeout(reader.timeout_s):
                 await self._call(sink.commit, [], stored, checkpoint, clear=clears)
+            turn._note = "" if sink._target_note is None else encode_problem(sink._target_note)
         is_first = not turn.facts.data or (stored is not None and stored.keys_from is None)
         turn.cursor, turn.data = Position(checkpoint.position), _for_log(checkpoint).to_text().encode()
         if is_first:

@@ -108,6 +108,8 @@ class Turn:
             self.waiting_ns = facts.waiting_ns
         self._inherited = decode_problem(self.problem, "").facts
         """Facts of the problem with which the previous turn has ended."""
+        self._note = ""
+        """A problem that does not hinder the work. The records have it while there is no other one."""
         self._work = Work()
         """The delivery that has begun and not succeeded."""
         self._has_new_remedy = False
@@ -302,8 +304,9 @@ class Turn:
         return age_s >= self.store_every_s
 
     def _progress(self) -> Progress:
+        problem = self._note if self.state == "running" else self.problem
         return Progress(
-            self.cursor, self.data, self.waiting_ns, self.state, self.problem, self.problem_at, self._obeyed
+            self.cursor, self.data, self.waiting_ns, self.state, problem, self.problem_at, self._obeyed
         )
 
     @staticmethod

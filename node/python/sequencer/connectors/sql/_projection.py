@@ -269,6 +269,18 @@ class Projection(Sink[Effect]):
     def _choose_rules(self, *, by_default: bool) -> None:
         if isinstance(self._database, Sqlite):
             self._database.is_portable = by_default if self.portable is None else self.portable
+            self._target_note = self._own_rules() if self.portable is None and not by_default else None
+
+    def _own_rules(self) -> Problem:
+        text = (
+            "Its tables keep SQLite's own rules, so rows may differ from those in PostgreSQL: for example, a division "
+            "by zero stores NULL."
+        )
+        steps = (
+            Step("To fill them again by the shared rules", "reader rebuild", (self.name,)),
+            Step("To keep these rules, set `portable = False`."),
+        )
+        return Problem("tables_not_portable", text, {}, steps)
 
     def _declaration(self, table: Table) -> str:
         """In SQLite, the rules belong to the form of a table, because they change the rows."""

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from sequencer.monitoring.doctor._findings import Finding, Verdict, listed
+from sequencer.monitoring.doctor._findings import Finding, Verdict, advised, listed
 from sequencer.monitoring.doctor._observations import NO_LEADER_STATUS, NO_STATUS, Observations
 from sequencer.performance.values import OK, VerdictKind
 
@@ -18,6 +18,8 @@ def judge_reader_health(seen: Observations) -> Iterator[Finding]:
     if well := [one.name for one in readers if one.state == OK]:
         yield Finding(Verdict.OK, "readers_keep_up", f"These readers keep up: {listed(well)}.")
     for one in readers:
+        if (note := one.note) is not None:
+            yield advised(Verdict.NOTE, note.code, note.text, note.steps, options=seen.options)
         if (found := one.verdict) is not None:
             mild = Verdict.NOTE if found.kind == VerdictKind.READER_OFF else Verdict.WARNING
             yield Finding(
