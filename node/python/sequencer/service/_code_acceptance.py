@@ -11,7 +11,8 @@ behind those, so at the end of the log:
 5. Without a fresh digest, a message that only this code handles must lie in front of the newest one.
 6. An unknown build must have kept the methods with `@migrates`, as long as a replica without a snapshot needs them.
 7. An unknown build that computes the first state of a later epoch itself needs a digest of that epoch.
-8. If a running replica has given a digest, both must answer its recent queries alike: see `_query_check`.
+8. If a running replica has given a digest, both must answer its recent queries alike: see `_query_check`. If it gives
+   no answers, the replica requests a marker again, and waits for as long as the other one runs.
 9. The log names the build, and the replica answers from there on: see `_build_record`.
 
 Invariant: code is accepted only if it has computed all that the log has of its epoch, and has matched a fresh digest if
@@ -96,8 +97,12 @@ class CodeAcceptance:
         self._has_run = self._is_heard = self._has_given_up = self._has_read_saved = False
         self._markers = self._term = 0
         self._asked_s = self._due_s = -math.inf
-        self.trouble = ""
+        self._output_trouble = ""
+
+    @property
+    def trouble(self) -> str:
         """What the check waits for, with the next step, if that may last; otherwise empty."""
+        return self._output_trouble or ("" if self._has_given_up else self._queries.trouble)
 
     def read(self, frames: bytes, at: Position) -> None:
         """Note what other replicas have sent in a part of the log."""
@@ -147,7 +152,11 @@ class CodeAcceptance:
             return
         if needs_proof:
             self._note_marker(now_s)
-            if not self._has_matched() and (self._awaits_digest(now_s, term) or self._repeats_check()):
+            has_matched = self._has_matched()
+            is_in_doubt = bool(self._queries.trouble) and not self._has_fresh_digest
+            if (is_in_doubt or not has_matched) and self._awaits_digest(now_s, term):
+                return
+            if not has_matched and self._repeats_check():
                 return
             self._check_first_state()
             if self._looks_for_gained() or self._lacks_outputs() or self._compares_queries(now_s, term):
@@ -226,11 +235,16 @@ class CodeAcceptance:
         follower = self._follower
         if not self._has_fresh_digest or follower.stage is not Stage.APPLYING or follower.kernel.stopped:
             return False
+        failures = self._queries.failures
         try:
-            return self._queries.is_pending(now_s, term)
+            is_pending = self._queries.is_pending(now_s, term)
         except DivergenceError:
             self._snapshots.drop_unchecked()
             raise
+        if self._queries.failures > failures:
+            # Only silence at another marker shows that the other replica has ended.
+            self._fresh_from, self._has_given_up, self._markers, self._due_s = None, False, 0, -math.inf
+        return is_pending
 
     def _looks_for_gained(self) -> bool:
         """Read the log again for the messages that only this code handles, once; return False if that is not needed.
@@ -260,16 +274,16 @@ class CodeAcceptance:
         is_short = extent.has_skipped or (extent.start <= follower.origin and follower.kernel.stopped is None)
         is_live = extent.has_skipped or (self._fresh_from is not None and not self._has_given_up)
         needed = extent.left_out if is_live else min(1, extent.left_out)
-        was_waiting, self.trouble = bool(self.trouble), ""
+        was_waiting, self._output_trouble = bool(self._output_trouble), ""
         if is_short and extent.compared < needed and follower.start.is_unknown(self._snapshots.build):
-            self.trouble = (
+            self._output_trouble = (
                 f"This code cannot be compared with the log before position {extent.start}, so it waits until the "
                 f"code that has answered last has sent {needed} output{'s' * (needed > 1)} behind it. "
                 "If the service has no traffic, promote this code as a higher version."
             )
             if not was_waiting:
-                _LOG.warning("%s", self.trouble)
-        return bool(self.trouble)
+                _LOG.warning("%s", self._output_trouble)
+        return bool(self._output_trouble)
 
     def _is_named(self, now_s: float, term: int) -> bool:
         """Let the log name the build. A version whose epoch is not open yet answers nothing, and names it later."""
@@ -325,7 +339,9 @@ class CodeAcceptance:
             self._term, self._markers, self._due_s = term, 0, -math.inf
         if term == 0 or now_s < self._due_s:
             return True
-        if self._markers > 0 and (not self._is_heard or self._markers == _MARKERS_MAX):
+        # A replica that owes answers has shown that it can report a digest.
+        is_in_vain = self._markers == _MARKERS_MAX and not self._queries.trouble
+        if self._markers > 0 and (not self._is_heard or is_in_vain):
             self._has_given_up = True
             _LOG.warning("no other replica reports a digest, so only the log can check the changed code")
             return False
@@ -333,7 +349,7 @@ class CodeAcceptance:
         self._requests.request_marker()
         self._fresh_from = self._fresh_from or kernel.position
         self._asked_at, self._asked_s, self._due_s = kernel.position, now_s, now_s + _MARKER_S_MAX
-        self._markers, self._is_heard = self._markers + 1, False
+        self._markers, self._is_heard = min(self._markers + 1, _MARKERS_MAX), False
         return True
 
     def _read_saved(self) -> None:

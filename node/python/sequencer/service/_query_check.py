@@ -6,8 +6,9 @@
    front of the new request. A running replica keeps its sample for a while, so the second export has the same queries.
 3. It repeats that until it has answered all queries of one export at that export's position.
 
-Invariant: two answers are compared only if they come from the same position. As for digests, silence refuses nothing:
-the running replica may have just ended, or be of a release that exports no answers.
+Invariant: two answers are compared only if they come from the same position. An attempt without a result passes
+nothing: `_code_acceptance` then finds out whether the other replica still runs. Only a release or a cluster that cannot
+export answers ends the check without a comparison.
 """
 
 import logging
@@ -31,6 +32,10 @@ from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
 _PATIENCE_S: Final = 4.0
+_PATIENCE_S_MAX: Final = 16.0
+"""The patience doubles with each failed attempt, because the next one costs all replicas a snapshot."""
+_OLD_CLUSTER: Final = ("not_finalized", "reserved_kind")
+_SILENT: Final = "none has answered them in time"
 _AGAIN_S: Final = 0.05
 _REPEATED_S: Final = 0.5
 _ROUNDS_MAX: Final = 12
@@ -54,6 +59,10 @@ class QueryCheck:
 
     Args:
         kernel: Returns the present kernel.
+
+    Attributes:
+        failures: Number of attempts that have had no result.
+        trouble: Why the last one had none, with the next step; empty before that, and after the comparison.
     """
 
     def __init__(
@@ -72,6 +81,8 @@ class QueryCheck:
         self._rounds = 0
         self._ask_s, self._give_up_s = -math.inf, math.inf
         self._is_done = False
+        self._patience_s, self._why = _PATIENCE_S, _SILENT
+        self.failures, self.trouble = 0, ""
 
     def read(self, frames: bytes, at: Position) -> None:
         """Take a part of the log, before the kernel gets it."""
@@ -99,26 +110,29 @@ class QueryCheck:
             return False
         while self._arrived and not self._is_done:
             self._compare(self._arrived.pop(0))
-            self._ask_s, self._give_up_s = now_s, math.inf
+            self._ask_s, self._give_up_s = now_s, now_s + self._patience_s
         if self._is_done:
+            self.trouble = ""
             return False
         if term == 0:
             # An election loses requests, and silences all replicas.
-            self._ask_s, self._give_up_s = now_s, math.inf
-        elif now_s >= self._give_up_s or (now_s >= self._ask_s and self._rounds == _ROUNDS_MAX):
-            self._end("no running replica has answered them in time")
-        elif now_s >= self._ask_s:
+            self._rounds, self._ask_s, self._give_up_s = 0, now_s, math.inf
+        elif now_s >= self._give_up_s:
+            self._fail()
+        elif now_s >= self._ask_s and self._rounds < _ROUNDS_MAX:
             version = LogVersion.read(kernel.epoch_version).version
             self._wanted = ExportWanted(purpose=ExportPurpose.SAMPLES, version=version)
-            self._rounds, self._ask_s, self._give_up_s = self._rounds + 1, math.inf, now_s + _PATIENCE_S
+            self._rounds, self._ask_s, self._give_up_s = self._rounds + 1, math.inf, now_s + self._patience_s
             send_record(self._request, self._settings, self._wanted)
-        return not self._is_done
+        return True
 
     def _on_reply(self, reply: Reply, now_s: float) -> None:
         if reply.get("is_retryable"):
             self._rounds, self._ask_s, self._give_up_s = self._rounds - 1, now_s + _AGAIN_S, math.inf
-        elif "refusal" in reply:
+        elif reply.get("refusal") in _OLD_CLUSTER:
             self._end(reply["message"])
+        elif "refusal" in reply:
+            self._why = reply["message"]
         elif reply.get("outcome") != "admitted":
             # The request of another build stands for this one, and may lie in log that was read before.
             self._ask_s = now_s + _REPEATED_S
@@ -127,7 +141,7 @@ class QueryCheck:
         try:
             samples = read_export(export.load()).queries
         except SequencerError as error:
-            self._end(str(error))
+            self._why = str(error)
             return
         if samples and not any(one.answer or one.rejection for one in samples):
             self._end("the running replica has an earlier release")
@@ -140,6 +154,17 @@ class QueryCheck:
             if one.query in own and own[one.query].answer != one.answer:
                 raise self._error(own[one.query], one, Position(export.record.position))
         self._is_done = all(one.query in own for one in answered)
+
+    def _fail(self) -> None:
+        self.failures += 1
+        self.trouble = (
+            f"This code waits until it has compared recent queries with a running replica: {self._why.rstrip('.')}. "
+            "Look at the log and the lag of that replica, or promote this code as a higher version."
+        )
+        _LOG.warning("%s", self.trouble)
+        self._known, self._own, self._why = {}, {}, _SILENT
+        self._rounds, self._ask_s, self._give_up_s = 0, -math.inf, math.inf
+        self._patience_s = min(2 * self._patience_s, _PATIENCE_S_MAX)
 
     def _end(self, why: str) -> None:
         self._is_done = True
