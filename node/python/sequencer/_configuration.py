@@ -35,7 +35,7 @@ class Configuration:
 
     Args:
         place: What errors call a table.
-        is_lenient: Only warn of an unknown field, and of a gap within a longer text. Released gateways accept both.
+        is_lenient: Only warn of a gap within a longer text, which may be a template of a gateway.
 
     Attributes:
         tree: The settings. A variable without a value stays as it is written.
@@ -111,14 +111,9 @@ class Configuration:
         """Return `tree` as a struct, or raise a `ConfigError`. Only `load` hides values and checks variables."""
         try:
             config = _convert(self.tree, config_type)
+            check_nothing_ignored(self.tree, config)
         except (msgspec.MsgspecError, ValueError) as error:
             raise self._error(error) from None
-        try:
-            check_nothing_ignored(self.tree, config)
-        except msgspec.ValidationError as error:
-            if not self._is_lenient:
-                raise self._error(error) from None
-            _LOG.warning("%s has a setting that is ignored: %s.", self._place, error)
         return config
 
     def _error(self, why: object) -> ConfigError:

@@ -5,7 +5,7 @@ import pytest
 from exchange.ws.config import WsConfig, token_hash
 from sequencer.errors import ConfigError
 from sequencer.gateway.loader import read_config
-from support.expected import expect, expect_error
+from support.expected import expect_error
 
 HASH = token_hash("word")
 
@@ -37,7 +37,7 @@ def test_a_number_that_python_does_not_convert_is_refused(tmp_path):
         read(tmp_path, "port = " + 5000 * "9")
 
 
-def test_a_setting_that_the_class_ignores_causes_a_warning(tmp_path, caplog):
+def test_a_setting_that_the_class_would_ignore_is_refused(tmp_path):
     class Limits(msgspec.Struct):
         daily: int = 0
 
@@ -45,6 +45,5 @@ def test_a_setting_that_the_class_ignores_causes_a_warning(tmp_path, caplog):
         limits: Limits
 
     assert read(tmp_path, "[limits]\ndaily = 5", Config) == Config(Limits(5))
-    assert not caplog.records
-    assert read(tmp_path, "[limits]\ndayly = 5", Config) == Config(Limits(0))
-    expect("\n".join(caplog.messages))
+    with expect_error(ConfigError):
+        read(tmp_path, "[limits]\ndayly = 5", Config)

@@ -39,7 +39,7 @@ def load_gateway(name: str, config: Source | None) -> Gateway:
 
 
 def read_config(path: Path, config_type: type[msgspec.Struct]) -> msgspec.Struct:
-    """Read a configuration. An unknown field causes a warning, unless the struct forbids it.
+    """Read a configuration.
 
     Raises:
         ConfigError: The file cannot be read or does not match the struct, or a variable is not set.
