@@ -94,7 +94,9 @@ def test_a_build_with_another_answer_ends(bank, machine):
 
 
 def test_a_replica_of_an_earlier_release_holds_no_build_back(bank, monkeypatch):
-    monkeypatch.setattr(Exporter, "_answered", lambda _, __, recent: [SampledQuery(one, None) for one in recent])
+    monkeypatch.setattr(
+        Exporter, "_answered", lambda _, __, recent: [SampledQuery(one, None) for one in recent]
+    )
     assert outcome(bank, SameQuoting, 12) is None
     assert len(bank.records(ExportWanted)) == 1
 

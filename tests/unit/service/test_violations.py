@@ -4,12 +4,16 @@ Input: deposits that create or remove a cent, consents, switches and restarts. C
 log, and the status. The node, hosts, kernels and files are real.
 """
 
+import dataclasses
+import errno
+import os
 import random
 
 import pytest
 from sequencer._problems import problem_of
 from sequencer._records._switch_records import Converted, InvariantsChecked, ViolationAccepted, Withdrawal
 from sequencer.errors import FailedError
+from sequencer.monitoring import Check, Verdict, diagnose
 from sequencer.replay import ClusterLog, Replayer
 from sequencer.service import Mode
 from sequencer.state_machine import StateMachine, handles, invariant, migrates, on_timer
@@ -174,6 +178,30 @@ def test_a_violation_by_a_timer_is_found_without_another_input(make_bank):
     # Any frame fires the timer, and this one is no input.
     bank.append(Withdrawal(version=9, is_withdrawn=True))
     assert wait_for_halt(bank).names == (ADDS_UP,)
+
+
+@pytest.mark.parametrize("can_fork", [False, True])
+def test_a_check_without_a_result_is_unknown_to_doctor_until_one_succeeds(make_bank, monkeypatch, can_fork):
+    def fork(real=os.fork):
+        if not can_fork:
+            raise OSError(errno.ENOMEM, "no memory")
+        if (process := real()) == 0:
+            os._exit(1)
+        os.waitid(os.P_PID, process, os.WEXITED | os.WNOWAIT)
+        return process
+
+    bank, till = make_bank()
+    admin, watch = admin_of(bank)[0], bank.replicas[10].host.invariants
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "fork", fork)
+        patch.setattr(watch, "_environment", dataclasses.replace(watch._environment, forks=True))
+        bank.deposit(1)
+        bank.cluster.run_until(lambda: codes(till))
+        found = diagnose(admin.connection, checks=[Check.SERVICES], environment=admin.environment)
+    verdicts = {one.code: one.verdict for one in found.findings}
+    assert verdicts["invariants_unchecked"] is Verdict.UNKNOWN and not found.is_healthy
+    bank.cluster.run(65)
+    assert not codes(till)
 
 
 def test_an_older_epoch_goes_on_with_a_finding(make_bank):

@@ -19,7 +19,9 @@ class ReaderStatus(Struct, frozen=True, kw_only=True):
     state: Annotated[
         str, Meta(description="`running`, `retrying` or `stopped`, according to its newest report.")
     ] = "running"
-    problem: Annotated[str, Meta(description="Reason why it retries or has stopped; while it runs, a note.")] = ""
+    problem: Annotated[
+        str, Meta(description="Reason why it retries or has stopped; while it runs, a note.")
+    ] = ""
     problem_at: Annotated[int, Meta(description="Position of the message with the problem; 0 for none.")] = 0
     waiting_ns: Annotated[
         int, Meta(description="Time of the oldest message that it had seen and not finished; 0 for none.")

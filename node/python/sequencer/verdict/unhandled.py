@@ -77,6 +77,7 @@ def find_warnings(service: ServiceStatus) -> list[Problem]:
         _describe(service, (one.dropped for one in (*active, *earlier)), code="inputs_dropped"),
         _describe(service, (one.unhandled for one in active), code="inputs_unhandled"),
         _describe_violated(service, active),
+        _describe_unchecked(service, active),
         _describe_rules(service),
         find_waiting_code(service),
     ]
@@ -175,6 +176,23 @@ def _describe_violated(service: ServiceStatus, active: Iterable[ReplicaReport]) 
         Step("Correct the code first, and then the state, with messages or in a migration."),
     )
     return Problem("invariant_violated", text, {"service": service.name, "invariants": names}, steps)
+
+
+def _describe_unchecked(service: ServiceStatus, active: Iterable[ReplicaReport]) -> Problem | None:
+    replicas = [one.replica for one in active if one.halted_at is None and one.has_unchecked_invariants]
+    if not replicas:
+        return None
+    text = (
+        f"It is unknown whether the invariants of service {service.name} hold: the last check has given no result in "
+        f"replica {', '.join(map(str, replicas))}."
+    )
+    steps = (
+        Step(
+            "Look at the log of the replica. A check needs memory for a copy of the process; it is repeated by itself."
+        ),
+        Step("To check the invariants elsewhere", "replay", (service.name,)),
+    )
+    return Problem("invariants_unchecked", text, {"service": service.name, "replicas": replicas}, steps)
 
 
 def _describe_rules(service: ServiceStatus) -> Problem | None:

@@ -15,6 +15,7 @@ REMEDIED: Final = frozenset({"replica_trouble", *CODES.values()})
 _VERDICTS: Final = {
     "inputs_dropped": Verdict.FAILED,
     "invariant_violated": Verdict.FAILED,
+    "invariants_unchecked": Verdict.UNKNOWN,
     # A sender that has a notice knows what to do, and a service that is not strict may never drop a message.
     "inputs_unhandled": Verdict.NOTE,
     "not_strict": Verdict.NOTE,
