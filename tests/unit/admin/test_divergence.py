@@ -8,6 +8,7 @@ Checked: each deposit has one answer, and the balance is that of the rules of ea
 import itertools
 import json
 import re
+import shutil
 from dataclasses import replace
 
 import msgspec
@@ -15,8 +16,9 @@ import pytest
 from sequencer._problems import problem_of
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import FailedError
-from sequencer.service import Mode
+from sequencer.service import Host, Mode
 from sequencer.service._divergence import DivergenceError
+from sequencer.service._majority import Majority
 from sequencer.state_machine import Context, handles
 from sequencer.types import FrameKind
 from sequencer.verdict.service_facts import DISPUTED_ANSWERS
@@ -126,6 +128,93 @@ def test_the_fastest_replica_does_not_go_on_without_a_known_majority(desk, repli
     assert desk.deposit(100) == 93
     desk.start(FreeTill, 2, 9, settings={"replicas": 1})
     assert DISPUTED_ANSWERS in desk.follow(steps(desk)["service canary promote"])
+    assert desk.deposit(100) == 300
+
+
+def start_three(desk, **settings):
+    """Return the replicas 1 to 3, which have a balance of 100."""
+    desk.settings = {"replicas": 3} | settings
+    hosts = [desk.start(FreeTill, 1, number, may_fail=True, standby=False) for number in (1, 2, 3)]
+    assert desk.deposit(100) == 100
+    return hosts
+
+
+def answer_first(desk, slow, request):
+    """Let the other replicas handle a request before a slow one sees it, and wait for the end of that one."""
+    desk.programs[slow].is_paused = True
+    request()
+    desk.cluster.run(0.3)
+    desk.programs[slow].is_paused = False
+    desk.cluster.run_until(lambda: desk.programs[slow].error)
+    desk.stop(slow)
+
+
+def test_a_faulty_fastest_replica_halts_while_the_third_is_down(desk):
+    wrong, _, _ = start_three(desk)
+    desk.stop(3)
+    wrong.kernel.machine(FreeTill).cents -= 7
+    answer_first(desk, 2, lambda: desk.bank.deposit(100))
+    assert desk.deposit(100) == 193
+    desk.cluster.run_until(lambda: wrong.mode is Mode.CONTRADICTING)
+    assert desk.start(FreeTill, 1, 3, standby=False).mode is Mode.CONTRADICTING
+    assert desk.deposit(100) == 193
+    desk.start(FreeTill, 2, 9, settings={"replicas": 1})
+    assert DISPUTED_ANSWERS in desk.follow(steps(desk)["service canary promote"])
+    assert (desk.deposit(100), answers(desk)) == (500, (5, 5))
+
+
+@pytest.mark.parametrize("is_released", [False, True])
+def test_two_of_three_that_agree_go_on_also_through_a_rolling_restart(desk, monkeypatch, is_released):
+    hosts = start_three(desk)
+    if is_released:
+        # The reports of release 0.4.0 lack this field.
+        monkeypatch.setattr(Host, "outvotes", property(lambda host: None))
+        monkeypatch.setattr(Majority, "has_outvoted", outvoted_in(3))
+    hosts[1].kernel.machine(FreeTill).cents -= 7
+    answer_first(desk, 2, lambda: desk.bank.deposit(100))
+    assert (desk.deposit(100), hosts[0].mode) == (300, Mode.RUNNING)
+    for number, balance in ((3, 400), (1, 500)):
+        desk.stop(number)
+        assert desk.deposit(50) == balance - 50
+        assert desk.start(FreeTill, 1, number, standby=False).mode is Mode.RUNNING
+        assert desk.deposit(50) == balance
+    assert answers(desk) == (7, 7)
+
+
+def outvoted_in(replica):
+    """Return a `Majority.has_outvoted` with which one replica assumes the majority, as in release 0.4.0."""
+    own = Majority.has_outvoted
+    return lambda self, reported: self._settings.replica == replica or own(self, reported)
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_the_service_continues_when_the_advised_third_replica_agrees(desk, is_lost):
+    right, wrong, _ = start_three(desk)
+    desk.stop(3)
+    wrong.kernel.machine(FreeTill).cents -= 7
+    answer_first(desk, 2, lambda: desk.bank.deposit(100))
+    assert desk.deposit(100) == 200
+    desk.cluster.run_until(lambda: right.mode is Mode.RECOMPUTED)
+    words = desk.service.health().problem.steps[0].arguments
+    number, replicas = (int(words[words.index(flag) + 1]) for flag in ("--replica", "--replicas"))
+    desk.start(FreeTill, 1, number + 10 if is_lost else 3, settings={"replicas": replicas}, standby=False)
+    assert (desk.deposit(100), answers(desk), right.mode) == (400, (4, 4), Mode.RUNNING)
+    assert not any(one.halted_at for one in desk.service.status().connected)
+
+
+@pytest.mark.parametrize("number", [2, 4], ids=["the one that has reported", "another one"])
+def test_a_copy_of_the_disputed_state_from_a_store_is_no_second_opinion(desk, tmp_path, number):
+    wrong, _, _ = start_three(desk, stores=(str(tmp_path / "store"),))
+    desk.stop(3)
+    wrong.kernel.machine(FreeTill).cents -= 7
+    answer_first(desk, 2, desk.bank.mark)
+    shutil.rmtree(tmp_path / "2")
+    copy = desk.start(FreeTill, 1, number, standby=False)
+    assert copy.snapshots.copied_at > 0 or copy.is_disputed
+    assert desk.deposit(100) == 100
+    desk.cluster.run_until(lambda: (wrong.mode, copy.mode) == (Mode.RECOMPUTED, Mode.RECOMPUTED))
+    desk.start(FreeTill, 2, 9, settings={"replicas": 1})
+    desk.follow(steps(desk)["service canary promote"])
     assert desk.deposit(100) == 300
 
 

@@ -190,12 +190,13 @@ def test_reports_of_an_epoch_before_stop_nobody(world: World, at_once: int) -> N
         world.promote(2)
         world.run(host)
     with world.echo(2, version=2, replicas=3) as host:
-        world.send(2)
+        cause = world.send(2)
         world.run(host)
-        # One of three replicas is not half of them; reports of earlier epochs do not count.
-        world.report(3, world.log.end, epoch=2)
+        # Two of three replicas outvote the third; reports of earlier epochs do not count.
+        world.report(3, cause, epoch=2)
         world.send(3)
-        world.run(host)
+        with world.echo(4, version=2, replicas=3) as other:
+            world.run(host, other, seconds=3)
         world.assert_answered(1, 2, 3)
         world.report(4, world.log.end, epoch=2)
         world.send(4)

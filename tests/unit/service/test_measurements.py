@@ -94,28 +94,16 @@ def report(replica: int, what: Diverged = Diverged.OUTPUT) -> Divergence:
 
 
 @pytest.mark.parametrize(
-    ("replicas", "reporters", "halts"),
+    ("reporters", "halts"),
     [
-        (0, [2], True),
-        (2, [], False),
-        (2, [2], True),
-        (3, [2], False),
-        (3, [2, 3], True),
-        (4, [2], False),
-        (4, [2, 3], True),
-        (5, [2, 3], False),
-        (2, [1], False),
-        (0, [1], False),
-        (1, [2], True),
-        # The extra replica of a rolling restart has the number 63.
-        (2, [63], True),
-        (3, [2, 63], True),
+        ([], False),
+        ([1], False),
+        ([2], True),
+        ([1, 2], True),
     ],
 )
-def test_a_service_halts_when_half_of_its_replicas_differ_from_the_log(
-    replicas: int, reporters: list[int], halts: bool
-) -> None:
-    error = halt_error({number: report(number) for number in reporters}, replica=1, replicas=replicas)
+def test_only_the_reports_of_other_replicas_halt_a_replica(reporters: list[int], halts: bool) -> None:
+    error = halt_error({number: report(number) for number in reporters}, replica=1, replicas=2)
     assert (error is not None) == halts
     if error is not None:
         assert (error.position, error.expected, error.actual) == (800, 3, 4)

@@ -304,6 +304,11 @@ def _describe_divergence(service: ServiceStatus, active: list[ConnectedReplica],
         is_lossy = modes == {"contradicting"}
         why += " No replica computes the answers in the log again, so a switch needs consent." * is_lossy
         remedies = _other_versions(service, " --may-lose" * is_lossy)
+        count = max((one.report.replicas for one in replicas if one.is_active and one.report), default=0)
+        if 2 * len(service.diverged) < count:
+            why += f" The service continues once more than half of its {count} replicas agree with the log."
+            case = "Start the replicas that are down, or replace a lost one"
+            remedies.insert(0, _run(service, case, runner, free, f" --replicas {count}"))
     elif not is_up and isinstance(service, ServiceView) and service.cluster_version >= SWITCH_CLUSTER_VERSION:
         case = "To hand the state to other code, first start one with unchanged code"
         remedies = [_run(service, case, runner, free, f" --replicas {len(service.diverged)}")]

@@ -1,4 +1,4 @@
-"""An epoch in which half of the replicas have diverged, and the state with which another version can continue it.
+"""An epoch with a divergence that no majority outvotes, and the state with which another version can continue it.
 
 No state in memory can be trusted then, and no snapshot that only one replica has seen. So the replica computes the
 state again, with the code of the epoch:

@@ -1,10 +1,9 @@
 """Decides which replicas stop when their outputs or digests differ.
 
 1. A replica whose output or digest differs from the log reports this in the log, sends nothing more, and stops.
-2. The other replicas continue only while more than half of the configured number have not reported in the current
-   epoch: then the log contains the outputs of the majority. Otherwise the correct output is unknown, so all replicas of
-   the active version stop. Of two replicas, or of an unknown number, one report is enough. An extra replica, as in a
-   rolling restart, can add a report, but never adds to the majority.
+2. The other replicas continue only once more than half of the configured number are known to agree with the log: see
+   `_majority`. Otherwise the correct output is unknown, so all replicas of the active version stop. Two replicas, or an
+   unknown number, have no majority against a report.
 3. Reports are part of the state, so a restarted replica stops again. They count only in their own epoch: the service
    continues with the next one, whose version an operator has chosen. So a replica reads the whole log before it stops,
    and sends nothing in the meantime.
@@ -103,15 +102,15 @@ def _what(divergence: Divergence) -> str:
 def halt_error(
     reported: Mapping[int, Divergence], *, replica: int | None, replicas: int
 ) -> DivergenceError | None:
-    """Return the error with which the service halts, if too many other replicas have reported a difference.
+    """Return the error with which the service halts, unless a majority outvotes these reports; None for none.
 
     Args:
         reported: Reports of the current epoch, by replica.
         replica: Number of this replica, whose own report alone does not halt it; None if it does.
-        replicas: Number of replicas; 0 if it is not configured, and then one report is enough.
+        replicas: Number of replicas, for the text; 0 if it is not configured.
     """
     others = [one for number, one in reported.items() if number != replica]
-    if not others or _has_majority(reported, replicas):
+    if not others:
         return None
     first = min(others, key=lambda one: (one.cause, one.replica))
     names = ", ".join(map(str, sorted(reported)))
@@ -127,20 +126,16 @@ def halt_error(
 
 
 def first_doubt(reported: Mapping[int, Divergence], *, replicas: int) -> int:
-    """Return the position of the first output in an epoch that may be wrong; `NOWHERE` if the majority agrees.
+    """Return the position of the first output in an epoch that may be wrong; `NOWHERE` if most have not reported.
 
     Args:
         reported: Reports of one epoch, by replica.
         replicas: Number of replicas; 0 if it is not configured, and then one report is enough.
     """
-    if not reported or _has_majority(reported, replicas):
+    if not reported or 2 * len(reported) < replicas:
         return NOWHERE
     # A report about an output has its position. A wrong digest may be as old as the state.
     return min(one.cause if one.what is Diverged.OUTPUT else 0 for one in reported.values())
-
-
-def _has_majority(reported: Mapping[int, Divergence], replicas: int) -> bool:
-    return 2 * len(reported) < replicas
 
 
 def read_report(item: Input) -> Divergence:

@@ -75,7 +75,7 @@ class Duties:
         follower, reader = self._follower, host.reader
         follower.way.turn(now_s, is_current=reader.has_read_all and host.term > 0)
         self._past.turn(now_s, reader.commit)
-        self._recovery.turn()
+        self._recovery.turn(now_s)
         host.watch.turn(now_s)
         mode = host.mode
         self.declare(now_s)

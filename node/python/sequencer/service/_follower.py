@@ -8,7 +8,7 @@ replica reads the log again from that position: from a node, or after a short sw
 """
 
 import logging
-from collections.abc import Callable, Set
+from collections.abc import Callable, Mapping, Set
 from typing import Final, NamedTuple, TypeAlias
 
 from sequencer import _native
@@ -17,8 +17,10 @@ from sequencer._records._bodies import NO_SERVICE
 from sequencer._records._switch_records import Base
 from sequencer.service._check_extent import CheckExtent
 from sequencer.service._dispute import Dispute
+from sequencer.service._divergence import DivergenceError, halt_error
 from sequencer.service._leader._leader_requests import LeaderRequests
 from sequencer.service._log_reader import LogReader
+from sequencer.service._majority import Majority
 from sequencer.service._mode import Mode, Stage, mode_of
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._output_limits import OutputLimits
@@ -32,7 +34,7 @@ from sequencer.service._stops import StopResolver
 from sequencer.service._switching._epoch_takeover import EpochTakeover, Restart
 from sequencer.service._violations import Violations
 from sequencer.service._wayfinder import Wayfinder
-from sequencer.state_machine import HandoverError, Kernel, MisuseError, StoppedError
+from sequencer.state_machine import Diverged, Divergence, HandoverError, Kernel, MisuseError, StoppedError
 from sequencer.state_machine.inputs import AT, KIND, PAYLOAD, SOURCE_ID
 from sequencer.types import FrameKind, Position
 
@@ -75,6 +77,7 @@ class Follower:
         front: State in front of the last stop that `source` was asked about.
         extent: The log that the check of changed code has covered.
         dispute: The divergence because of which the kernel computes the state again; None for none.
+        majority: Whether the other replicas outvote the divergence reports.
         read_to: End of the applied records; for a standby, end of the records read.
         inputs: Number of inputs applied so far.
         violations: Reports of violated invariants, which it must get before their frames.
@@ -106,6 +109,7 @@ class Follower:
         self._retraced: StoppedError | None = None
         self.front: Front | None = None
         self.dispute: Dispute | None = None
+        self.majority = Majority(requests.leader, settings)
         self._version = (0, 0)
         self._skips: frozenset[int] = frozenset()
         self.start = start
@@ -125,8 +129,28 @@ class Follower:
         """What the replica may do; thread-safe."""
         if (dispute := self.dispute) is not None and self.stage.has_state:
             return dispute.mode(self.kernel, self.ahead)
-        is_code_new, replicas = self._snapshots.code.is_new, self._settings.replicas
-        return mode_of(self.kernel, is_code_new=is_code_new, replicas=replicas, stage=self.stage)
+        kernel, is_code_new = self.kernel, self._snapshots.code.is_new
+        halts = bool(reported := kernel.reported) and self.halt_for(reported) is not None
+        return mode_of(kernel, is_code_new=is_code_new, halts=halts, stage=self.stage)
+
+    def halt_for(
+        self, reported: Mapping[int, Divergence], *, differs_again: bool = False
+    ) -> DivergenceError | None:
+        """Return the error with which divergence reports halt this replica; None if it may continue.
+
+        Its own report alone does not halt it, once it has computed that place again and agrees with the log.
+        """
+        if self.majority.has_outvoted(reported):
+            return None
+        own = reported.get(self._settings.replica)
+        excused = None if own is None or differs_again or not self.computes_itself(own) else own.replica
+        return halt_error(reported, replica=excused, replicas=self._settings.replicas)
+
+    def computes_itself(self, report: Divergence) -> bool:
+        """Return whether the kernel's state was copied from no other replica that had passed this difference."""
+        copied_at = max(self.origin, self._snapshots.copied_at)
+        # The state at a position contains no effect of the input there, but it is the state of the digest there.
+        return copied_at <= report.cause if report.what is Diverged.OUTPUT else copied_at < report.cause
 
     @property
     def halt(self) -> StoppedError | None:
@@ -284,7 +308,9 @@ class Follower:
         if self.stage in _KERNEL_RUNS and self.kernel.stopped is None:
             self.stage = Stage.HOLDING
             if self.kernel.is_in_charge:
-                self.ahead = ReadAhead(self.kernel, self._settings, is_disputed=self.dispute is not None)
+                self.ahead = ReadAhead(
+                    self.kernel, self._settings, self.halt_for, is_disputed=self.dispute is not None
+                )
 
     def resume(self) -> None:
         """Let a kernel go on after `hold`."""
@@ -396,7 +422,7 @@ class Follower:
         self.stage, self._retraced = Stage.APPLYING, None
         self.stops.begin(kernel)
         if kernel.is_in_charge and not isinstance(kernel.stopped, HandoverError):
-            self.ahead = ReadAhead(kernel, self._settings)
+            self.ahead = ReadAhead(kernel, self._settings, self.halt_for)
 
     def _recompute(self, dispute: Dispute, frames: bytes, at: Position) -> None:
         """Apply the log up to the limit of a dispute, and read ahead from there."""

@@ -7,7 +7,7 @@ CHECKING <--> CHECK_STOPPED      unchecked code stops at an input; the log skips
 RUNNING  <--> STOPPED            the code stops at an input; the log skips the input, or abandons the epoch
        `----> DIVERGED           the replica differs from the log
 
-any of the first four <--> HALTED    half of the replicas report a divergence; the next epoch begins
+any of the first four <--> HALTED    a replica reports a divergence; a majority outvotes it, or the next epoch begins
 HALTED --> RECOMPUTED, CONTRADICTING it has computed the state again, for the next version: see `_dispute`
 
 RUNNING --> HOLDING --> STANDBY      a switch begins; it is converted. After void, the replica runs again.
@@ -15,8 +15,9 @@ STANDBY --> CONVERTING --> RUNNING   a switch to its version begins; it is conve
 WAITING --> RUNNING                  it has no usable snapshot, and gets the state from the base
 ```
 
-The mode is a function of the kernel, of the replica's place in a switch, and of the record of the code. `mode_of` is
-the only place that chooses it, outside of a dispute. So a restart from a snapshot leads to the same mode again.
+The mode is a function of the kernel, of the replica's place in a switch, of the record of the code, and of the majority
+after a divergence. `mode_of` is the only place that chooses it, outside of a dispute. So a restart from a snapshot
+leads to the same mode again.
 
 Invariant: nothing that may be wrong leaves a replica. It sends outputs and digests only if its code is checked, it
 agrees with the log, and its service does not halt. It answers queries only if it has not stopped either. Unchecked code
@@ -29,7 +30,6 @@ runs, but has no outputs or answers.
 from enum import Enum, unique
 from typing import Final
 
-from sequencer.service._divergence import halt_error
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.state_machine import Kernel
 
@@ -88,8 +88,8 @@ class Mode(Enum):
     """The code cannot handle an input; the replica still sends what it had computed before that input."""
     DIVERGED = "differs from the log and is about to stop", "divergence"
     """An output or a digest differs from the log; the replica reports this, and ends."""
-    HALTED = "halts, because too many other replicas have diverged", "snapshots"
-    """Nobody knows which replicas are correct. Unless the log begins a new epoch, this one computes the state again."""
+    HALTED = "halts, because another replica has diverged, and no majority is known", "snapshots"
+    """Nobody knows which replicas are correct. Without a majority or a new epoch, this one computes the state again."""
     RECOMPUTED = "halts, and has computed the state again", "outputs exports"
     """That state has the same answers as the log. The replica sends the rest of an answer that the log has begun."""
     CONTRADICTING = "halts, and has computed a state that contradicts the log", "exports"
@@ -124,23 +124,19 @@ _WITHOUT_STATE: Final = {
 
 
 def mode_of(
-    kernel: Kernel | NativeKernel, *, is_code_new: bool, replicas: int, stage: Stage = Stage.APPLYING
+    kernel: Kernel | NativeKernel, *, is_code_new: bool, halts: bool = False, stage: Stage = Stage.APPLYING
 ) -> Mode:
     """Return the mode of a replica.
 
     Args:
         is_code_new: Whether the code has changed, and has not passed its check yet.
-        replicas: Number of replicas; 0 if it is not configured.
+        halts: Whether the kernel has divergence reports that no majority has outvoted.
     """
     if not stage.has_state:
         return _WITHOUT_STATE[stage]
     if kernel.divergence is not None:
         return Mode.REJECTED if is_code_new else Mode.DIVERGED
-    if (
-        kernel.reported
-        and kernel.is_in_charge
-        and halt_error(kernel.reported, replica=kernel.replica, replicas=replicas) is not None
-    ):
+    if halts and kernel.is_in_charge:
         return Mode.HALTED
     if kernel.stopped is not None or stage is Stage.RETRACING:
         return Mode.CHECK_STOPPED if is_code_new else Mode.STOPPED

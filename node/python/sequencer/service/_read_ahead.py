@@ -5,15 +5,15 @@ The kernel does not see that part of the log, so it would not notice that it dif
 Invariant: a state crosses a switch only if the log contains exactly the outputs that were computed with it.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 from sequencer import _native
 from sequencer._records._bodies import is_take_over
-from sequencer.service._divergence import halt_error, read_report
+from sequencer.service._divergence import DivergenceError, read_report
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
-from sequencer.state_machine import Kernel, Record
+from sequencer.state_machine import Divergence, Kernel, Record
 from sequencer.state_machine.engine_view import read_records
 from sequencer.state_machine.inputs import (
     AT,
@@ -35,19 +35,25 @@ class ReadAhead:
     """What the log says behind the position of an active kernel.
 
     Args:
+        halt_for: Decides whether divergence reports halt the replica.
         is_disputed: Whether the kernel has computed the state again, so that divergence reports do not concern it.
 
     Attributes:
         reported: Divergence reports of the epoch, by replica.
-        differs: Whether the log has an output that the kernel has not computed, or so many divergence reports that
-            nobody knows the correct state.
+        has_other_output: Whether the log has an output that the kernel has not computed.
     """
 
     def __init__(
-        self, kernel: Kernel | NativeKernel, settings: ServiceSettings, *, is_disputed: bool = False
+        self,
+        kernel: Kernel | NativeKernel,
+        settings: ServiceSettings,
+        halt_for: Callable[[Mapping[int, Divergence]], DivergenceError | None],
+        *,
+        is_disputed: bool = False,
     ) -> None:
         self._is_disputed = is_disputed
         self._settings = settings
+        self._halt_for = halt_for
         self._epoch, self._position = kernel.epoch, kernel.position
         self._compared = kernel.admitted
         """Newest output that the kernel has compared. If a timer fails at an output, it lies at the stop."""
@@ -57,7 +63,12 @@ class ReadAhead:
         self._is_whole = len(self._missing) == kernel.outbox_len
         self._waiting: dict[tuple[int, int], int] = {}
         """Position of the first message behind a stop, by schema id and version."""
-        self.differs = False
+        self.has_other_output = False
+
+    @property
+    def differs(self) -> bool:
+        """Whether the log has another output, or divergence reports because of which nobody knows the correct state."""
+        return self.has_other_output or (not self._is_disputed and self._halt_for(self.reported) is not None)
 
     @property
     def is_complete(self) -> bool:
@@ -86,7 +97,7 @@ class ReadAhead:
                 self._compared, (self._epoch, 0)
             ):
                 own = self._missing.pop(item[SEQUENCE], None)
-                self.differs |= item[EPOCH] > self._epoch or own != item[SCHEMA_ID:]
+                self.has_other_output |= item[EPOCH] > self._epoch or own != item[SCHEMA_ID:]
             elif (
                 kind == FrameKind.DIVERGENCE_REPORT
                 and item[EPOCH] == self._epoch
@@ -94,8 +105,6 @@ class ReadAhead:
             ):
                 report = read_report(item)
                 self.reported.setdefault(report.replica, report)
-                halt = halt_error(self.reported, replica=settings.replica, replicas=settings.replicas)
-                self.differs |= halt is not None and not self._is_disputed
 
     def unreadable(self, limits: Iterable[tuple[int, int]], *, before: Position) -> str:
         """Describe the first message between the stop and a switch that the next version could not read, if any.

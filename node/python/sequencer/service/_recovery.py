@@ -2,6 +2,7 @@
 
 A replica that is the first to report a difference ends, because its process may be at fault. All others stay when the
 service halts, and so does that one once it is started again: a switch needs a process with the code of the epoch.
+A dispute also ends once a majority is known, for example because a replica that was down has compared the log.
 """
 
 import logging
@@ -12,7 +13,7 @@ from sequencer._records._switch_records import SWITCH_CLUSTER_VERSION
 from sequencer._wordings import DISPUTED
 from sequencer.node.service_status import HaltCode
 from sequencer.service._dispute import Dispute
-from sequencer.service._divergence import DivergenceError, halt_error
+from sequencer.service._divergence import DivergenceError
 from sequencer.service._follower import Follower
 from sequencer.service._leader._leader_requests import LeaderRequests
 from sequencer.service._log_reader import LogReader
@@ -53,11 +54,14 @@ class Recovery:
         self._what = ""
         self._told: object = None
         self._doubted: Divergence | None = None
+        self._disputed: Mapping[int, Divergence] = {}
+        self._awaits_majority = False
 
     @property
     def may_stay(self) -> bool:
         """Whether the replica must not end at a difference yet, because the service has halted or may have."""
-        return self._follower.dispute is not None or (self._is_possible and not self._reader.has_read_all)
+        is_open = self._awaits_majority or (self._is_possible and not self._reader.has_read_all)
+        return self._follower.dispute is not None or is_open
 
     @property
     def _is_possible(self) -> bool:
@@ -71,7 +75,7 @@ class Recovery:
             and self._follower.kernel.epoch > self._given_up
         )
 
-    def turn(self) -> None:
+    def turn(self, now_s: float) -> None:
         """Begin, continue or end a dispute.
 
         Raises:
@@ -83,10 +87,18 @@ class Recovery:
             self._doubt(found)
         elif follower.mode is Mode.REJECTED:
             self._snapshots.drop_unchecked()
+        self._awaits_majority = False
         if (dispute := follower.dispute) is None:
             reported = follower.kernel.reported if follower.ahead is None else follower.ahead.reported
-            if (reported or follower.kernel.divergence) and self._reader.has_read_all:
-                self._consider(reported)
+            if (reported or found) and follower.kernel.is_in_charge:
+                self._vote(reported)
+                self._consider(reported, now_s)
+            return
+        follower.majority.ask(self._disputed, self._reader.position, now_s)
+        if follower.majority.has_outvoted(self._disputed):
+            _LOG.info("a majority of the replicas agrees with the log, so the service continues")
+            follower.dispute = None
+            follower.restart()
         elif dispute.is_hopeless:
             _LOG.error("the state cannot be computed again: the log behind the last agreed one is gone")
             self._give_up(dispute)
@@ -112,17 +124,30 @@ class Recovery:
             "new name of a doubtful snapshot", partial(snapshots.directory.doubt, found.cause, upto)
         )
 
-    def _consider(self, reported: Mapping[int, Divergence]) -> None:
+    def _vote(self, reported: Mapping[int, Divergence]) -> None:
+        """Note the reports at whose positions this replica has compared the log itself, and agrees with it."""
+        follower, snapshots, ahead = self._follower, self._snapshots, self._follower.ahead
+        agrees = follower.kernel.divergence is None and not (ahead is not None and ahead.has_other_output)
+        follower.majority.outvotes = {
+            one
+            for one in (reported.values() if agrees and self._reader.is_confirmed else ())
+            if follower.computes_itself(one)
+            and one.cause <= follower.kernel.position
+            and not snapshots.computes_digest(one.cause)
+        }
+
+    def _consider(self, reported: Mapping[int, Divergence], now_s: float) -> None:
         follower, kernel, own = self._follower, self._follower.kernel, self._settings.replica
-        if not (kernel.is_in_charge and self._is_possible):
-            return
         if follower.mode is Mode.DIVERGED and (found := kernel.divergence) is not None:
             if not self._requests.is_reported:
                 return
             reported = {own: found, **reported} if found.epoch == kernel.epoch else reported
         differs_again = kernel.divergence is not None and not self._requests.is_report_new
-        error = halt_error(reported, replica=None if differs_again else own, replicas=self._settings.replicas)
-        if error is not None:
+        if (error := follower.halt_for(reported, differs_again=differs_again)) is None:
+            return
+        follower.majority.ask(reported, self._reader.position, now_s)
+        self._awaits_majority = follower.majority.is_awaited(reported, now_s)
+        if not self._awaits_majority and self._is_possible and self._reader.has_read_all:
             self._begin(reported, error)
 
     def _begin(self, reported: Mapping[int, Divergence], error: DivergenceError) -> None:
@@ -133,6 +158,7 @@ class Recovery:
         # If the log turns out to be correct, this version continues from here.
         self._snapshots.save()
         self._requests.forget_report()
+        self._disputed = dict(reported)
         first = Position(min(self._reader.position, *(one.cause for one in reported.values())))
         self._what = f"from position {first} on (reported by {', '.join(map(str, sorted(reported)))})"
         follower.dispute = Dispute(self._settings.service, kernel.epoch, first, error)

@@ -62,6 +62,7 @@ class ReplicaReports:
             host.exporter.is_converting,
             host.exporter.rehearsed_for,
             host.invariants.violated,
+            host.outvotes,
         )
         if now_s < self._due_s and news == self._news and canary is self._canary:
             return
@@ -124,6 +125,7 @@ class ReplicaReports:
             halt=self._halts.halt,
             violated=host.invariants.violated,
             has_unchecked_invariants=host.invariants.is_failing,
+            outvotes=host.outvotes,
         )
 
     @property

@@ -66,6 +66,12 @@ class ReplicaView:
         return self._follower.dispute is not None
 
     @property
+    def outvotes(self) -> tuple[int, ...]:
+        """Replicas that have reported a divergence in this epoch, at a place where this one agrees with the log."""
+        epoch = self.epoch
+        return tuple(sorted(one.replica for one in self._follower.majority.outvotes if one.epoch == epoch))
+
+    @property
     def halt(self) -> StoppedError | None:
         """Error of the input at which the replica has stopped; None while it runs."""
         # fault: failing-code-passes-its-check/1

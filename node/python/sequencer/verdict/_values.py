@@ -110,6 +110,8 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
         halt: Its halt, once the log has no way out; None before release 0.4.0. The leader copies it into its status.
         violated: Invariants that its state violates while it is active, each as `Machine.method`.
         has_unchecked_invariants: Whether its last check of the invariants has given no result.
+        outvotes: Replicas that have reported a divergence in `epoch`, at a place where this one agrees with the log;
+            None up to release 0.4.0. The leader passes it on to the other replicas.
     """
 
     version: int
@@ -150,6 +152,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
     halt: Halt | None = None
     violated: tuple[str, ...] = ()
     has_unchecked_invariants: bool = False
+    outvotes: tuple[int, ...] | None = None
 
 
 class Terms(msgspec.Struct, frozen=True, kw_only=True):

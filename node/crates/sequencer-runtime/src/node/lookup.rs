@@ -35,6 +35,9 @@ pub(crate) fn answer(
             let id = key.parse().map_err(|_| Refusal::UnknownTopic)?;
             json!({"is_known": starts::name_of(core.ledger(), id).is_some()})
         }
+        "replicas" => {
+            json!({"replicas": queries.agreements(core, key.parse().map_err(|_| Refusal::UnknownTopic)?)})
+        }
         "halt" => {
             let halt = queries.halt_of(core, key.parse().map_err(|_| Refusal::UnknownTopic)?);
             // The reason may quote the message of another client.

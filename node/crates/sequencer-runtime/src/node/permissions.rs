@@ -176,6 +176,7 @@ impl Permissions {
             }
             "catalogue" => need(self.read.is_none(), "read", "the catalogue from key", 0),
             "fence" => need(self.run.is_some(), "run", "the stores of class", self.class.into()),
+            "replicas" => self.check_run(lookup.key.0.parse().map_err(|_| Refusal::UnknownTopic)?),
             "halt" => need(
                 self.has_sessions() || self.has_roles(),
                 "publish",

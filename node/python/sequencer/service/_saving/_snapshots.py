@@ -70,6 +70,8 @@ class ReplicaSnapshots:
         failures: Files of the directory that could not be saved.
         schemas: Owners of schemas, according to the log read so far; each snapshot contains them.
         inherited: Position up to which another version has computed the state; 0 if there is none.
+        copied_at: Position of the snapshot from a store from which the state descends; 0 for none. One that contains
+            divergence reports does not count: it was stored after a majority had outvoted them.
         is_refused: Whether the service may not begin with this code, whose snapshot would only hinder the next one.
         unseen: Anchors of the snapshots ahead of the kernel's start, until the log has shown these frames.
         applying: The last frames that the kernel was given, and their position.
@@ -126,7 +128,7 @@ class ReplicaSnapshots:
         self.unchecked: set[Position] = set()
         self.failures = self._saved.failures
         self.schemas: dict[int, SchemaOwner] = {}
-        self.inherited = Position(0)
+        self.inherited = self.copied_at = Position(0)
         self.applying = b"", Position(0)
         self._loaded: Anchor | None = None
         self.unseen: list[Anchor] = []
@@ -255,7 +257,10 @@ class ReplicaSnapshots:
         self._loaded, self.unseen = loaded.anchor, self.directory.anchors_behind(loaded.kernel.position)
         self._migrations[loaded.kernel.epoch] = max(loaded.migrations, self._count_migrations())
         self.is_of_own_build |= self.build.has(loaded.build) and not self.code.names_other_code
+        if loaded.kernel.position < self.copied_at:
+            self.copied_at = Position(0)
         if loaded.is_fetched:
+            self.copied_at = Position(0) if loaded.kernel.reported else loaded.kernel.position
             self.markers.secure(loaded.kernel.epoch)
         return loaded.kernel
 
@@ -423,7 +428,11 @@ class ReplicaSnapshots:
 
     def awaits_digest(self, upto: Position) -> bool:
         """Return whether changed code may still turn out to differ from the log, by a digest up to this position."""
-        return self.code.is_new and self._writer.computes_digest(upto)
+        return self.code.is_new and self.computes_digest(upto)
+
+    def computes_digest(self, upto: Position) -> bool:
+        """Return whether a digest of this position or an earlier one has yet to be compared with the log."""
+        return self._writer.computes_digest(upto)
 
     def _on_marked(self, found: Progress) -> None:
         facts = {"position": found.applied, "epoch": found.epoch, "digest": f"{found.digest:#018x}"}
@@ -436,7 +445,7 @@ class ReplicaSnapshots:
     def _head(self) -> SnapshotHead | None:
         """Return the metadata of a snapshot at the current position; None if none is to be taken."""
         kernel = self._kernel
-        mode = mode_of(kernel, is_code_new=self.code.is_new, replicas=self._settings.replicas)
+        mode = mode_of(kernel, is_code_new=self.code.is_new)
         # A replica that halts may also have stopped, with a state that is half changed.
         if not mode.takes_snapshots or kernel.stopped is not None or kernel.position <= self.position:
             return None

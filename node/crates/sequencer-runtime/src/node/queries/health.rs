@@ -20,6 +20,16 @@ struct Declaring {
     declaration: Option<u64>,
 }
 
+/// The part of a report that says whether its replica agrees with the log. It contains no values of messages.
+#[derive(serde::Deserialize, serde::Serialize)]
+pub(crate) struct Agreement {
+    replica: u32,
+    mode: String,
+    epoch: u32,
+    position: u64,
+    outvotes: Option<Vec<u32>>,
+}
+
 /// The halt that a report describes.
 #[derive(serde::Deserialize)]
 struct Halting {
@@ -81,6 +91,16 @@ impl Queries {
             })
         };
         self.offers.iter().filter(|offer| offer.serve.service == id).map(describe).collect()
+    }
+
+    /// For each active replica of a service that has sent a report: how far it agrees with the log.
+    pub(crate) fn agreements(&self, core: &Core, id: u32) -> Vec<Agreement> {
+        let service = core.ledger().service(id);
+        self.offers
+            .iter()
+            .filter(|offer| offer.serve.service == id && service.is_some_and(|it| offer.is_active(it)))
+            .filter_map(|offer| serde_json::from_slice(&offer.report.as_ref()?.data).ok())
+            .collect()
     }
 
     /// For each working replica that names its declaration: its service, and whether the catalogue has that declaration.
