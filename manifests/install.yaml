@@ -1655,7 +1655,7 @@ spec:
                     type: integer
                   maxDifferences:
                     default: 0
-                    description: Messages that may get other outputs than in the log, without those in `expected`.
+                    description: 'With `recompute`: messages that may get other outputs than in the log, besides `expected`.'
                     maximum: 1000000000
                     minimum: 0
                     type: integer

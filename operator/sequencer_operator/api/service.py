@@ -193,7 +193,7 @@ class Canary(Model):
     min_seconds: Annotated[int, Field(ge=0, le=30 * 86400)] = 60
     """Minimum duration of the comparison."""
     max_differences: Annotated[int, Field(ge=0, le=10**9)] = 0
-    """Messages that may get other outputs than in the log, without those in `expected`."""
+    """With `recompute`: messages that may get other outputs than in the log, besides `expected`."""
     max_latency_percent: Annotated[int, Field(ge=0, le=10000)] = 0
     """Largest 99th percentile of the time for one message, in percent of the active version's; 0 for no limit."""
     max_starts: Annotated[int, Field(ge=0, le=1000)] = 3

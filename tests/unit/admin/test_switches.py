@@ -14,7 +14,7 @@ from sequencer._problems import Problem, problem_of
 from sequencer._records._bodies import promote_body, rollback_body
 from sequencer.admin import Admin, SwitchVoidError
 from sequencer.admin._verdict_switch import _awaits_round
-from sequencer.canary import Expectation, Gates
+from sequencer.canary import Expectation, Gates, read_expectation
 from sequencer.canary._workers import LocalWorker
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import ConfigError, FailedError, RefusedError, RejectedError
@@ -280,6 +280,29 @@ def test_a_version_that_recomputes_the_state_is_promoted_and_rewound(desk):
     assert problem_of(raised.value).code == "already_returned"
     desk.run(advised(desk.refused("rewind till"))[0])
     assert desk.deposit(1) == 4
+
+
+def test_an_intended_difference_hides_no_lost_state(desk):
+    class Losing(FeeTill, name="Till"):
+        @handles(Deposit)
+        def deposit(self, deposit: Deposit, ctx: Context) -> None:
+            super().deposit(deposit, ctx)
+            self.ballast = b"lost"
+
+    desk.start(FreeTill, 1, 1)
+    desk.start(Losing, 2, 2)
+    desk.deposit(100)
+    assert refusal(desk, "canary promote till --max-differences 9").code == "conditions_unmet"
+    declared = [read_expectation(f"{one}=a fee") for one in ("Balance.cents", "Till.cents")]
+    desk.stop(2)
+    desk.start(Losing, 2, 2, standby=True, expectations=declared)
+    desk.deposit(100)
+    assert "Till.ballast" in desk.refused("canary promote till")
+    desk.stop(2)
+    desk.start(FeeTill, 2, 2, standby=True, expectations=declared)
+    assert desk.deposit(100) == 300
+    desk.run("canary promote till")
+    assert desk.deposit(100) == 399
 
 
 def test_a_promotion_by_hand_has_the_default_conditions_of_the_operator(desk):

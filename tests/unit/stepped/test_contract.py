@@ -220,7 +220,7 @@ def test_a_promotion_that_drops_a_handler_needs_consent():
 
     def story(scene):
         scene.start(WALLETS, 2, Deaf(build=2))
-        expect(scene.refusal("promote", WALLETS, "--max-differences", 9))
+        expect(scene.refusal("promote", WALLETS))
 
     play(story)
 

@@ -185,7 +185,6 @@ def test_one_fault_prevents_the_promotion(service, code):
     [
         (view(active(), standby(2), objections=objection(code="other")), {}),
         (view(active(), standby(2), objections=objection(epoch=4)), {}),
-        (view(active(), standby(2), objections=objection()), {"gates": brief(max_differences=4)}),
         (view(active(), standby(2, found=DIFFERING), objections=objection()), {"force": True}),
         (view(active(), standby(2, replicas=2)), {"allow_unseen": True}),
         (view(active(), standby(2), withdrawn=[{"version": 3}]), {"reinstate": True}),
@@ -260,13 +259,25 @@ def test_a_rollback_returns_to_the_version_that_the_log_names_whatever_it_answer
             "--readers-know",
             brief(readers_know=True),
         ),
-        (DIFFERING, "--max-differences 1", brief(max_differences=1)),
     ],
 )
 def test_the_advice_names_the_option_that_accepts_a_finding(found, flag, gates):
     service = view(active(), standby(2, found=found))
     assert flag in " ".join(verdict(service).advice)
     assert verdict(service, gates).is_ready
+
+
+@pytest.mark.parametrize(
+    ("service", "code"),
+    [
+        (view(active(), standby(2, found=DIFFERING)), "answers_differ"),
+        (view(active(), standby(2), objections=objection()), "objection"),
+    ],
+)
+def test_no_limit_accepts_a_difference_after_which_a_round_has_compared_nothing(service, code):
+    found = verdict(service, brief(max_differences=9))
+    assert ([one.code for one in found.problems], found.is_ready) == ([code], False)
+    assert "--max-differences" not in " ".join(found.advice)
 
 
 def test_a_canary_whose_copy_of_the_old_code_differs_is_advised_to_do_without_it():

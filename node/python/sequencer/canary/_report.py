@@ -252,6 +252,11 @@ class CanaryReport(msgspec.Struct, frozen=True, kw_only=True):
     declared: list[str] = []
 
     @property
+    def has_rounds(self) -> bool:
+        """Whether it compares in rounds, also if none is listed at the moment."""
+        return bool(self.rounds or self.round_every_s)
+
+    @property
     def compared(self) -> int:
         """Number of compared messages."""
         return sum(one.compared for one in self.messages.values())
@@ -315,7 +320,7 @@ class Gates(msgspec.Struct, frozen=True, kw_only=True):
         min_messages: Number of messages that must have been compared.
         min_per_type: Number of messages of each type that must have been compared, of those that occurred.
         min_seconds: Duration of the comparison.
-        max_differences: Largest number of messages with unexpected differences.
+        max_differences: Largest number of messages with unexpected differences; see `differences_allowed`.
         max_p99_ratio: Largest ratio of the processing times, new to active; 0 for no limit.
         max_lag_bytes: Largest lag behind the log.
         max_starts: Largest number of starts of a replica, the first one included; 0 for no limit.
@@ -332,6 +337,14 @@ class Gates(msgspec.Struct, frozen=True, kw_only=True):
     max_starts: int = 3
     needs_way_back: bool = True
     readers_know: bool = False
+
+    def differences_allowed(self, report: CanaryReport) -> int:
+        """Return the number of unexpected differences with which a canary may be promoted.
+
+        Invariant: no accepted difference hides another. A round compares nothing after an unexpected difference, so a
+        version that works in rounds must declare each one. A version that recomputes its state compares all messages.
+        """
+        return 0 if report.has_rounds else self.max_differences
 
 
 _STATES = {
@@ -382,12 +395,14 @@ def find_unmet(report: CanaryReport, gates: Gates) -> Iterator[Unmet]:
             f"it has compared for {report.seconds:.0f} of {gates.min_seconds:.0f} s",
             {"seconds": report.seconds},
         )
-    if report.differing > gates.max_differences:
-        yield Unmet(
-            "answers_differ",
-            f"{report.differing} messages get other answers than in the log, more than {gates.max_differences}",
-            {"differing": report.differing},
-        )
+    if report.differing > (allowed := gates.differences_allowed(report)):
+        text = f"{report.differing} messages get other answers than in the log, more than {allowed}"
+        if allowed < gates.max_differences:
+            text = (
+                f"{report.differing} messages get other answers than in the log; no limit accepts them, because the "
+                "later messages and the state of their rounds were not compared"
+            )
+        yield Unmet("answers_differ", text, {"differing": report.differing})
     yield from (
         Unmet("state_differs", str(one), {"name": one.name, "position": one.position})
         for one in report.mismatches

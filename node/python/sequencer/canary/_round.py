@@ -7,7 +7,7 @@
    over once the log has shown all outputs before that position.
 
 Invariant: state and queries are compared at the end of each round without an unexpected difference. A declared
-difference of outputs excuses no attribute.
+difference of outputs excuses no attribute, and no gate accepts an unexpected one.
 """
 
 from collections.abc import Callable, Mapping, Sequence

@@ -31,7 +31,7 @@ def has_compared_enough(case: Case, gates: Gates) -> bool:
         one.canary is not None
         and one.canary.compared >= gates.min_messages
         and one.canary.seconds >= gates.min_seconds
-        and one.canary.differing <= gates.max_differences
+        and not _differs(one.canary, gates)
         and not (one.canary.control or one.canary.mismatches or one.canary.violations)
         for one in case.reports
     )
@@ -150,7 +150,7 @@ def judge_comparison(case: Case, terms: Terms, gates: Gates, *, known: set[str])
             else _unmet(case, canary, gates)
         )
         is_failed = canary is not None and _has_failed(canary)
-        is_failed |= canary is not None and canary.differing > gates.max_differences
+        is_failed |= canary is not None and _differs(canary, gates)
         steps = () if canary is None else tuple(_steps(canary, gates, differing))
         if canary is not None and canary.control:
             # A correct copy of the old code differs too if a dependency has changed. A standby needs no copy.
@@ -159,13 +159,14 @@ def judge_comparison(case: Case, terms: Terms, gates: Gates, *, known: set[str])
             if why.text not in known:
                 yield why.of_replica(report.replica, steps, is_lasting=is_failed)
     codes, canaries = {one.code for one in case.reports}, [one.canary for one in case.reports if one.canary]
-    if any(one.differing > gates.max_differences or _has_failed(one) for one in canaries):
+    if any(_differs(one, gates) or _has_failed(one) for one in canaries):
         # The replicas still know their findings.
         return
+    allowed = min(map(gates.differences_allowed, canaries), default=gates.max_differences)
     for found in case.view.objections:
         # fault: version-is-blamed-for-an-earlier-one, failure-burns-the-version-number
         is_current = (found.version, found.epoch) == (case.version, case.view.epoch) and found.code in codes
-        if is_current and (found.count == _UNACCEPTABLE or found.count > gates.max_differences):
+        if is_current and (found.count == _UNACCEPTABLE or found.count > allowed):
             count = "a fault" if found.count == _UNACCEPTABLE else f"{found.count} differences"
             yield Unmet(
                 "objection",
@@ -187,15 +188,13 @@ def advise(canary: CanaryReport, gates: Gates, differing: int) -> str:
 
 def _steps(canary: CanaryReport, gates: Gates, differing: int) -> Iterator[Step]:
     rehearsal = canary.rehearsal
-    if canary.differing > gates.max_differences and any(one.what is What.STOP for one in canary.differences):
+    if _differs(canary, gates) and any(one.what is What.STOP for one in canary.differences):
         yield Step(
             "Its code fails at a message: {command} says how.", "service canary diff", (canary.service,)
         )
-    if _has_failed(canary) or canary.differing > gates.max_differences:
+    if _has_failed(canary) or _differs(canary, gates):
         yield _CORRECT
-    if canary.differing > gates.max_differences and canary.rounds:
-        yield Step(f"To accept the other answers as they are, pass --max-differences {differing}.")
-    elif canary.differing > gates.max_differences:
+    if _differs(canary, gates) and not canary.has_rounds:
         # A state of its own stays different, so that further messages add to the count.
         yield Step(
             "To accept the other answers as they are, pass a limit with room for the messages that still arrive, such "
@@ -224,6 +223,10 @@ def _unmet(case: Case, canary: CanaryReport, gates: Gates) -> Iterator[Unmet]:
             )
         canary = msgspec.structs.replace(canary, p99_us=(canary.own_p99_us, max(times)) if times else None)
     yield from find_unmet(canary, gates)
+
+
+def _differs(canary: CanaryReport, gates: Gates) -> bool:
+    return canary.differing > gates.differences_allowed(canary)
 
 
 def _has_failed(canary: CanaryReport) -> bool:

@@ -81,7 +81,8 @@ def _version_gap(facts: ServiceFacts, canary: CanaryStatus | None, claims: Mappi
     if canary.phase == "AwaitingApproval":
         has_failed = any(one.outcome == "void" and one.version == spec.version for one in log.history[-1:])
         return Gap(claim.reason, claim.message) if canary.is_rollback or has_failed else None
-    differs = not canary.is_rollback and canary.different > spec.canary.max_differences
+    allowed = spec.canary.max_differences if spec.canary.recompute else 0
+    differs = not canary.is_rollback and canary.different > allowed
     # The reports of pods that are being replaced say nothing about the request.
     has_failed = (canary.phase == "Failed" or differs) and len(_current(trial)) == len(trial.pods)
     if canary.phase != "Promoting" and (has_failed or _cannot_start(trial)):

@@ -126,7 +126,9 @@ class GateOptions:
     max_differences: Annotated[
         int,
         _condition(
-            "--max-differences", "Messages that may get other answers than in the log.", metavar="COUNT"
+            "--max-differences",
+            "With a canary that has --recompute: messages that may get other answers than in the log.",
+            metavar="COUNT",
         ),
     ] = 0
     max_p99_ratio: Annotated[
