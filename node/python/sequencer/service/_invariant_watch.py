@@ -17,6 +17,7 @@ from sequencer.environment import Environment
 from sequencer.hosting.process_copies import CopyOutcome, ProcessCopies
 from sequencer.service._follower import Follower
 from sequencer.service._leader._leader import Leader, Reply, Request
+from sequencer.service._process_figures import thread_cpu_s
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._violations import ViolationError
 
@@ -25,7 +26,10 @@ _EVERY_S_MIN: Final = 2.0
 _REST: Final = 50
 """Rest for each second of CPU time in the copy: checks take at most 2 % of a core."""
 _PAUSE_REST: Final = 1000
-"""Rest for each second in which the replica makes the copy, and answers nobody."""
+"""Rest for each second of CPU time in which the replica makes the copy, and answers nobody. The elapsed time would
+also count the work of other processes."""
+_SMALL_PAUSE_S: Final = 0.015
+"""Part of that CPU time which needs no rest, because even a process without any state may take it."""
 _AGAIN_S: Final = 1.0
 _FAILED_S: Final = 60.0
 """Rest after a copy that has ended early, for instance without memory."""
@@ -41,7 +45,7 @@ class InvariantWatch:
         self._request = Request(leader, self._on_reply)
         self._copies = ProcessCopies()
         self._held_at: dict[str, int] = {}
-        """For each violated invariant, the newest checked position at which it held; 0 for none."""
+        """For each violated invariant, the newest checked position of the epoch at which it held; 0 for none."""
         self._result: InvariantsChecked | None = None
         self._checked: object = None
         """What tells the state of the last check from a later one."""
@@ -101,9 +105,10 @@ class InvariantWatch:
             outcome.result = msgspec.json.encode(kernel.violations()).decode()
 
         if self._environment.forks and kernel.has_invariants:
+            began_s = thread_cpu_s()
             if not self._copies.run(kernel.position, work):
                 self._checked, self._has_failed = None, True
-            self._pause_s = self._environment.clock.monotonic() - now_s
+            self._pause_s = thread_cpu_s() - began_s - _SMALL_PAUSE_S
         else:
             work(outcome := CopyOutcome(position=kernel.position))
             self._finish(outcome, now_s)
@@ -116,7 +121,12 @@ class InvariantWatch:
             _LOG.warning("the invariants could not be checked", extra={"facts": {"why": outcome.failure}})
             return
         found = {invariant_of(one): one for one in msgspec.json.decode(outcome.result, type=list[str])}
-        before = 0 if self._result is None else self._result.position
+        before = 0
+        if self._result is not None and self._result.epoch == self._epoch:
+            before = self._result.position
+        else:
+            # Other replicas may have checked the epochs between.
+            self._held_at = {}
         for name in found.keys() - self._held_at.keys():
             # Only this log gets the reason, which may quote values of the state.
             facts = {"why": found[name], "position": outcome.position, "held_at": before}

@@ -23,7 +23,9 @@ class ViolationError(StoppedError):
 
     def __init__(self, name: str, at: Position, report: InvariantsChecked) -> None:
         held = (
-            f"last held at position {report.held_at}" if report.held_at else "has held at no checked position"
+            f"last held at position {report.held_at}"
+            if report.held_at
+            else "was not seen to hold in this epoch"
         )
         super().__init__(
             f"service {name} has halted at position {at}, because its state at position {report.position} violates "
