@@ -13,13 +13,16 @@ from sequencer._problems import problem_of
 from sequencer.catalogue.dropped_values import DroppedValues
 from sequencer.catalogue.forms import describe
 from sequencer.client import Client
-from sequencer.errors import RejectedError
+from sequencer.errors import FailedError, RejectedError
 from sequencer.gateway import Gateway, GatewayHost, GatewaySettings, GatewayState, _host
 from sequencer.gateway._snapshots import GatewaySnapshots
-from sequencer.state_machine import StateMachine, handles, message
+from sequencer.service._declaration import Declaration
+from sequencer.state_machine import StateMachine, handles, message, upcast
 from sequencer.types import FrameKind
 from support.machines.bank import SERVICE, Balance, Till
+from support.machines.strict_till import admin_of, wait_for_answers
 from support.machines.switching_bank import SwitchingBank
+from support.promotions import brief
 from support.stepped.loop import SteppedLoop
 
 CLIENTS = {"client_schemas": (401,)}
@@ -41,6 +44,40 @@ class CurrencyTill(StateMachine, name="Till"):
     def deposit(self, deposit, ctx):
         self.cents += deposit.cents * (deposit.currency == "EUR")
         ctx.emit(Balance(self.cents))
+
+
+def later(name, field, version=1):
+    """Return `Deposit` as other code has it."""
+    struct = defstruct(name, [("cents", int), field], frozen=True, module=__name__)
+    struct.__qualname__ = f"later.<locals>.{name}"
+    return message(schema=401, version=version)(struct)
+
+
+Renamed, Versioned = later("Renamed", ("ccy", str, "EUR")), later("Versioned", ("ccy", str, "EUR"), 2)
+InDollars = later("InDollars", ("currency", str, "USD"))
+
+
+class DepositV1(Struct, frozen=True):
+    cents: int
+    currency: str = "EUR"
+
+
+@upcast(Versioned, from_version=1)
+def from_v1(old: DepositV1) -> Versioned:
+    return Versioned(old.cents, old.currency)
+
+
+def till_of(kind):
+    class Other(StateMachine, name="Till"):
+        def __init__(self):
+            self.cents = 0
+
+        @handles(kind)
+        def deposit(self, deposit, ctx):
+            self.cents += deposit.cents * (msgspec.structs.astuple(deposit)[1] == "EUR")
+            ctx.emit(Balance(self.cents))
+
+    return Other
 
 
 def thing(*fields, **options):
@@ -167,6 +204,44 @@ def test_an_idle_session_learns_of_a_removed_field_before_it_sends_even_through_
     scene.cluster.pause_node(is_paused=False)
     scene.check_refusal(lambda: sending)
     assert scene.currencies == ["JPY"]
+
+
+def test_a_value_stays_refused_until_a_new_epoch_has_declared_its_messages(scene, monkeypatch):
+    scene.start()
+    session = scene.run(lambda: scene.client.open_session("desk"))
+    scene.bank.start_version(Till, 2, standby=True, **CLIENTS)
+    with monkeypatch.context() as patch:
+        patch.setattr(Declaration, "turn", lambda *_: None)
+        scene.bank.switch(2)
+        sending = scene.loop.create_task(session.publish(Deposit(9, "JPY")))
+        scene.cluster.run(0.3)
+    scene.check_refusal(lambda: sending)
+    assert scene.currencies == []
+
+
+def promote(scene, kind, version, **options):
+    scene.bank.start_version(till_of(kind), version, standby=True, **CLIENTS)
+    canary = admin_of(scene.bank)[1].canary(version)
+    return canary.promote(brief(min_messages=0, readers_know=True), timeout_s=30, **options)
+
+
+def test_no_consent_renames_a_field_under_a_running_client_but_an_upcaster_does(scene):
+    scene.start(CurrencyTill)
+    session = scene.run(lambda: scene.client.open_session("desk"))
+    scene.run(lambda: session.publish(Deposit(1)))
+    with pytest.raises(FailedError) as raised:
+        promote(scene, Renamed, 2, may_lose=True)
+    assert [one for one in raised.value.unmet if "`Renamed.ccy`" in one]
+    scene.run(lambda: session.publish(Deposit(90, "JPY")))
+    assert promote(scene, Versioned, 3).lost == ()
+    scene.run(lambda: session.publish(Deposit(90, "JPY")))
+    assert wait_for_answers(scene.bank, 3) == [1, 1, 1]
+
+
+def test_a_changed_default_is_a_loss_that_names_its_field(scene):
+    scene.start(CurrencyTill)
+    (lost,) = promote(scene, InDollars, 2, may_lose=True).lost
+    assert "InDollars.currency" in lost
 
 
 def test_a_gateway_refuses_the_value_until_a_service_reads_it(scene, monkeypatch):

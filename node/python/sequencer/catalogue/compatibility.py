@@ -29,11 +29,13 @@ class Difference(NamedTuple):
     Attributes:
         field: Path of the field, such as `Order.lines[].price`.
         text: The rest of a sentence that begins with the field.
+        is_default: Whether only the defaults differ, so that each written value arrives.
     """
 
     field: str
     text: str
     is_silent: bool = False
+    is_default: bool = False
 
 
 def differences(written: Form, read: Form) -> list[Difference]:
@@ -109,7 +111,7 @@ class _Comparison:
         yield from self.shapes(written.shape, read.shape, path)
         if written.is_optional and read.is_optional and not self._has_default(read, written.default):
             former = "the writer" if written.default is UNSET else repr(written.default)
-            yield Difference(path, f"has another default than {former}", True)
+            yield Difference(path, f"has another default than {former}", True, is_default=True)
 
     def _has_default(self, field: Field, default: object) -> bool:
         """Return whether the reader takes a default for its own, as `Decimal(0)` for 0."""

@@ -15,7 +15,7 @@ import msgspec
 from msgspec import Struct
 
 from sequencer._problems import Step, as_sentences
-from sequencer.catalogue.compatibility import differences
+from sequencer.catalogue.compatibility import Difference, differences
 from sequencer.catalogue.values import READS, WRITES, Catalogue, Entry, Part, Use
 
 CLIENTS: Final = "clients"
@@ -36,6 +36,8 @@ class Conflict(Struct, frozen=True, kw_only=True):
         is_newer: Whether the reader knows only lower versions.
         is_assumed: Whether `other` has no declaration, so that it may well be ready.
         is_switching: Whether it has had one, and so is about to declare its next version.
+        is_silent: Whether the reader would decode the message, and get a wrong value.
+        is_default: Whether that value is only the default of a field that the sender omits.
     """
 
     schema: int
@@ -49,6 +51,8 @@ class Conflict(Struct, frozen=True, kw_only=True):
     is_newer: bool = False
     is_assumed: bool = False
     is_switching: bool = False
+    is_silent: bool = False
+    is_default: bool = False
 
     @property
     def is_about_keys(self) -> bool:
@@ -188,15 +192,20 @@ def activated(candidate: Part, catalogue: Catalogue) -> Catalogue:
 
 def unread(written: Entry, reader: Part) -> list[tuple[str, str]]:
     """Return field and reason for each failure of a program on a message; none if it does not read the schema."""
+    return [(one.field, one.text) for one in _failures(written, reader)]
+
+
+def _failures(written: Entry, reader: Part) -> list[Difference]:
+    """As `unread`. Each text is a whole clause."""
     own = {one.version: one.form for one in reader.current(READS) if one.schema == written.schema}
     if not own:
         return []
     if written.version in own:
         found = differences(written.form, own[written.version])
-        return [(one.field, f"`{one.field}` {one.text}") for one in found]
+        return [one._replace(text=f"`{one.field}` {one.text}") for one in found]
     if written.version > max(own):
-        return [("", f"it knows only version {max(own)}, and not version {written.version}")]
-    return [("", f"it has no upcaster from version {written.version}")]
+        return [Difference("", f"it knows only version {max(own)}, and not version {written.version}")]
+    return [Difference("", f"it has no upcaster from version {written.version}")]
 
 
 def _identity(one: Conflict) -> tuple[object, ...]:
@@ -256,7 +265,7 @@ def _between(
     sent: list[Entry], sender: str, reads: Part, reader: str, *, other: str, is_assumed: bool = False
 ) -> Iterator[Conflict]:
     for entry in sent:
-        for field, reason in unread(entry, reads):
+        for failure in _failures(entry, reads):
             yield Conflict(
                 schema=entry.schema,
                 message=entry.form.name,
@@ -264,10 +273,12 @@ def _between(
                 sender=sender,
                 reader=reader,
                 other=other,
-                field=field,
-                reason=reason,
+                field=failure.field,
+                reason=failure.text,
                 is_newer=all(
                     one.version < entry.version for one in reads.current(READS) if one.schema == entry.schema
                 ),
                 is_assumed=is_assumed,
+                is_silent=failure.is_silent,
+                is_default=failure.is_default,
             )

@@ -7,6 +7,8 @@
    reach one of them.
 4. A message waits for a new answer if the last one would refuse it, lacks its schema, or is older than `_STALE_S`.
 5. The first call on a route is refused if only services outside the route handle its message.
+6. An answer lacks a service from the start of its epoch until its declaration. It would refuse nothing, so it replaces
+   the last answer only after `_DECLARING_S`.
 
 A gateway cannot wait. It asks at each declaration in the log and every `_GATEWAY_FRESH_S`, and refuses by the last
 answer, only for a dropped value.
@@ -42,6 +44,8 @@ _FRESH_S: Final = 10.0
 _STALE_S: Final = 30.0
 """Age from which messages wait for the next answer. A client that keeps sending never gets there."""
 _GATEWAY_FRESH_S: Final = 2.0
+_DECLARING_S: Final = 1.0
+"""Wait for the declaration of a new epoch. A deleted service, or a version in Rust, makes none."""
 _PAUSE_S: Final = 0.05
 
 _Reading: TypeAlias = "msgspec.msgpack.Decoder[Any] | str"
@@ -92,6 +96,10 @@ class ClassCheck:
     def keep_fresh(self, state: "SessionState", *, has_changed: bool) -> None:
         """Keep the answer fresh enough for `check_at_once`. Call it periodically, and when the catalogue changes."""
         self.prepare(state, -math.inf if has_changed else _GATEWAY_FRESH_S)
+
+    def ask_at_next_open(self) -> None:
+        """Let the next session get a new answer while it opens, however recent the last one is."""
+        self._asked_s = min(self._asked_s, _now_s() - 2 * _FRESH_S)
 
     def on_unknown_schema(self) -> None:
         """Let the next message of an unregistered class ask again: its service may have started by then."""
@@ -193,6 +201,18 @@ class ClassCheck:
             SequencerError: The session has ended.
         """
         asked_s = self._asked_s = _now_s()
+        pages = await self._fetch(state)
+        while _names(self._pages) - _names(pages) and _now_s() < asked_s + _DECLARING_S:
+            await asyncio.sleep(_PAUSE_S)
+            pages = await self._fetch(state)
+        if asked_s >= self._known_s:
+            self._known_s = asked_s
+            if pages != self._pages:
+                self._pages, self._doubts = pages, {}
+                self.passed.intersection_update([bytes])
+
+    @staticmethod
+    async def _fetch(state: "SessionState") -> list[dict[str, Any]]:
         pages: list[dict[str, Any]] = []
         while not pages or pages[-1]["next"] is not None:
             answer = await state.command(lookup_request("inputs", str(pages[-1]["next"] if pages else 0)))
@@ -202,13 +222,8 @@ class ClassCheck:
             elif page.get("is_retryable"):
                 await asyncio.sleep(_PAUSE_S)
             else:
-                pages = []
-                break
-        if asked_s >= self._known_s:
-            self._known_s = asked_s
-            if pages != self._pages:
-                self._pages, self._doubts = pages, {}
-                self.passed.intersection_update([bytes])
+                return []
+        return pages
 
     def _doubts_of(self, kind: type[msgspec.Struct]) -> _Doubts:
         if (doubts := self._doubts.get(kind)) is None:
@@ -241,6 +256,10 @@ class ClassCheck:
                 if is_doubtful and (struct := build_class(form)) is not None:
                     readings.append((part["name"], msgspec.msgpack.Decoder(struct)))
         return _Doubts(readings, DroppedValues.between(describe(kind), forms))
+
+
+def _names(pages: Sequence[dict[str, Any]]) -> set[str]:
+    return {part["name"] for page in pages for part in page["parts"]}
 
 
 def _now_s() -> float:

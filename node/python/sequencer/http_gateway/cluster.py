@@ -111,6 +111,9 @@ class Cluster:
             for _ in range(round(_DECLARE_EVERY_S / _LOOK_EVERY_S)):
                 await asyncio.sleep(_LOOK_EVERY_S)
                 await self.facts()
+                if self._session is not None:
+                    # This process does not read the log, so any look may follow a switch.
+                    self._session._watch_classes(has_changed=True)
             if not await self._candidate.trouble():
                 await self._declare()
 
@@ -152,6 +155,7 @@ class Cluster:
     async def _open_session(self, timeout_s: float) -> Session:
         async with asyncio.timeout(timeout_s), self._opening:
             if self._session is None or self._session.end is not None:
+                self.client._classes.ask_at_next_open()
                 self._session = await self.client.open_session(self._new_name())
             return self._session
 

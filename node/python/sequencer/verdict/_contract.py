@@ -3,7 +3,8 @@
 The replicas of that version compare their classes with the catalogue, and report the conflicts.
 
 Invariant: a check counts only for the catalogue that the leader has now. A conflict with another program needs a
-consent that names it; a consent to every loss does not cover it.
+consent that names it; a consent to every loss does not cover it. No consent lets a version misread a value that
+clients send: they learn of a switch only after it, and no notice would tell them.
 """
 
 import shlex
@@ -49,8 +50,14 @@ def judge_contract(case: Case, terms: Terms, gates: Gates) -> Contract:
     found = [
         one for check in checks for one in check.conflicts if not (one.other == CLIENTS and one.is_newer)
     ]
+    of_clients = [one for one in found if one.other == CLIENTS]
+    misread = [one for one in of_clients if one.is_silent and not one.is_default]
+    # The code must change for these messages, so no consent is offered.
+    barred = {one.schema for one in misread}
+    found = [one for one in found if one.schema not in barred]
     lost = {_loss(one): one for one in found if one.other == CLIENTS}
-    obstacles = [
+    obstacles = [Unmet("conflict", one.text, one.facts, [_way_out(one)], is_lasting=True) for one in misread]
+    obstacles += [
         Unmet("conflict", one.text, one.facts, one.steps, is_lasting=True)
         for name, one in lost.items()
         if {name, "*"}.isdisjoint(terms.may_lose)
@@ -63,7 +70,16 @@ def judge_contract(case: Case, terms: Terms, gates: Gates) -> Contract:
     )
 
 
+def _way_out(conflict: Conflict) -> Step:
+    return Step(
+        f"Give {conflict.message} a higher version with an upcaster from version {conflict.version}, or keep the "
+        "field as the active code has it. Deploy that code as a higher version of the service."
+    )
+
+
 def _loss(conflict: Conflict) -> str:
+    if conflict.is_default:
+        return f"the former default of {conflict.field}"
     return f"future messages of type {conflict.message} that it cannot read"
 
 
