@@ -31,7 +31,8 @@ class Reaction:
     Attributes:
         order: Position of the order in the log.
         outcome: `running` if the reader has gone on; `stopped` or `retrying` if it has a problem again; `inactive` if
-            no instance is active, so that the next one finds the order; `pending` if the wait has ended first.
+            no instance is active, so that the next one finds the order; `pending` if the wait has ended first;
+            `refused` if a projection goes on with its rows, because the rebuild would fail. `reader.note` says why.
         reader: The reader at that time.
     """
 
@@ -184,7 +185,11 @@ class ReaderAdmin:
                 reader = self._find(self._admin.leader(wait_s=0))
             except UnavailableError:
                 return False
-            last = Reaction(order=order, outcome=_outcome(reader.status, order, must_pass), reader=reader)
+            outcome = _outcome(reader.status, order, must_pass)
+            # A rebuild ends each note about the target.
+            if kind is OrderKind.REWIND and outcome == "running" and reader.note is not None:
+                outcome = "refused"
+            last = Reaction(order=order, outcome=outcome, reader=reader)
             return last.outcome not in ("pending", "retrying")
 
         wait_for(is_settled, clock=self._admin.environment.clock, timeout_s=wait_s)

@@ -179,6 +179,10 @@ class Sink(Reader, Generic[Effect]):
     _normal_effects: ClassVar[Callable[[Sequence[Any]], bytes] | None] = None
     """With this function, the host compares the effects of changed code; see `reading/_samples.py`."""
 
+    async def _check_of_new_rules(self) -> Callable[[Sequence[Effect]], None] | None:
+        """If a rebuild would give the target other rules, return a function that raises for what they refuse."""
+        return None
+
     async def read_checkpoint(self) -> Checkpoint | None:
         """Return the committed checkpoint in the target; None if it has none. Called after each `open`."""
         raise NotImplementedError

@@ -16,6 +16,7 @@ import logging
 import math
 from collections import Counter
 from collections.abc import AsyncGenerator, Sequence
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -32,6 +33,7 @@ from sequencer.reader.dispatch import Dispatcher, Pass
 from sequencer.reader.origins import Origins
 from sequencer.reading._backlog import Backlog
 from sequencer.reading._batch_limit import BatchLimit
+from sequencer.reading._rehearsal import rehearse
 from sequencer.reading._remedies import Work, asked_wait_s, asks_for_less, is_outage, poisoned
 from sequencer.reading._resume import lost_history, resume, with_schemas
 from sequencer.reading._samples import Sampler
@@ -111,10 +113,30 @@ class Deliverer:
                 stored = await self._call(sink.read_checkpoint)
         # fault: stale-instance-claims/1
         await turn.confirm()
-        cluster = turn.settings.cluster
-        checkpoint, clears = resume(
-            reader, stored, turn.facts, cluster=cluster, token=turn.token, cursor=turn.cursor
-        )
+        cluster, facts = turn.settings.cluster, turn.facts
+        resumed = partial(resume, reader, facts=facts, cluster=cluster, token=turn.token, cursor=turn.cursor)
+        checkpoint, clears = resumed(stored)
+        if clears and sink is not None and stored is not None:
+            try:
+                refusal = await rehearse(turn, sink, self.dispatcher, checkpoint, stored.position)
+            except SubscriptionEndedError as error:
+                raise self._unreadable(turn, error) from error
+            if refusal is not None:
+                try:
+                    # The order counts as done. If the target cannot go on either, it waits for corrected code.
+                    checkpoint, _ = resumed(replace(stored, rewind=facts.rewind))
+                    checkpoint = await self._begin(turn, stored, checkpoint, clears=False)
+                except StopReading as stop:
+                    raise refusal.error(StopReading) from stop
+                turn._note = encode_problem(refusal)
+                return checkpoint
+        return await self._begin(turn, stored, checkpoint, clears=clears)
+
+    async def _begin(
+        self, turn: Turn, stored: Checkpoint | None, checkpoint: Checkpoint, *, clears: bool
+    ) -> Checkpoint:
+        """Replace the stored checkpoint by the first one of an attempt, and return that."""
+        reader, sink = self._reader, self._sink
         checkpoint = with_schemas(reader, checkpoint, stored, self.dispatcher.decoders.classes, turn.facts)
         if self._sampler is not None:
             checkpoint = await self._sampler.checked(turn, checkpoint, stored)

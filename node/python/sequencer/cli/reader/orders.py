@@ -183,6 +183,10 @@ def _print(
         print_text(
             f"{placed}, but reader {name} has not carried it out yet. {as_advice(step, options.flags())}"
         )
+    elif outcome == "refused" and (note := reaction.reader.note) is not None:
+        print_text(f"Nothing was changed. {note.text}")
+        for step in note.steps:
+            print_text(as_advice(step, options.flags()))
     elif is_skipped:
         print_text(
             f"{placed}. Reader {name} skips the message at position {skipped}, but has another problem."

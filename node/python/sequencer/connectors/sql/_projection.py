@@ -10,7 +10,7 @@ Invariant: all rows of a table in SQLite were computed by one set of rules, whic
 """
 
 import asyncio
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from decimal import Decimal
 from functools import cached_property
 from importlib import import_module
@@ -182,6 +182,13 @@ class Projection(Sink[Effect]):
     @cached_property
     def _statements(self) -> dict[str, Statement]:
         return {}
+
+    async def _check_of_new_rules(self) -> Callable[[Sequence[Effect]], None] | None:
+        database = await self._connect()
+        if not isinstance(database, Sqlite) or self.portable is False:
+            return None
+        forms = await database.fetch("SELECT declaration FROM sequencer_tables WHERE reader = $1", self.name)
+        return None if all(form.endswith(_PORTABLE) for (form,) in forms) else database.check_portable
 
     async def _fetch_password(self) -> str | None:
         try:

@@ -16,7 +16,7 @@ from sequencer._system import _paths
 from sequencer.connectors.sql._binding import Binder
 from sequencer.connectors.sql._database import BOOKKEEPING, needs_person, swap_checkpoint
 from sequencer.connectors.sql._sqlite_functions import Sum, add_functions
-from sequencer.connectors.sql._statements import Arguments, Run
+from sequencer.connectors.sql._statements import Arguments, Effect, Run, to_runs
 from sequencer.connectors.sql._tables import Column, Table, quoted
 from sequencer.connectors.sql._translation import Plan, Rules, with_question_marks
 from sequencer.reader import EffectRefused, Retry, StopReading
@@ -92,6 +92,11 @@ class Sqlite:
     async def close(self) -> None:
         """See `Database`."""
         await self._call(self._close)
+
+    def check_portable(self, effects: Sequence[Effect]) -> None:
+        """Raise as `apply` would if the shared SQL refuses a statement or an argument. Nothing is run."""
+        for run in to_runs(effects):
+            list(self._binder.bind(run, Rules.SQLITE))
 
     def rows(self, table: Table) -> list[dict[str, Any]]:
         """Return the committed rows of a table in their declared types, ordered by key or else by insertion."""
