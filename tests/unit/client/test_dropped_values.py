@@ -10,12 +10,15 @@ import msgspec
 import pytest
 from msgspec import Struct, defstruct
 from sequencer._problems import problem_of
+from sequencer.catalogue.contract import lost_fields
 from sequencer.catalogue.dropped_values import DroppedValues
 from sequencer.catalogue.forms import describe
+from sequencer.catalogue.values import Catalogue, Entry, Part, Use
 from sequencer.client import Client
 from sequencer.errors import FailedError, RejectedError
 from sequencer.gateway import Gateway, GatewayHost, GatewaySettings, GatewayState, _host
 from sequencer.gateway._snapshots import GatewaySnapshots
+from sequencer.http_gateway.cluster import Cluster
 from sequencer.service._declaration import Declaration
 from sequencer.state_machine import StateMachine, handles, message, upcast
 from sequencer.types import FrameKind
@@ -236,6 +239,40 @@ def test_no_consent_renames_a_field_under_a_running_client_but_an_upcaster_does(
     assert promote(scene, Versioned, 3).lost == ()
     scene.run(lambda: session.publish(Deposit(90, "JPY")))
     assert wait_for_answers(scene.bank, 3) == [1, 1, 1]
+
+
+@pytest.mark.parametrize("is_read_by_another", [False, True])
+def test_a_field_is_lost_if_a_gateway_sends_it_and_no_service_would_read_it(is_read_by_another):
+    def part(kind, name, uses, struct):
+        return Part(kind, name, (Entry(401, 1, uses, describe(struct)),))
+
+    def lost(sent, active):
+        parts = [part("gateway", "api", Use.EMITS, sent), part("service", "till", Use.HANDLES, active)]
+        parts += [part("service", "audit", Use.HANDLES, LINE)] * is_read_by_another
+        candidate = part("service", "till", Use.HANDLES, thing(CENTS))
+        return [one.field for one in lost_fields(candidate, Catalogue(tuple(parts)))]
+
+    assert lost(LINE, LINE) == ([] if is_read_by_another else ["Thing.currency"])
+    assert lost(thing(CENTS), LINE) == lost(LINE, thing(CENTS)) == []
+    assert lost(LINE, thing(CENTS, ("currency", str))) == []
+
+
+def test_a_rollback_waits_for_the_gateway_that_sends_a_newer_field(scene):
+    def declare(*fields):
+        part = Part("gateway", "api", (Entry(401, 1, Use.EMITS, describe(thing(*fields))),))
+        gateway = Cluster(scene.client, part, 5.0)
+        scene.run(lambda: gateway.begin({}))
+        scene.cluster.run(2)
+
+    scene.start()
+    promote(scene, Deposit, 2)
+    declare(CENTS, EUR)
+    till = admin_of(scene.bank)[1]
+    with pytest.raises(FailedError) as raised:
+        till.canary(2).rollback(may_lose=True, timeout_s=30)
+    assert [one for one in raised.value.unmet if "`Thing.currency`" in one]
+    declare(CENTS)
+    assert till.canary(2).rollback(timeout_s=30).version == 1
 
 
 def test_a_changed_default_is_a_loss_that_names_its_field(scene):

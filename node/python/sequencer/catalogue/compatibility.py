@@ -55,16 +55,23 @@ def may_drop_values(written: Form, read: Form) -> bool:
     return any(comparison.records(written.name, read.name, read.name)) or bool(comparison.ignored)
 
 
+def unmatched_fields(written: Form, read: Form) -> tuple[set[str], set[str]]:
+    """Return the fields that a reader ignores, and those for which it takes a default, as paths such as `.fee`."""
+    comparison = _Comparison(written, read)
+    list(comparison.records(written.name, read.name, ""))
+    return set(comparison.ignored), set(comparison.defaulted)
+
+
 class _Comparison:
     def __init__(self, written: Form, read: Form) -> None:
         self._written, self._read = written, read
         self._seen: set[tuple[str, str]] = set()
         self.ignored: dict[str, Shape] = {}
-        self._defaulted: dict[str, Shape] = {}
+        self.defaulted: dict[str, Shape] = {}
 
     def renamed(self) -> Iterator[Difference]:
         """Find the fields that may have got another name or place. `records` must have run."""
-        for path, shape in self._defaulted.items() if self.ignored else ():
+        for path, shape in self.defaulted.items() if self.ignored else ():
             former = min(self.ignored, key=lambda one: self.ignored[one] != shape)
             text = f"is not written, and `{former}` is not read: a renamed field would lose its value"
             yield Difference(path, text, True)
@@ -91,7 +98,7 @@ class _Comparison:
         for place, field in wanted.items():
             here, source = f"{path}.{field.name}", sent.get(place)
             if source is None and field.is_optional:
-                self._defaulted[here] = field.shape
+                self.defaulted[here] = field.shape
             elif source is None:
                 yield Difference(here, "is required, but not written")
             else:

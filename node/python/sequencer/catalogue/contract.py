@@ -15,7 +15,8 @@ import msgspec
 from msgspec import Struct
 
 from sequencer._problems import Step, as_sentences
-from sequencer.catalogue.compatibility import Difference, differences
+from sequencer.catalogue.compatibility import Difference, differences, unmatched_fields
+from sequencer.catalogue.forms import Form
 from sequencer.catalogue.values import READS, WRITES, Catalogue, Entry, Part, Use
 
 CLIENTS: Final = "clients"
@@ -141,6 +142,45 @@ def lost_handlers(candidate: Part, catalogue: Catalogue) -> list[Conflict]:
         )
         for schema, one in lost.items()
         if schema in senders
+    ]
+
+
+def lost_fields(candidate: Part, catalogue: Catalogue) -> list[Conflict]:
+    """Return the fields that a gateway or reader sends, and that no service would read after a switch.
+
+    The sender refuses such values, but learns of the switch only after it. Required fields do not count, because the
+    sender cannot drop them first.
+    """
+
+    def forms(part: Part, sent: Entry) -> list[Form]:
+        key = sent.schema, sent.version
+        return [one.form for one in part.current(Use.HANDLES) if (one.schema, one.version) == key]
+
+    def lost(sent: Entry) -> set[str]:
+        own, active = forms(candidate, sent), forms(deployed_as(candidate, catalogue), sent)
+        if not (own and active):
+            return set()
+        services = (one for one in catalogue.parts if one.kind == "service" and str(one) != str(candidate))
+        readers = own + [form for one in services for form in forms(one, sent)]
+        ignored = (unmatched_fields(sent.form, one)[0] for one in readers)
+        return unmatched_fields(own[0], active[0])[1].intersection(*ignored)
+
+    return [
+        Conflict(
+            schema=sent.schema,
+            message=sent.form.name,
+            version=sent.version,
+            sender=str(part),
+            reader=str(candidate),
+            other=str(part),
+            field=sent.form.name + path,
+            reason=f"`{sent.form.name}{path}` would lose its value, because no service would read it",
+            is_silent=True,
+        )
+        for part in catalogue.parts
+        if part.kind != "service"
+        for sent in _sent(part, catalogue)
+        for path in sorted(lost(sent))
     ]
 
 

@@ -10,7 +10,7 @@ import math
 from collections.abc import Collection, Mapping
 from typing import Any, Final
 
-from sequencer.catalogue.contract import conflicts, is_unchanged, lost_handlers, unread_outputs
+from sequencer.catalogue.contract import conflicts, is_unchanged, lost_fields, lost_handlers, unread_outputs
 from sequencer.catalogue.values import CATALOGUE_CLUSTER_VERSION, Catalogue, Part, read_pages
 from sequencer.client._facts import lookup_request
 from sequencer.service._leader._leader import Leader, Reply, Request
@@ -125,7 +125,9 @@ class ContractChecks:
     def _check(self, catalogue: Catalogue, *, is_confirmed: bool) -> None:
         def check(version: int) -> ContractCheck:
             found = conflicts(self._parts[version], catalogue)
-            if is_confirmed and version == self._active:
+            if version != self._active:
+                found += lost_fields(self._parts[version], catalogue)
+            elif is_confirmed:
                 # This code would answer beside replicas that handle more.
                 found += lost_handlers(self._parts[version], catalogue)
             return ContractCheck(
