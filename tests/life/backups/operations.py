@@ -76,7 +76,11 @@ class Operations(Restores):
             return main.status().retention.fence is None
 
         held = [one.store for one in main.status().retention.stores]
-        away = [url for url in held if url not in main.stores or not self.stores[url].is_sound]
+        mark = f"clusters/{main.uuid}/upkeep/mark/whole"
+        emptied = [url for url, one in self.stores.items() if mark in one.harmed and mark not in one.objects]
+        away = [
+            url for url in held if url not in main.stores or not self.stores[url].is_sound or url in emptied
+        ]
         if main.is_archiving and set(away) <= set(skipped):
             require(self.ground.run(2.0, is_open), "a healthy site comes back", f"{main} stays fenced")
         elif not self.ground.run(4.0, is_open):

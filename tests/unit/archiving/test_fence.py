@@ -56,6 +56,11 @@ def activate(site, *stores, skipped=()):
     Admin(site.connection(*stores), site.cluster.environment).backup.activate(skipped=skipped)
 
 
+def empty(site, *stores, gone="clusters"):
+    for one in stores:
+        shutil.rmtree(site.directory / one / gone)
+
+
 def consents(site):
     records = filter(None, map(read_record, site.cluster.log.frames()))
     return [fields["skipped"] for name, fields in records if name == "fence_lifted"]
@@ -94,6 +99,58 @@ def test_a_site_that_returns_right_behind_its_replacement_does_not_act(site):
     assert (refusal(site), query_refusal(site), consents(site)) == ("replaced", "replaced", [])
 
 
+@pytest.mark.parametrize("gone", ["clusters", "."], ids=["empty", "missing"])
+@pytest.mark.parametrize("is_archiving", [False, True], ids=["archiver starts", "archiver runs on"])
+def test_stores_that_are_filled_again_have_lost_the_replacement_and_lift_no_fence(site, is_archiving, gone):
+    cluster = site.cluster
+    if is_archiving:
+        come_back(site, 0)
+        site.start(*STORES)
+        site.publish()
+        cluster.kill_node()
+    empty(site, *STORES, gone=gone)
+    cluster.run(4 * SILENCE_S)
+    come_back(site, 0)
+    if not is_archiving:
+        # The stores stay without log for a while.
+        site.start(*STORES, delay_s=3)
+    cluster.run_until(lambda: all(any(site.directory.glob(f"{one}/clusters/*/log/*")) for one in STORES))
+    assert refusal(site) == "site_fenced"
+    site.program.kill()
+    cluster.kill_node()
+    come_back(site)
+    site.start(*STORES)
+    assert (refusal(site), consents(site)) == ("site_fenced", [])
+    records = filter(None, map(read_record, cluster.log.frames()))
+    assert all(fields["first"] < fields["end"] for name, fields in records if name == "stored")
+    with pytest.raises(ConfigError) as raised:
+        activate(site, *STORES)
+    assert problem_of(raised.value).code == "site_fenced"
+    activate(site, *STORES, skipped=[site.url(one) for one in STORES])
+    site.publish()
+
+
+def test_a_store_that_was_filled_again_while_the_site_ran_counts(site):
+    come_back(site, 0)
+    empty(site, "two")
+    site.start(*STORES)
+    site.publish()
+    site.cluster.run(4)
+    site.cluster.kill_node()
+    come_back(site)
+    site.publish()
+    assert consents(site) == [""]
+
+
+def test_a_store_that_is_added_to_a_fenced_site_needs_no_consent(site):
+    come_back(site)
+    with outage(Path(site.directory / "two")):
+        site.start(*STORES, "three")
+        assert refusal(site) == "site_fenced"
+        site.wait_for_hold("three", 1)
+    site.cluster.run_until(lambda: site.cluster.status().retention.fence is None)
+
+
 def test_one_silent_store_keeps_the_fence_up_until_it_answers(site):
     come_back(site)
     with outage(Path(site.directory / "two")):
@@ -107,7 +164,7 @@ def test_one_silent_store_keeps_the_fence_up_until_it_answers(site):
 def test_only_a_logged_consent_goes_on_without_a_store_and_it_counts_once(site, is_emptied):
     cluster, lost = site.cluster, site.url("two")
     come_back(site)
-    shutil.rmtree(site.directory / "two" / "clusters")
+    empty(site, "two")
     site.start("one")
     assert refusal(site) == "site_fenced"
     with pytest.raises(UnavailableError):

@@ -15,6 +15,7 @@ from sequencer.archiving._missed_move import MissedMove
 from sequencer.archiving._node_log import NodeLog
 from sequencer.archiving._reports import REPORT_BYTES, ArchiveReports
 from sequencer.archiving._returning_store import ReturningStore
+from sequencer.archiving._store_mark import StoreMark
 from sequencer.archiving._upkeep import Upkeep
 from sequencer.archiving.monitoring import BackupMonitor, serve_backup
 from sequencer.backup import LogArchive, store_name
@@ -81,6 +82,7 @@ class ArchiverProcess:
         )
         self._fence = FenceWatch(self._reports.send, stores, cluster, environment, every_s=_FENCE_EVERY_S)
         self._fence.wake()
+        self._marks = [StoreMark(store, cluster, environment) for store in stores]
         self.archivers = [
             Archiver(
                 admin.log_client(),
@@ -151,9 +153,17 @@ class ArchiverProcess:
         for missed in self._missed:
             missed.turn()
         self._fence.turn()
+        for mark in self._marks:
+            mark.turn(self._fence.answer)
         copies = (archiver.copied for archiver in self.archivers)
         position = min(Position(0) if copied is None else copied.end for copied in copies)
-        self._reports.turn(position, _TURN_S, replaced_by=replacement, stores=self._menders)
+        self._reports.turn(
+            position,
+            _TURN_S,
+            replaced_by=replacement,
+            stores=self._menders,
+            is_unfenced=self._fence.is_unfenced,
+        )
 
 
 def run_archiver(

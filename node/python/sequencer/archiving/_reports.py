@@ -114,6 +114,7 @@ class ArchiveReports:
         *,
         replaced_by: Hashable | None = None,
         stores: Sequence[HeldStore] = (),
+        is_unfenced: bool = False,
     ) -> None:
         """Send the reports that are due, and process answers for at most `wait_s`.
 
@@ -122,6 +123,7 @@ class ArchiveReports:
             wait_s: Longest time.
             replaced_by: Names the cluster that replaces this one. Each new value closes this one.
             stores: From cluster version 4 on, these report instead of `position`.
+            is_unfenced: Whether the cluster is known to have no fence. Only then may a store report that it is empty.
         """
         self._turns += 1
         if replaced_by is None:
@@ -132,7 +134,7 @@ class ArchiveReports:
             )
         self._owns_shared = self._owns_shared or not stores or any(one.share.is_noted for one in stores)
         if stores and self._has_names:
-            self._report_stores(stores)
+            self._report_stores(stores, is_unfenced=is_unfenced)
         else:
             for store in stores:
                 store.share.is_granted = self._owns_shared
@@ -158,7 +160,7 @@ class ArchiveReports:
                 case _:
                     pass
 
-    def _report_stores(self, stores: Sequence[HeldStore]) -> None:
+    def _report_stores(self, stores: Sequence[HeldStore], *, is_unfenced: bool) -> None:
         kind = FrameKind.CLUSTER_VERSION
         for store in stores:
             hold = self._holds[store.name]
@@ -167,7 +169,9 @@ class ArchiveReports:
                 self._ask(hold, kind, store_body("store_added", store.name), partial(self._on_added, hold))
             elif (span := store.stored_from(hold.needed)) is not None and not store.is_failing:
                 is_new = span.first != hold.reported_first and span.end != hold.needed
-                if is_new or span.end - hold.needed >= self._report_bytes:
+                # A fence takes a store without log for a new one, which cannot have lost a replacement.
+                is_allowed = is_unfenced or span.first < span.end
+                if is_allowed and (is_new or span.end - hold.needed >= self._report_bytes):
                     self._ask(
                         hold, kind, stored_body(store.name, *span), partial(self._on_stored, hold, span)
                     )

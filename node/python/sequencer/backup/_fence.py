@@ -1,5 +1,11 @@
 """Reads the stores of a fenced cluster, and encodes the report that lifts its fence.
 
+```text
+clusters/CLUSTER/upkeep/mark/whole
+```
+A store that was emptied, or whose disk is not mounted, has lost the record of a replacement too. The archiver fills it
+with log again, but gives it this *mark* only while the cluster is not fenced. A store with log answers only with it.
+
 Invariant: there is a report only if each store with a hold names no replacement, or a person has given that store up.
 One exception needs no person: a store that the cluster's own restore has skipped, until it has log of this cluster.
 """
@@ -44,6 +50,20 @@ class FenceFacts(Struct, frozen=True):
     stores: tuple[_Hold, ...]
     now_ns: int
 
+    def has_log_in(self, store: ObjectStore) -> bool:
+        """Return whether the archiver has reported log in a store."""
+        return is_among(store, (one.store for one in self.stores if one.has_log))
+
+
+def is_marked(store: ObjectStore, cluster: str) -> bool:
+    """Return whether a store has the mark. It raises the errors of `ObjectStore`."""
+    return any(store.scan(f"clusters/{cluster}/upkeep/mark"))
+
+
+def mark_store(store: ObjectStore, cluster: str) -> None:
+    """Give a store the mark. It raises the errors of `ObjectStore`."""
+    store.create(f"clusters/{cluster}/upkeep/mark/whole", b"")
+
 
 def fence_report(
     facts: FenceFacts, stores: Sequence[ObjectStore], cluster: str, skipped: Collection[str] = ()
@@ -54,7 +74,7 @@ def fence_report(
         skipped: URLs of the stores that a person has given up.
 
     Raises:
-        ConfigError: A store is not given, is empty, or names a replacement.
+        ConfigError: A store is not given, has been emptied, or names a replacement.
         UnavailableError, NotAuthorizedError: A store does not answer.
     """
     given_up = [one.store for one in facts.stores if any(is_among(url, [one.store]) for url in skipped)]
@@ -94,8 +114,8 @@ def _require_unreplaced(hold: _Hold, stores: Sequence[ObjectStore], cluster: str
         raise Problem("cluster_replaced", text, {"cluster": cluster}, (step,)).error(
             ConfigError, path="store"
         )
-    if store is None or (hold.has_log and not any(store.scan(f"clusters/{cluster}"))):
-        why = "this program does not have it" if store is None else "it has nothing of the cluster"
+    if store is None or (hold.has_log and not is_marked(store, cluster)):
+        why = "this program does not have it" if store is None else "it has lost what it had of the cluster"
         text = f"Cluster {cluster} is fenced until {hold.store} has answered, but {why}."
         steps = (
             Step("Give that store to the archiver, and check that its disk is mounted."),

@@ -5,12 +5,12 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from functools import cache, partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 
 from sequencer._backoff import Backoff
-from sequencer.backup._fence import FenceFacts, fence_report
+from sequencer.backup._fence import SILENCE_S, FenceFacts, fence_report
 from sequencer.client._facts import lookup_request
 from sequencer.environment import Environment
 from sequencer.errors import SequencerError
@@ -25,11 +25,22 @@ Send: TypeAlias = Callable[[bytes, Callable[[Mapping[str, Any]], None]], object]
 """Sends a `cluster_version` command, and passes on exactly one reply. A lost one counts as a retryable refusal."""
 
 
+class FenceAnswer(NamedTuple):
+    """What the leader has said about the fence."""
+
+    facts: FenceFacts
+    asked_s: float
+    """Time of the question, on the wall clock."""
+
+
 class FenceWatch:
     """Asks the leader for a fence, reads the stores in the background, and reports. One thread calls all methods.
 
     Args:
         every_s: Time between two questions while there is no fence.
+
+    Attributes:
+        answer: The newest one; None until a leader has answered.
     """
 
     def __init__(
@@ -42,13 +53,20 @@ class FenceWatch:
         every_s: float,
     ) -> None:
         self._send, self._stores, self._cluster, self._every_s = send, stores, cluster, every_s
-        self._clock = environment.clock.monotonic
+        self._clock, self._time = environment.clock.monotonic, environment.clock.time
         self._executor = cache(partial(environment.executor, "fence", 1))
         self._pause = Backoff(_RETRY_S_MIN, _RETRY_S_MAX)
         self._due_s = self._clock() + every_s
         self._is_asking = False
         self._reading: Future[bytes] | None = None
         self._told = ""
+        self.answer: FenceAnswer | None = None
+
+    @property
+    def is_unfenced(self) -> bool:
+        """Whether the leader has named no fence, too recently for a silence to lie between."""
+        answer = self.answer
+        return answer is not None and answer.facts.fence is None and self._time() - answer.asked_s < SILENCE_S
 
     def wake(self) -> None:
         """Ask at the next turn, for example because there is a new leader."""
@@ -62,13 +80,16 @@ class FenceWatch:
                 self._report(reading)
         elif self._stores and not self._is_asking and self._clock() >= self._due_s:
             self._is_asking, self._due_s = True, math.inf
-            self._send(lookup_request("fence", ""), self._on_facts)
+            self._send(lookup_request("fence", ""), partial(self._on_facts, self._time()))
 
-    def _on_facts(self, reply: Mapping[str, Any]) -> None:
+    def _on_facts(self, asked_s: float, reply: Mapping[str, Any]) -> None:
         self._is_asking = False
         if reply.get("outcome") != "found":
             self._ask_in(self._pause.take() if reply.get("is_retryable") else _REFUSED_S)
-        elif (facts := msgspec.convert(reply, FenceFacts)).fence is None:
+            return
+        facts = msgspec.convert(reply, FenceFacts)
+        self.answer = FenceAnswer(facts, asked_s)
+        if facts.fence is None:
             self._pause.reset()
             self._told = ""
             self._ask_in(self._every_s)
