@@ -79,9 +79,10 @@ class Scene:
         return self.cluster.trim(floor)
 
     def restore(self):
+        old = self.backup.uuid
         self.backup.restore()
         self.bank.requester = self.cluster.requester
-        Admin(self.backup.connection("regular"), self.cluster.environment).backup.activate()
+        Admin(self.backup.connection("regular"), self.cluster.environment).backup.activate(instead_of=old)
 
     def put_back(self, image):
         self.cluster.put_disk(image)

@@ -1,6 +1,7 @@
 """The steps that check a backup or restore it, and the end of each history."""
 
 import json
+import re
 
 from life.backups.family import overlap
 from life.backups.operations import Operations
@@ -274,7 +275,12 @@ class History(Operations):
 
     def _activate(self, cluster, order):
         skipped = [word for word in order.flags if word != OVERRIDE]
-        result = self.command("backup", "activate", *cluster.store_flags, *skipped, *cluster.flags)
+        words = ["backup", "activate", *cluster.store_flags, *skipped, *cluster.flags]
+        result = self.command(*words)
+        for advice in (r"--skip-store s3://store-\d+", r"--instead-of [-\w]+"):
+            if result.code != 0 and (found := re.findall(advice, result.text)):
+                words += " ".join(found).split()
+                result = self.command(*words)
         rivals = [
             one
             for one in self.clusters
@@ -285,6 +291,8 @@ class History(Operations):
             is_off == (result.code != 0), "success is true", f"the gateways of {cluster} are off: {is_off}"
         )
         require(rivals or not is_off, "advice works", f"{cluster} cannot be activated: {result.text}")
+        is_named = is_off or "--instead-of" in words or order.mode == "replace"
+        require(is_named, "one cluster acts", f"the copy {cluster} acts, and replaces no cluster")
 
     def regret(self, what, dice):
         """Try to open the cluster that `main` has replaced. Unless `what` is `only`, maybe go back as advised."""

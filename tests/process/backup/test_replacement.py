@@ -59,17 +59,19 @@ def test_only_one_of_two_clusters_acts_on_the_outside_world(tmp_path: Path, s3: 
                 assert status is not None and status.retention.are_gateways_off
                 assert read_lines(records) == []
                 done = run_backup(copy, "activate", "--store", s3.url)
+                assert (done.returncode, publish(client)) == (ExitCode.CONFIGURATION, ""), done.stderr
+
+                with Cluster(
+                    tmp_path / "next", nodes=1, options=(*options, "--restore-cluster", old.name, "--replace")
+                ) as successor:
+                    successor.leader()
+                    assert publish(client) == "replaced"
+                    status = successor.status(successor.leader())
+                    assert status is not None and not status.retention.are_gateways_off
+                assert read_lines(records) == []
+                done = run_backup(copy, "activate", "--store", s3.url, "--instead-of", successor.name)
                 assert done.returncode == ExitCode.OK, done.stderr
                 wait_for(lambda: read_lines(records) or None, "a promotion")
-        assert publish(client) == ""
-
-        with Cluster(
-            tmp_path / "next", nodes=1, options=(*options, "--restore-cluster", old.name, "--replace")
-        ) as successor:
-            successor.leader()
-            assert publish(client) == "replaced"
-            status = successor.status(successor.leader())
-            assert status is not None and not status.retention.are_gateways_off
         done = run_backup(old, "activate", "--store", s3.url)
         assert (done.returncode, publish(client)) == (ExitCode.CONFIGURATION, "replaced"), done.stderr
         copying.kill()

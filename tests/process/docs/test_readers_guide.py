@@ -123,7 +123,8 @@ def test_receipts_are_sent_as_printed_and_a_reader_outlasts_its_instances_and_it
         body = json.dumps({"request": {"key": "in-the-copy"}, "source": "ann", "target": "bob", "cents": 1})
         assert copy.run("publish", "--type", "ledger:Transfer", body).returncode == 0
         assert "activate" in copy.run("reader", "list").stdout and journal() == before
-        activated = copy.run("backup", "activate")
+        original = re.search(r"--instead-of\s+([-\w]+)", copy.run("backup", "activate").stderr)[1]
+        activated = copy.run("backup", "activate", "--instead-of", original)
         assert activated.returncode == 0, activated.stderr
         transfer(copy, "activated")
     assert any("is a copy" in log.read_text() for log in Path().glob("*.log"))

@@ -57,7 +57,7 @@ def test_a_script_runs_backs_up_and_restores_a_cluster(tmp_path):
     assert (made.ancestor, made.position >= leader.positions.commit) == (old.description.cluster, True)
     with run_cluster(tmp_path / "new") as new:
         assert new.wait_for_leader().positions.commit > made.start
-        assert new.admin.backup.activate().frame.outcome == "admitted"
+        assert new.admin.backup.activate(instead_of=made.ancestor).frame.outcome == "admitted"
         assert new.admin.backup.activate().frame.outcome == "already_admitted"
 
 

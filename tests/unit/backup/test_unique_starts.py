@@ -165,13 +165,13 @@ def test_origins_of_a_release_count_and_its_twins_are_not_activated():
     one, twin = stores.name(), stores.name()
     start = restored_by_a_release(stores, one)
     assert stores.restore().start > start + STEP
-    StoredActivation(stores.both, one, start)
+    StoredActivation(stores.both, one, start, instead_of=OLD)
     restored_by_a_release(stores, twin)
     with expect_error(ConfigError) as raised:
         StoredActivation(stores.both, one, start)
     assert twin in str(raised.value)
     again = stores.name()
-    StoredActivation(stores.both, again, stores.restore(again, one).start).prepare()
+    StoredActivation(stores.both, again, stores.restore(again, one).start, instead_of=OLD).prepare()
 
 
 def test_a_relative_under_another_key_counts_and_a_stranger_does_not(monkeypatch):
@@ -206,8 +206,8 @@ def test_an_activation_checks_the_store_that_the_restore_has_skipped():
     start = Position(stores.restore(first, skipped=["s3://b"]).start)
     with pytest.raises(ConfigError, match="--skip-store s3://b"):
         StoredActivation([a], first, start)
-    StoredActivation([a], first, start, ["s3://b"])
-    StoredActivation([a, b], first, start)
+    StoredActivation([a], first, start, ["s3://b"], instead_of=OLD)
+    StoredActivation([a, b], first, start, instead_of=OLD)
     assert stores.restore(second, skipped=["s3://a"]).start == start
     before = stores.names()
     with expect_error(ConfigError) as raised:
@@ -220,7 +220,7 @@ def test_an_activation_reserves_its_start_in_a_store_that_has_come_back():
     stores = Stores()
     first = stores.name()
     start = Position(stores.restore(first, skipped=["s3://b"]).start)
-    StoredActivation(stores.both, first, start).prepare()
+    StoredActivation(stores.both, first, start, instead_of=OLD).prepare()
     assert stores.restore(skipped=["s3://a"]).start > start
 
 

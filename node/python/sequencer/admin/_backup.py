@@ -75,7 +75,7 @@ class BackupAdmin:
             raise ConfigError(f"{name} has no hold of its own on the log. {others}", path="store")
         return self._admin.log.send(FrameKind.CLUSTER_VERSION, store_body("store_released", name))
 
-    def activate(self, *, skipped: Collection[str] = ()) -> Activation:
+    def activate(self, *, skipped: Collection[str] = (), instead_of: str | None = None) -> Activation:
         """Let a cluster act: a restored copy, a fenced one, or one whose replacement has not finished. Idempotent.
 
         The connection must name all stores of the cluster. For a copy, they must show no other cluster with its
@@ -84,10 +84,13 @@ class BackupAdmin:
 
         Args:
             skipped: URLs of the stores that a person has given up.
+            instead_of: UUID of the cluster whose place a copy takes: its original, or the successor of that. This is a
+                person's word that it is down. It is replaced for good, which takes 10 s.
 
         Raises:
             ConfigError: A store is missing, or does not know the cluster; or the cluster is a drill, or shares its
-                positions with another one, or its replacement has finished. Nothing was changed.
+                positions with another one, or its replacement has finished; or it is a copy, and `instead_of` does not
+                name the cluster that may act. Nothing was changed.
         """
         from sequencer._records._bodies import activating_bodies
         from sequencer.backup import StoredActivation, without_skipped
@@ -103,7 +106,7 @@ class BackupAdmin:
             )
         urls = without_skipped(connection.stores, skipped)
         stores = [ObjectStore(url, environment=self._admin.environment) for url in urls]
-        stored = StoredActivation(stores, connection.cluster, log.end(), skipped)
+        stored = StoredActivation(stores, connection.cluster, log.end(), skipped, instead_of=instead_of)
         if not stored.is_replaced and (fence := self._fence()) is not None:
             fence_report(fence, stores, connection.cluster, skipped)
         stored.prepare()

@@ -10,6 +10,7 @@ from sequencer.backup._replacement import (
     require_withdrawable,
 )
 from sequencer.backup._restore_steps import existing_origin, last_state
+from sequencer.backup._succession import Succession, has_acted
 from sequencer.errors import ConfigError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
@@ -22,21 +23,30 @@ class StoredActivation:
         cluster: UUID of the cluster to activate.
         end: Its commit position.
         skipped: URLs of the stores that a person has given up.
+        instead_of: UUID of the cluster that a copy replaces, on a person's word that it is down.
 
     Attributes:
         is_replaced: Whether a store has the record of a replacement.
 
     Raises:
         ConfigError: A store is missing or does not know the cluster; or the cluster is a drill, or a copy whose
-            positions another cluster has too; or its replacement has finished. The methods may raise this, too.
+            positions another cluster has too, or whose original is not named; or its replacement has finished. The
+            methods may raise this, too.
         UnavailableError, NotAuthorizedError: A store does not answer. All methods may raise these.
     """
 
     def __init__(
-        self, stores: Sequence[ObjectStore], cluster: str, end: Position, skipped: Collection[str] = ()
+        self,
+        stores: Sequence[ObjectStore],
+        cluster: str,
+        end: Position,
+        skipped: Collection[str] = (),
+        *,
+        instead_of: str | None = None,
     ) -> None:
         self._stores, self._cluster, self._end = in_write_order(stores), cluster, end
         self._family: Family | None = None
+        self._succession: Succession | None = None
         self.is_replaced = any([holder_of(store, cluster) for store in stores])  # noqa: C419  # all must answer
         if not stores:
             return
@@ -53,6 +63,12 @@ class StoredActivation:
                 )
         last = last_state(stores, cluster)
         require_stores(last.stores(), stores, skipped)
+        if origin is None and last.are_gateways_off and last.restores() and not skipped:
+            raise ConfigError(
+                f"Cluster {cluster} is a copy, whose original does not read these stores. Add those that it was "
+                "restored from with --store; if they are lost, name them with --skip-store.",
+                path="store",
+            )
         if origin is None or origin.mode == "replacement" or (origin.mode is None and self.is_replaced):
             return
         if origin.mode == "drill":
@@ -69,11 +85,15 @@ class StoredActivation:
         )
         if (rival := self._family.rival(cluster, origin.start, end)) is not None:
             raise self._shared(rival)
+        if not has_acted(origin, last):
+            self._succession = Succession(self._stores, cluster, origin, skipped, instead_of)
 
     def prepare(self) -> None:
         """Change the stores."""
         if self._family is not None and not self._family.confirm(self._cluster, self._start):
             raise self._shared("a restore that has just begun")
+        if self._succession is not None:
+            self._succession.record()
         if self.is_replaced:
             self.prepare_opening(self._end)
 

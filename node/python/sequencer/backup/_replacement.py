@@ -23,7 +23,7 @@ Invariants:
 """
 
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final
@@ -187,20 +187,34 @@ def require_withdrawable(store: ObjectStore, cluster: str, *, withdraws: bool) -
         ConfigError: A replacement has finished.
         UnavailableError, NotAuthorizedError, ConfigError: The store does not answer, or cannot be written.
     """
+    if (by := next(successors(store, cluster, withdraws=withdraws), None)) is not None:
+        text = f"Cluster {by} has replaced cluster {cluster}, and may have acted since. So this one stays closed."
+        steps = (
+            Step("Use that cluster."),
+            Step(
+                "To return to this site, replace that cluster in turn: run {command} with the same stores.",
+                "backup restore",
+                ("--cluster", by, "--replace", "--into", "DIRECTORY"),
+            ),
+        )
+        problem = Problem("replacement_finished", text, {"cluster": cluster, "replacement": by}, steps)
+        raise problem.error(ConfigError, path="cluster")
+
+
+def successors(store: ObjectStore, cluster: str, *, withdraws: bool = False) -> Iterator[str]:
+    """Yield the finished replacement of a cluster; if the record is damaged, each one that it may name.
+
+    See `require_withdrawable` for `withdraws`, and for the errors of the store.
+    """
     holder = holder_of(store, cluster)
     for first in _candidates(store, cluster) if holder == UNKNOWN_HOLDER else [holder]:
         if (by := _finished(store, first, withdraws=withdraws)) is not None:
-            text = f"Cluster {by} has replaced cluster {cluster}, and may have acted since. So this one stays closed."
-            steps = (
-                Step("Use that cluster."),
-                Step(
-                    "To return to this site, replace that cluster in turn: run {command} with the same stores.",
-                    "backup restore",
-                    ("--cluster", by, "--replace", "--into", "DIRECTORY"),
-                ),
-            )
-            problem = Problem("replacement_finished", text, {"cluster": cluster, "replacement": by}, steps)
-            raise problem.error(ConfigError, path="cluster")
+            yield by
+
+
+def note_successor(store: ObjectStore, cluster: str, *, by: str) -> None:
+    """Note in the folder of a new cluster which one it is about to replace. That outlasts damage to the record."""
+    store.create(f"clusters/{by}/restoring", cluster.encode())
 
 
 def _candidates(store: ObjectStore, cluster: str) -> list[str]:

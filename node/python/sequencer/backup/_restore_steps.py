@@ -25,6 +25,7 @@ from sequencer.backup._replacement import (
     check_replacement,
     finished_replacement,
     is_closed_for_good,
+    note_successor,
     replace_cluster,
     replacement_of,
 )
@@ -112,7 +113,7 @@ class Restore:
         clock = self.stores[0].environment.clock
         # All stores must show that they can be written, before the first one closes the old cluster.
         for store in self.stores:
-            store.create(f"clusters/{self.cluster}/restoring", self.source.encode())
+            note_successor(store, self.source, by=self.cluster)
         since = max(replace_cluster(one, self.source, by=self.cluster) for one in in_write_order(self.stores))
         if assume_dead and found.last.version >= FENCE_CLUSTER_VERSION:
             # Invariant: a cluster that is dead from the record to the end of the restore comes back fenced.

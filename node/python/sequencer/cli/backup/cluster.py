@@ -156,17 +156,28 @@ def release_hold(
 
 
 def activate(
-    options: ConnectionOptions, skipped: SkipStoreOption = None, output: OutputOption = Output.TEXT
+    options: ConnectionOptions,
+    instead_of: Annotated[
+        str | None,
+        typer.Option(
+            "--instead-of",
+            metavar="UUID",
+            help="For a copy: the cluster whose place it takes, for good. Make sure that it is down: a site that keeps "
+            "running while it is cut off from its stores cannot be fenced. The copy lacks its newer messages.",
+        ),
+    ] = None,
+    skipped: SkipStoreOption = None,
+    output: OutputOption = Output.TEXT,
 ) -> None:
     """Let a cluster act: a restored copy, a fenced one, or one whose replacement has not finished.
 
     Name all stores of the cluster. The command refuses if they show a finished replacement, or another cluster with the
-    positions of a copy. It withdraws a replacement that has not finished. For a copy, first make sure that no gateway
-    of the original is connected to the same counterparties. Skip a store only if no other site has taken over from it.
+    positions of a copy. It withdraws a replacement that has not finished. A copy replaces its original, which
+    `--instead-of` must name; that takes 10 s. Skip a store only if no other site has taken over from it.
 
     Example: sequencer backup activate --node db1:7401 --store s3://backups/main
     """
-    done = options.admin(changes=True).backup.activate(skipped=skipped or ())
+    done = options.admin(changes=True).backup.activate(skipped=skipped or (), instead_of=instead_of)
     if skipped:
         step = Step(
             "If a skipped store names a replacement, the archiver closes this cluster as soon as it can read that "
