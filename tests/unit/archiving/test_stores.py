@@ -6,6 +6,7 @@ from uuid import UUID
 
 import pytest
 from sequencer import _native
+from sequencer._problems import problem_of
 from sequencer._records._bodies import reader_body, replaced_body, service_body
 from sequencer.admin import Admin
 from sequencer.backup import (
@@ -23,7 +24,14 @@ from sequencer.backup._manifests import short_hash
 from sequencer.cli.app import run
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import ExitCode
-from sequencer.errors import LogFullError, NotAuthorizedError, SequencerError, StorageError, UnavailableError
+from sequencer.errors import (
+    ConfigError,
+    LogFullError,
+    NotAuthorizedError,
+    SequencerError,
+    StorageError,
+    UnavailableError,
+)
 from sequencer.object_store import ObjectStore, new_key
 from sequencer.object_store._sealing import MissingKeyError
 from sequencer.types import FrameKind, Position
@@ -383,6 +391,44 @@ def test_a_store_that_has_missed_a_move_and_a_trim_learns_of_the_loss_from_the_o
     assert backup.stored("two")[:at] == backup.stored("one")[:at]
     (branch,) = {one.cluster for one in log_archives(ObjectStore(backup.url("two")))} - {backup.uuid}
     assert backup.stored("two", branch) == lost
+
+
+@pytest.mark.parametrize("kept", [1, 10], ids=["lost log is longer", "lost log is shorter"])
+@pytest.mark.parametrize("has_gap", [False, True], ids=["at the end", "before a gap"])
+def test_a_restore_takes_no_lost_log_that_a_store_has_kept(backup, has_gap, kept):
+    cluster, copy = backup.cluster, str(UUID(int=100))
+    stores = [one.archive.store for one in backup.start("two", "one", report_bytes=1 << 30)]
+    backup.publish(b"common")
+    image = cluster.disk_image()
+    for _ in range(5):
+        backup.publish(b"given up")
+    backup.program.kill()
+    state = _native.CoreState()
+    state.follow(backup.stored("two"))
+    CoreStates(stores[0], cluster=backup.uuid).save(state.encode(), state.position)
+    cluster.put_disk(image)
+    cluster.requester = Requester(cluster.connect(), "other")
+    backup.start("one")
+    at = [cluster.requester.publish(b"written anew") for _ in range(kept)][-1]
+    cluster.run_until(lambda: backup.has_all("one", at + 1))
+    if has_gap:
+        Admin(cluster.connection, cluster.environment).backup.release_hold(backup.url("two"))
+        backup.wait_for_hold("one", floor := cluster.end_segment())
+        cluster.trim(floor)
+        backup.program.kill()
+        backup.start("two")
+        backup.publish(b"behind the gap")
+    backup.program.kill()
+    own = backup.stored("one")
+    point = LogPoint(position=Position(len(own))) if has_gap else LogPoint()
+
+    with pytest.raises(ConfigError) as raised:
+        restore_cluster(stores, cluster=copy, source=backup.uuid, point=point)
+    problem = problem_of(raised.value)
+    assert (problem.code, problem.facts) == ("stores_disagree", {"store": backup.url("two")})
+    restore_cluster(stores, cluster=copy, source=backup.uuid, point=point, skipped=[problem.facts["store"]])
+    assert backup.stored("one", copy) == own
+    assert (own.count(b"given up"), own.count(b"written anew")) == (0, kept)
 
 
 @pytest.mark.parametrize("is_lost", [False, True])

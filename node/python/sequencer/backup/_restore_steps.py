@@ -31,6 +31,7 @@ from sequencer.backup._replacement import (
 )
 from sequencer.backup._restorable import StoredCluster
 from sequencer.backup._salvage_notes import SalvageNotes
+from sequencer.backup._stored_anchors import require_one_history
 from sequencer.errors import (
     ConfigError,
     CorruptionError,
@@ -209,10 +210,26 @@ class Restore:
             self.on_progress(done, whole)
 
         try:
-            return stored.state_at(self.point, on_progress, known=known, read_from=read_from)
+            self._compare_stores(read_from)
+            state = stored.state_at(self.point, on_progress, known=known, read_from=read_from)
+            self._compare_stores(state.position)
         except (ConfigError, CorruptionError):
             checkpoint.remove()
             raise
+        return state
+
+    def _compare_stores(self, position: Position) -> None:
+        """Check that the stores have one history in front of a position, and at their ends before it.
+
+        Invariant: neither the first state nor the point comes from log that another store shows to be lost.
+        """
+        if len(self.stores) < 2:  # one store has one history
+            return
+        archives = [LogArchive(store, cluster=self.source) for store in self.stores]
+        # The origin decides which log of an ancestor counts, and that need not be the newer one.
+        start = origin.start if (origin := existing_origin(self.stores, self.source)) else 0
+        places = (position, *(min(position, one.end()) for one in archives))
+        require_one_history(archives, (one for one in places if one > start))
 
     def _with_family(self, state: CoreState, end: Position, last: CoreState) -> Found:
         family = Family(self.stores, self.source, [one["ancestor"] for one in last.restores()])

@@ -18,10 +18,9 @@ Invariants:
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import islice
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from sequencer._problems import Problem, Step
-from sequencer._records._anchors import Anchor, anchor_at
 from sequencer.backup._core_states import CoreStates, StoredState
 from sequencer.backup._family import is_among
 from sequencer.backup._log_archive import LogArchive
@@ -31,12 +30,10 @@ from sequencer.backup._repair import Span, repair_log
 from sequencer.backup._replacement import finished_replacement, replace_cluster
 from sequencer.backup._restorable import StoredCluster
 from sequencer.backup._store_repair import copy_exports, copy_newest
-from sequencer.backup._stored_anchors import contradicts
-from sequencer.errors import ConfigError, CorruptionError, StorageError
+from sequencer.backup._stored_anchors import contradicts, frame_before
+from sequencer.errors import CorruptionError, StorageError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
-
-_UNUSABLE: Final = (ConfigError, CorruptionError, StorageError)
 
 
 class _Restore(NamedTuple):
@@ -102,25 +99,13 @@ def _restores(store: ObjectStore, cluster: str, source: ObjectStore) -> Iterator
 
 def _require_same_history(own: LogArchive, source: ObjectStore, end: Position) -> None:
     """Compare the last frame before a position. If a store cannot read it, that gap keeps the two logs apart."""
-    end, anchor = min(end, own.end()), None
-    with suppress(*_UNUSABLE):
-        for part in islice(own.chain(Position(max(0, end - 1)), end), 1):
-            frames = own.fetch(part)
-            anchor = _last_anchor(frames, part.first, end)
-    if contradicts(LogArchive(source, cluster=own.cluster), anchor):
+    end = min(end, own.end())
+    if contradicts(LogArchive(source, cluster=own.cluster), frame_before(own, end)):
         text = (
             f"{own.store.location} has another history of cluster {own.cluster} before position {end} than "
             f"{source.location}, so it cannot learn of the restore."
         )
         raise _conflict(own.store, text)
-
-
-def _last_anchor(frames: bytes, at: Position, end: Position) -> Anchor | None:
-    """Return the last frame that begins before a position. In another history, no frame may end there."""
-    found, position = None, at
-    while position < end and (anchor := anchor_at(frames, at, position)) is not None:
-        found, position = anchor, anchor.end
-    return found
 
 
 # fault: returning-store-misses-the-origin
