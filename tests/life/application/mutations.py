@@ -8,7 +8,9 @@ from life.planting import Mutation, always, borrow, insert, omit, replace, retur
 
 MUTATIONS = {
     # Messages.
-    "unhandled-input-is-dropped-silently": Mutation(always(True), hint=5, needs="garbage|skip"),
+    "unhandled-input-is-dropped-silently": Mutation(
+        insert("self._native.announce(4)"), hint=5, needs="garbage|skip"
+    ),
     "invalid-output-is-committed": Mutation(replace("decode = _", "decode = len"), hint=7, needs="rare|long"),
     "unread-output-is-passed": Mutation(
         returns(True), returns([]), hint=14, needs="release (field|narrower)"
@@ -27,7 +29,7 @@ MUTATIONS = {
         needs="crowd",
     ),
     "far-timer-halts": Mutation(omit(), hint=43, needs="far"),
-    "skip-names-no-timer": Mutation(replace("_ or 0", "0"), hint=15, needs="rare later.*rare later"),
+    "skip-names-no-timer": Mutation(replace("_ or 0", "0"), hint=12, needs="rare later.*rare later"),
     # Snapshots.
     "renamed-attribute-is-dropped": Mutation(
         replace("load(running, body)", "[*load(running, body)][:0]"), hint=20, needs=r"attribute\+forgotten"

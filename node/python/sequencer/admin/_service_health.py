@@ -4,6 +4,7 @@ The leader's status is enough for that. A `ServiceView` adds the history and the
 module also detects replicas that hang, and can advise a rollback or a corrected version.
 """
 
+from collections import Counter
 from datetime import timedelta
 from typing import Final, Literal, NamedTuple
 
@@ -389,24 +390,33 @@ def _other_versions(service: ServiceStatus, consent: str = "") -> list[Step]:
     if service.until is not None or any(one.report is None for one in replicas):
         return []
     withdrawn = {one.version for one in service.withdrawn}
-    ready = {one.version for one in replicas if one.report and SwitchMethod.TRANSFER in one.report.methods}
-    higher = max((one for one in ready - withdrawn if one > runner_of(service)), default=0)
-    version = higher or next_version(service)
-    remedies, case = [], f"If version {version} corrects the code"
-    if not higher:
-        start = step(
-            service, "If the code is wrong, start a corrected version", start_words(service, version)
-        )
-        remedies, case = [start], "and promote it"
-    remedies.append(step(service, case, f"canary promote NAME --version {version}{consent}"))
-    if 0 < (before := continued_version(service)) < service.version and before not in withdrawn:
-        case = f"Or return to version {before}"
-        if before not in ready:
-            remedies.append(
-                step(service, f"Or start the code of version {before}", start_words(service, before))
+    ready = Counter(
+        one.version for one in replicas if one.report and SwitchMethod.TRANSFER in one.report.methods
+    )
+    higher = max((one for one in ready.keys() - withdrawn if one > runner_of(service)), default=0)
+
+    def way(version: int, switch: str, *, case: str, start: str, then: str) -> list[Step]:
+        # A version answers only with as many replicas as must agree.
+        starts = [
+            step(
+                service, "and another replica" if index else start, start_words(service, version, after=index)
             )
-            case = "and return to it"
-        remedies.append(step(service, case, f"canary rollback NAME --to-version {before}{consent}"))
+            for index in range(max(service.agree, 1) - ready[version])
+        ]
+        return [*starts, step(service, then if starts else case, f"{switch} {version}{consent}")]
+
+    version = higher or next_version(service)
+    case = f"If version {version} corrects the code"
+    start = f"{case}, add a replica" if higher else "If the code is wrong, start a corrected version"
+    remedies = way(version, "canary promote NAME --version", case=case, start=start, then="and promote it")
+    if 0 < (before := continued_version(service)) < service.version and before not in withdrawn:
+        remedies += way(
+            before,
+            "canary rollback NAME --to-version",
+            case=f"Or return to version {before}",
+            start=f"Or start the code of version {before}",
+            then="and return to it",
+        )
     return remedies
 
 

@@ -165,10 +165,10 @@ def id_option(service: ServiceStatus) -> str:
     return "" if service.id == service_id(service.name) else f" --service-id {service.id}"
 
 
-def start_words(service: ServiceStatus, version: int, *, verb: str = "canary start") -> str:
-    """Return the arguments of `sequencer service` that start a replica of a version."""
+def start_words(service: ServiceStatus, version: int, *, verb: str = "canary start", after: int = 0) -> str:
+    """Return the arguments of `sequencer service` that start a replica of a version, `after` some other new ones."""
     name = shlex.quote(service.name)
-    return f"{verb} MODULE:CLASS --name {name} --version {version} --replica {free_number(service)}"
+    return f"{verb} MODULE:CLASS --name {name} --version {version} --replica {free_number(service) + after}"
 
 
 def step(service: ServiceStatus, purpose: str, words: str) -> Step:
