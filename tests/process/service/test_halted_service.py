@@ -27,7 +27,7 @@ from support.processes.services import Asker, ReplicaProcess, change_service_her
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
     """Run one node."""
-    with Cluster(tmp_path, nodes=1) as cluster:
+    with Cluster(tmp_path, nodes=1, version=1) as cluster:
         yield cluster
 
 
