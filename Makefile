@@ -167,7 +167,7 @@ test-essential: setup  ## Run the most telling tests of real processes, which ha
 	$(PYTEST) -n 4 --dist loadfile -m 'essential and not soak' $$(grep -rl --include='test_*.py' mark.essential tests/process)
 
 test-process: setup  ## Run the other tests of real processes: nodes, services and gateways run under load, crash and restart.
-	$(PYTEST) -n 6 --dist loadfile --no-loadscope-reorder -m 'not essential and not soak' tests/process
+	$(PYTEST) -n 5 --dist loadfile -m 'not essential and not soak' tests/process
 
 test-data: setup  ## Replay, continue and restore the data of all releases.
 	$(PYTEST) -n 4 --dist worksteal tests/released/data
@@ -176,7 +176,7 @@ released-build: setup  ## Build the latest release from the history of the repos
 	@PYTHONPATH=.:tests $(BIN)/python -m released.build
 
 test-upgrade: released-build  ## Upgrade the latest release under load, and run its programs on this build.
-	$(PYTEST) -n 3 --dist worksteal tests/released/upgrade
+	$(PYTEST) -n 4 --dist worksteal tests/released/upgrade
 
 chaos: setup  ## Run an exchange while networks, processes and disks fail, and audit every message. The commit determines the faults.
 	PYTHONPATH=.:tests:examples/exchange $(BIN)/python -m chaos --seconds 90 $(CHAOS)

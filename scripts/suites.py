@@ -7,8 +7,8 @@ that it skips, it appends a line to the file that SUITE_SKIPPED names: the test,
 is 0 if no suite has failed. The last line of the output contains the counts, what did not run, and the command that
 runs it.
 
-Tests of processes and pods often wait, and have time limits. So at most two such suites run at a time, while builds and
-the suites without time limits use the idle cores, at the lowest priority.
+Tests of processes and pods often wait, and have time limits. So they run one suite after another, while builds and the
+suites without time limits use the idle cores, at the lowest priority.
 
 The duration of each Python test goes to `.cache/durations.tsv`, the slowest first.
 """
@@ -42,8 +42,6 @@ BACKGROUND = (
 """Queues of builds and of suites without time limits. Only the first one uses cargo, which locks its folder."""
 BUILDS = {"journey": ("released-build", "e2e-programs"), "test-rust": ("rust-tests",)}
 """Targets that compile ahead what a suite needs."""
-BESIDE = {"test-process": ("test-upgrade", "chaos")}
-"""Suites that start with another one and run beside it, one after another, because all of them mostly wait."""
 DURATIONS = Path(".cache/durations.tsv")
 LOGS = Path(".cache/suites")
 # Linux shares the cores among sessions first, so the session needs a low priority too.
@@ -176,9 +174,7 @@ def run_all(make: str, suites: list[str]) -> list[Outcome]:
     # If a build fails, its suite repeats it and reports the reason.
     wanted = {*suites, *(build for one in suites for build in BUILDS.get(one, ()))}
     background = [[one for one in queue if one in wanted] for queue in BACKGROUND]
-    beside = {first: [one for one in BESIDE.get(first, ()) if one in wanted] for first in suites}
-    elsewhere = {one for queue in (*background, *beside.values()) for one in queue}
-    queues = [[one for one in suites if one not in elsewhere], [], *background]
+    queues = [[one for one in suites if not any(one in queue for queue in background)], *background]
     jobs: dict[int, _Job] = {}
     outcomes: dict[str, Outcome] = {}
     began_s = shown_s = time.monotonic()
@@ -199,7 +195,6 @@ def run_all(make: str, suites: list[str]) -> list[Outcome]:
                     say(f"{outcome.suite}: {outcome.result}")
                 if index not in jobs and queue:
                     suite, notes = queue.pop(0), stack.enter_context(_notes())
-                    queues[1] += beside.get(suite, ())
                     command = [
                         "env",
                         f"SUITE_DURATIONS={DURATIONS.absolute()}",
@@ -207,7 +202,7 @@ def run_all(make: str, suites: list[str]) -> list[Outcome]:
                         "--no-print-directory",
                         suite,
                     ]
-                    job = _Job(suite, command, notes, LOGS / f"{suite}.log", is_nice=index > 1)
+                    job = _Job(suite, command, notes, LOGS / f"{suite}.log", is_nice=index > 0)
                     jobs[index] = stack.enter_context(job)
             if jobs and time.monotonic() - shown_s >= _PROGRESS_EVERY_S:
                 shown_s = time.monotonic()

@@ -97,15 +97,6 @@ def test_a_suite_without_cargo_runs_beside_the_others_of_the_background(tmp_path
     assert main("make", ["e2e", "sim", "life"]) == 0
 
 
-def test_two_suites_that_wait_run_side_by_side_and_after_those_on_kubernetes(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    Path("Makefile").write_text(
-        "e2e-more: ; @touch ended\ntest-upgrade: ; @test -e ended && touch began\n"
-        "test-process: ; @timeout 60 sh -c 'until test -e began; do sleep 0.05; done'\n"
-    )
-    assert main("make", ["e2e-more", "test-process", "test-upgrade"]) == 0
-
-
 def test_a_run_shows_how_far_its_suites_are_and_only_the_output_of_those_that_fail(
     tmp_path, monkeypatch, capfd
 ):
