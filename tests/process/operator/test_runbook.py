@@ -66,7 +66,7 @@ def test_the_advice_for_a_stopped_service_works_from_outside_kubernetes(tmp_path
     blocks = re.findall(r"```sh\n([^`]*take-over[^`]*)```", RUNBOOK.read_text(encoding="utf-8"))
     with (
         plugin_stage(folder) as stage,
-        SecureCluster(nodes, "[identities.members]\nadminister = true") as cluster,
+        SecureCluster(nodes, "[identities.members]\nadminister = true", version=1) as cluster,
     ):
         monkeypatch.setenv("SEQUENCER_TLS_DIR", str(cluster.certificates.directory / "operator"))
         stage.add_nodes(cluster)

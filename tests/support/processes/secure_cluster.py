@@ -39,12 +39,14 @@ class Certificates:
 class SecureCluster(Cluster):
     """Three nodes with these rules, and an administrator named `operator`."""
 
-    def __init__(self, directory: Path, rules: str) -> None:
+    def __init__(self, directory: Path, rules: str, *, version: int | None = None) -> None:
         self.certificates = Certificates(directory / "tls")
         self.rules = f"{rules}\n[identities.operator]\nadminister = true\n"
         self._operator = self.certificates.write("operator")
         paths = {node: self.certificates.write("members", self.rules, name=str(node)) for node in (1, 2, 3)}
-        super().__init__(directory, wrap=lambda node: ("env", f"SEQUENCER_NODE_TLS_DIR={paths[node]}"))
+        super().__init__(
+            directory, wrap=lambda node: ("env", f"SEQUENCER_NODE_TLS_DIR={paths[node]}"), version=version
+        )
 
     def admin(self, node: int) -> AdminClient:
         """Return a client for the admin endpoint of a node."""
