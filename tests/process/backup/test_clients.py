@@ -20,7 +20,7 @@ from support.processes.dev_cluster import WAIT_S
 
 @pytest.mark.parametrize(("is_finalized", "kind"), [(True, "restored"), (False, "wrong_cluster")])
 def test_clients_of_the_ancestor_end_with_an_error(tmp_path, is_finalized, kind):
-    with Cluster(tmp_path, nodes=1 if is_finalized else 3) as cluster:
+    with Cluster(tmp_path, nodes=1 if is_finalized else 3, version=1) as cluster:
         addresses, ancestor, state = list(cluster.addresses.values()), cluster.name, CoreState()
         admin = cluster.admin(cluster.leader())
         if is_finalized:

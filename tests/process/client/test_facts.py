@@ -23,7 +23,7 @@ read = ["ledger"]
 
 @pytest.fixture
 def cluster(tmp_path) -> Iterator[SecureCluster]:
-    with SecureCluster(tmp_path, RULES) as cluster:
+    with SecureCluster(tmp_path, RULES, version=1) as cluster:
         cluster.leader()
         yield cluster
 

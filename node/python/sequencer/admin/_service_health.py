@@ -395,7 +395,7 @@ def _other_versions(service: ServiceStatus, consent: str = "") -> list[Step]:
     )
     higher = max((one for one in ready.keys() - withdrawn if one > runner_of(service)), default=0)
 
-    def way(version: int, switch: str, *, case: str, start: str, then: str) -> list[Step]:
+    def way(version: int, switch: Step, *, start: str, then: str) -> list[Step]:
         # A version answers only with as many replicas as must agree.
         starts = [
             step(
@@ -403,20 +403,18 @@ def _other_versions(service: ServiceStatus, consent: str = "") -> list[Step]:
             )
             for index in range(max(service.agree, 1) - ready[version])
         ]
-        return [*starts, step(service, then if starts else case, f"{switch} {version}{consent}")]
+        return [*starts, msgspec.structs.replace(switch, purpose=then) if starts else switch]
 
     version = higher or next_version(service)
     case = f"If version {version} corrects the code"
     start = f"{case}, add a replica" if higher else "If the code is wrong, start a corrected version"
-    remedies = way(version, "canary promote NAME --version", case=case, start=start, then="and promote it")
+    promote = step(service, case, f"canary promote NAME --version {version}{consent}")
+    remedies = way(version, promote, start=start, then="and promote it")
     if 0 < (before := continued_version(service)) < service.version and before not in withdrawn:
-        remedies += way(
-            before,
-            "canary rollback NAME --to-version",
-            case=f"Or return to version {before}",
-            start=f"Or start the code of version {before}",
-            then="and return to it",
+        back = step(
+            service, f"Or return to version {before}", f"canary rollback NAME --to-version {before}{consent}"
         )
+        remedies += way(before, back, start=f"Or start the code of version {before}", then="and return to it")
     return remedies
 
 
