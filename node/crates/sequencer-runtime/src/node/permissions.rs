@@ -126,10 +126,12 @@ impl Permissions {
         }
     }
 
-    /// Checks the schema of a message or output.
+    /// Checks the schema of a message or output. Each service may write its notices, which have schema 0.
     #[inline]
     pub(crate) fn check_schema(&self, schema: u16) -> Result<(), Refusal> {
-        need(self.administer || has(&self.publish, schema.into()), "publish", "schema", schema.into())
+        let is_notice = schema == 0 && self.run.is_some();
+        let may = self.administer || is_notice || has(&self.publish, schema.into());
+        need(may, "publish", "schema", schema.into())
     }
 
     /// Whether an identity that reads only some services gets this frame. Progress shows a caller that no further answer follows.
