@@ -35,7 +35,7 @@ def cluster(tmp_path_factory):
     with Cluster(tmp_path_factory.mktemp("calls"), durability=Durability.MEMORY) as cluster:
         machines = "support.machines.typed"
         with ReplicaProcess(cluster, "divider", 1, machine=f"{machines}:Divider", schemas=(801,)) as divider:
-            with ReplicaProcess(cluster, "absent", 1, machine=f"{machines}:Idle", schemas=()) as absent:
+            with ReplicaProcess(cluster, "absent", 1, machine=f"{machines}:Deaf", schemas=()) as absent:
                 absent.wait_until_ready()
             divider.wait_until_ready()
             yield cluster

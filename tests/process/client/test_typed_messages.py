@@ -28,7 +28,10 @@ from support.processes.services import TESTS, ReplicaProcess
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with Cluster(tmp_path_factory.mktemp("typed")) as cluster, pytest.MonkeyPatch.context() as patch:
+    with (
+        Cluster(tmp_path_factory.mktemp("typed"), version=1) as cluster,
+        pytest.MonkeyPatch.context() as patch,
+    ):
         nodes = tuple(
             LocalNode(id=one.node, address=one.listen, admin=one.admin) for one in cluster.configs.values()
         )

@@ -89,6 +89,14 @@ class Idle(StateMachine):
     """Handles nothing."""
 
 
+class Deaf(StateMachine):
+    """Takes divisions, and answers none."""
+
+    @handles(Divide)
+    def divide(self, divide: Divide, ctx: Context) -> None:
+        """Do nothing."""
+
+
 @message(schema=806)
 class Doubled(msgspec.Struct, frozen=True):
     """End of a chain."""
